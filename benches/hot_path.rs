@@ -1,28 +1,33 @@
-//! What a produce and a fetch cost inside the process: to decode and check a request, append a batch, and find records.
+//! What a produce and a fetch cost inside the process: to decode and check a request, append a
+//! batch, and find records.
 //!
-//! `cargo bench --bench hot_path` runs it. No sync is timed: `ottla bench` shows what the device takes.
+//! `cargo bench --bench hot_path` runs it. No sync is timed: `ottla bench` shows what the device
+//! takes.
 
 use std::hint::black_box;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use ottla::ids::{LogId, Offset, PartitionId, PartitionIndex, RaftIndex, Term, TopicId};
-use ottla::log::disk::Disk;
-use ottla::log::disk::mmap::{MmapDisk, MmapOptions};
-use ottla::log::entry::{EntryBody, NewEntry};
-use ottla::log::journal::Journal;
-use ottla::log::{Log, LogConfig, PreviousShutdown};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::frame::{decode_body, encode_request};
-use ottla::protocol::header::RequestHeader;
-use ottla::protocol::messages::ProduceRequest;
-use ottla::protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use ottla::protocol::record::{BatchBuilder, NewRecord};
-use ottla::protocol::record_check::check_client_batch;
+use ottla_base::ids::{LogId, Offset, PartitionId, PartitionIndex, RaftIndex, Term, TopicId};
+use ottla_log::disk::Disk;
+use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
+use ottla_log::entry::{EntryBody, NewEntry};
+use ottla_log::journal::Journal;
+use ottla_log::{Log, LogConfig, PreviousShutdown};
+use ottla_protocol::compression::Compression;
+use ottla_protocol::frame::{decode_body, encode_request};
+use ottla_protocol::header::RequestHeader;
+use ottla_protocol::messages::ProduceRequest;
+use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::record::{BatchBuilder, NewRecord};
+use ottla_protocol::record_check::check_client_batch;
 
 const VERSION: i16 = 9;
-const PARTITION: PartitionId = PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(0) };
+const PARTITION: PartitionId = PartitionId {
+    topic: TopicId([7; 16]),
+    partition: PartitionIndex(0),
+};
 const FETCH_BYTES: usize = 1 << 20;
 /// Appended before the log is made anew, so that the bench measures memory and not the disk's size.
 const LOG_BYTES_MAX: u64 = 256 << 20;
@@ -38,7 +43,11 @@ fn events(codec: Compression, bytes: usize) -> Bytes {
         let value = format!(
             r#"{{"user":"user-{user}","event":"page_view","url":"https://example.org/{page}","session":"{word:016x}"}}"#
         );
-        builder.push(&NewRecord { timestamp: 1_700_000_000_000, value: Some(value.as_bytes()), ..Default::default() });
+        builder.push(&NewRecord {
+            timestamp: 1_700_000_000_000,
+            value: Some(value.as_bytes()),
+            ..Default::default()
+        });
     }
     builder.build()
 }
@@ -47,16 +56,35 @@ fn batch(bytes: usize) -> Bytes {
     let value = vec![0x5a; 1024.min(bytes / 2)];
     let mut builder = BatchBuilder::new(Compression::None);
     while builder.size_bytes() + value.len() < bytes {
-        builder.push(&NewRecord { timestamp: 1_700_000_000_000, key: None, value: Some(&value), headers: &[] });
+        builder.push(&NewRecord {
+            timestamp: 1_700_000_000_000,
+            key: None,
+            value: Some(&value),
+            headers: &[],
+        });
     }
     builder.build()
 }
 
 fn produce_frame(batch: &Bytes) -> Bytes {
-    let data = PartitionProduceData { index: 0, records: Some(batch.clone().into()) };
-    let topic = TopicProduceData { name: "hot".into(), partition_data: vec![data], ..Default::default() };
-    let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() };
-    let frame = encode_request(VERSION, 1, Some("bench"), &request).expect("the version exists").concat();
+    let data = PartitionProduceData {
+        index: 0,
+        records: Some(batch.clone().into()),
+    };
+    let topic = TopicProduceData {
+        name: "hot".into(),
+        partition_data: vec![data],
+        ..Default::default()
+    };
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: 30_000,
+        topic_data: vec![topic],
+        ..Default::default()
+    };
+    let frame = encode_request(VERSION, 1, Some("bench"), &request)
+        .expect("the version exists")
+        .concat();
     Bytes::from(frame).slice(4..)
 }
 
@@ -66,12 +94,16 @@ fn requests(criterion: &mut Criterion) {
         let batch = batch(bytes);
         let frame = produce_frame(&batch);
         group.throughput(Throughput::Bytes(u64::try_from(batch.len()).expect("fits")));
-        group.bench_function(format!("decode a produce of {} KiB", bytes >> 10), |bencher| {
-            bencher.iter(|| {
-                let (_, body) = RequestHeader::decode(black_box(&frame).clone()).expect("a header");
-                decode_body::<ProduceRequest>(body, VERSION).expect("a request")
-            });
-        });
+        group.bench_function(
+            format!("decode a produce of {} KiB", bytes >> 10),
+            |bencher| {
+                bencher.iter(|| {
+                    let (_, body) =
+                        RequestHeader::decode(black_box(&frame).clone()).expect("a header");
+                    decode_body::<ProduceRequest>(body, VERSION).expect("a request")
+                });
+            },
+        );
         group.bench_function(format!("check a batch of {} KiB", bytes >> 10), |bencher| {
             bencher.iter(|| check_client_batch(black_box(&batch)).expect("a whole batch"));
         });
@@ -97,20 +129,44 @@ struct Bench {
 impl Bench {
     fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let disk: Arc<dyn Disk> =
-            Arc::new(MmapDisk::open(directory.path().to_path_buf(), MmapOptions::default()).expect("a disk"));
+        let disk: Arc<dyn Disk> = Arc::new(
+            MmapDisk::open(directory.path().to_path_buf(), MmapOptions::default()).expect("a disk"),
+        );
         let journal = Journal::create(Arc::clone(&disk)).expect("a journal");
-        let config = LogConfig { segment_bytes: 64 << 20, ..LogConfig::default() };
-        let (log, _) = Log::open(disk, journal, PARTITION, config, PreviousShutdown { clean: true }).expect("a log");
-        Self { log, next: 0, written: 0, _directory: directory }
+        let config = LogConfig {
+            segment_bytes: 64 << 20,
+            ..LogConfig::default()
+        };
+        let (log, _) = Log::open(
+            disk,
+            journal,
+            PARTITION,
+            config,
+            PreviousShutdown { clean: true },
+        )
+        .expect("a log");
+        Self {
+            log,
+            next: 0,
+            written: 0,
+            _directory: directory,
+        }
     }
 
     fn append(&mut self, batch: &Bytes) {
         if self.written > LOG_BYTES_MAX {
             *self = Self::new();
         }
-        let id = LogId { term: Term(1), index: RaftIndex(self.next) };
-        self.log.append(&[NewEntry { id, body: EntryBody::Records(batch.clone()) }]).expect("the disk works");
+        let id = LogId {
+            term: Term(1),
+            index: RaftIndex(self.next),
+        };
+        self.log
+            .append(&[NewEntry {
+                id,
+                body: EntryBody::Records(batch.clone()),
+            }])
+            .expect("the disk works");
         self.next += 1;
         self.written += u64::try_from(batch.len()).expect("fits");
     }
@@ -122,9 +178,16 @@ fn logs(criterion: &mut Criterion) {
         let batch = batch(bytes);
         let mut bench = Bench::new();
         group.throughput(Throughput::Bytes(u64::try_from(batch.len()).expect("fits")));
-        group.bench_function(format!("append a batch of {} KiB", bytes >> 10), |bencher| {
-            bencher.iter_batched(|| batch.clone(), |batch| bench.append(&batch), BatchSize::SmallInput);
-        });
+        group.bench_function(
+            format!("append a batch of {} KiB", bytes >> 10),
+            |bencher| {
+                bencher.iter_batched(
+                    || batch.clone(),
+                    |batch| bench.append(&batch),
+                    BatchSize::SmallInput,
+                );
+            },
+        );
     }
     let (mut bench, batch) = (Bench::new(), batch(64 << 10));
     for _ in 0..1000 {
@@ -136,7 +199,10 @@ fn logs(criterion: &mut Criterion) {
     group.bench_function("find 1 MiB for a fetch", |bencher| {
         bencher.iter(|| {
             at = (at + 7919) % end.0;
-            bench.log.read(Offset(at), FETCH_BYTES, end).expect("a readable log")
+            bench
+                .log
+                .read(Offset(at), FETCH_BYTES, end)
+                .expect("a readable log")
         });
     });
     group.finish();

@@ -1,8 +1,8 @@
-//! How fast librdkafka (the crate `rdkafka`) writes to a broker: one producer, 1 KB records that do not compress,
-//! acks=all.
+//! How fast librdkafka (the crate `rdkafka`) writes to a broker: one producer, 1 KB records that do
+//! not compress, acks=all.
 //!
-//! `cargo bench --bench librdkafka -- --bootstrap 127.0.0.1:9092 [--topic T] [--seconds N] [--warmup N]` prints one
-//! line of JSON.
+//! `cargo bench --bench librdkafka -- --bootstrap 127.0.0.1:9092 [--topic T] [--seconds N]
+//! [--warmup N]` prints one line of JSON.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,14 +68,23 @@ fn send_for(producer: &ThreadedProducer<Counts>, topic: &str, state: &mut u64, t
 
 fn main() {
     let mut options: BTreeMap<String, String> = BTreeMap::new();
-    let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
+    let mut arguments = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench");
     while let Some(name) = arguments.next() {
-        let value = arguments.next().unwrap_or_else(|| panic!("{name} wants a value"));
+        let value = arguments
+            .next()
+            .unwrap_or_else(|| panic!("{name} wants a value"));
         options.insert(name.trim_start_matches('-').to_owned(), value);
     }
-    let option = |name: &str, default: &str| options.get(name).map_or_else(|| default.to_owned(), Clone::clone);
-    let seconds =
-        |name: &str, default: &str| Duration::from_secs(option(name, default).parse().expect("a number of seconds"));
+    let option = |name: &str, default: &str| {
+        options
+            .get(name)
+            .map_or_else(|| default.to_owned(), Clone::clone)
+    };
+    let seconds = |name: &str, default: &str| {
+        Duration::from_secs(option(name, default).parse().expect("a number of seconds"))
+    };
     let counts = Counts::default();
     let producer: ThreadedProducer<Counts> = ClientConfig::new()
         .set("bootstrap.servers", option("bootstrap", "127.0.0.1:9092"))
@@ -90,8 +99,13 @@ fn main() {
     send_for(&producer, &topic, &mut state, seconds("warmup", "10"));
     let (began, before) = (Instant::now(), counts.0.0.load(Ordering::Relaxed));
     send_for(&producer, &topic, &mut state, seconds("seconds", "20"));
-    let (elapsed, acked) = (began.elapsed().as_secs_f64(), counts.0.0.load(Ordering::Relaxed) - before);
-    producer.flush(FLUSH_MAX).expect("everything is acknowledged");
+    let (elapsed, acked) = (
+        began.elapsed().as_secs_f64(),
+        counts.0.0.load(Ordering::Relaxed) - before,
+    );
+    producer
+        .flush(FLUSH_MAX)
+        .expect("everything is acknowledged");
     let failed = counts.0.1.load(Ordering::Relaxed);
     assert_eq!(failed, 0, "{failed} records were not acknowledged");
     let bytes = acked * u64::try_from(RECORD_BYTES).expect("fits");

@@ -1,12 +1,13 @@
-//! The `ottla` binary: the allocator, and arguments to subcommand. Everything else is in the library.
+//! The `ottla` binary. It only selects the allocator and calls the CLI.
 
 use std::process::ExitCode;
 
-/// Compared with glibc's: about three quarters of the broker's CPU time, and freed memory returns to the system.
+/// With jemalloc, the broker uses about 25% less CPU time than with glibc's allocator, and returns
+/// freed memory to the system.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    ottla::cli::run(std::env::args_os())
+    ottla_cli::run_with_version(env!("OTTLA_VERSION"), std::env::args_os())
 }

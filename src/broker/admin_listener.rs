@@ -8,12 +8,13 @@ use std::task::{Context, Poll};
 
 use futures::FutureExt;
 use futures::future::Fuse;
+use ottla_net::{Listener, Reader, Writer};
 use tokio::io::{AsyncRead, AsyncWrite, Join, ReadBuf};
 use tokio::sync::oneshot;
 
-use crate::net::{Listener, Reader, Writer};
-
-/// The maximum number of admin connections, each of which uses a spare file descriptor. At the limit, a new connection closes the oldest one, so idle clients can neither block health probes nor use up the descriptors needed for log files.
+/// The maximum number of admin connections, each of which uses a spare file descriptor. At the
+/// limit, a new connection closes the oldest one, so idle clients can neither block health probes
+/// nor use up the descriptors needed for log files.
 const CONNECTIONS_MAX: usize = 100;
 
 pub(super) struct AdminListener {
@@ -24,7 +25,10 @@ pub(super) struct AdminListener {
 
 impl AdminListener {
     pub(super) fn new(listener: Box<dyn Listener>) -> Self {
-        Self { listener, open: VecDeque::new() }
+        Self {
+            listener,
+            open: VecDeque::new(),
+        }
     }
 }
 
@@ -38,7 +42,7 @@ impl axum::serve::Listener for AdminListener {
                 Ok(connection) => break connection,
                 Err(error) => {
                     tracing::warn!(%error, "could not accept an admin connection");
-                    tokio::time::sleep(crate::server::ACCEPT_BACKOFF).await;
+                    tokio::time::sleep(ottla_server::ACCEPT_BACKOFF).await;
                 }
             }
         };
@@ -51,7 +55,13 @@ impl axum::serve::Listener for AdminListener {
         let (end, ended) = oneshot::channel();
         self.open.push_back(end);
         let stream = Some(tokio::io::join(connection.reader, connection.writer));
-        (ClosableConnection { stream, ended: ended.fuse() }, connection.peer)
+        (
+            ClosableConnection {
+                stream,
+                ended: ended.fuse(),
+            },
+            connection.peer,
+        )
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -59,7 +69,8 @@ impl axum::serve::Listener for AdminListener {
     }
 }
 
-/// A connection that the listener can close. Dropping the listener does not close it, so an in-flight request still gets its response.
+/// A connection that the listener can close. Dropping the listener does not close it, so an
+/// in-flight request still gets its response.
 pub(super) struct ClosableConnection {
     stream: Option<Join<Reader, Writer>>,
     ended: Fuse<oneshot::Receiver<()>>,
@@ -70,18 +81,29 @@ impl ClosableConnection {
         if self.ended.poll_unpin(task) == Poll::Ready(Ok(())) {
             self.stream = None;
         }
-        self.stream.as_mut().map(Pin::new).ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
+        self.stream
+            .as_mut()
+            .map(Pin::new)
+            .ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
     }
 }
 
 impl AsyncRead for ClosableConnection {
-    fn poll_read(mut self: Pin<&mut Self>, task: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         self.stream(task)?.poll_read(task, into)
     }
 }
 
 impl AsyncWrite for ClosableConnection {
-    fn poll_write(mut self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.stream(task)?.poll_write(task, bytes)
     }
 

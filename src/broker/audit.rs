@@ -1,4 +1,5 @@
-//! Writes audit log lines to a file or a topic. A write with an unknown outcome is retried, so lines may be duplicated.
+//! Writes audit log lines to a file or a topic. A write with an unknown outcome is retried, so
+//! lines may be duplicated.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -8,22 +9,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::Config;
+use ottla_protocol::batch::check_client_header;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::{BatchBuilder, NewRecord};
+use ottla_replica::{AppendWaitResult, Replica};
+use ottla_rpc::calls;
+use ottla_security::Security;
+use ottla_server::Context;
+use ottla_server::configs::default_replication_factor;
+use ottla_state::metadata::names::{check_name, is_internal};
+use ottla_state::metadata::topics::{NewTopic, TopicDefaults};
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::error::BrokerError;
-use super::retry::LoggedReason;
-use crate::cluster::calls;
-use crate::config::Config;
-use crate::machine::controller::names::{check_name, is_internal};
-use crate::machine::controller::topics::{NewTopic, TopicDefaults};
-use crate::machine::controller::{ClusterMetadata, ClusterVersion};
-use crate::protocol::batch::check_client_header;
-use crate::protocol::compression::Compression;
-use crate::protocol::record::{BatchBuilder, NewRecord};
-use crate::replica::{Replica, AppendWaitResult};
-use crate::security::Security;
-use crate::server::Context;
-use crate::server::configs::default_replication_factor;
+use crate::error::BrokerError;
+use crate::retry::LoggedReason;
 
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
@@ -37,14 +38,19 @@ pub(super) enum AuditSink {
 }
 
 /// Validates the audit log destination like broker startup does, but without creating the file.
-pub(crate) fn check(config: &Config) -> Result<(), String> {
+pub fn check(config: &Config) -> Result<(), String> {
     match &config.audit.file {
         Some(path) if !path.exists() => {
-            let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            let directory = path
+                .parent()
+                .filter(|it| !it.as_os_str().is_empty())
+                .unwrap_or(Path::new("."));
             let may_create = rustix::fs::access(directory, rustix::fs::Access::WRITE_OK);
             may_create.map_err(|error| format!("audit.file: create {}: {error}", path.display()))
         }
-        _ => AuditSink::open(config).map(drop).map_err(|error| error.to_string()),
+        _ => AuditSink::open(config)
+            .map(drop)
+            .map_err(|error| error.to_string()),
     }
 }
 
@@ -66,7 +72,9 @@ impl AuditSink {
 
     /// Writes queued audit lines until the broker stops.
     pub(super) async fn run(self, context: Arc<Context>) {
-        let Some(audit) = &context.security.audit else { return };
+        let Some(audit) = &context.security.audit else {
+            return;
+        };
         let mut logged = LoggedReason::default();
         loop {
             let lines = audit.oldest().await;
@@ -82,7 +90,10 @@ impl AuditSink {
                 }
                 Err(why) => {
                     if logged.should_log(&why) {
-                        tracing::warn!(why, "failed to write audit lines; buffering them in memory");
+                        tracing::warn!(
+                            why,
+                            "failed to write audit lines; buffering them in memory"
+                        );
                     }
                     sleep(RETRY_BACKOFF).await;
                 }
@@ -101,20 +112,33 @@ pub(super) async fn drain(security: &Security) {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .mode(0o600)
+        .open(path)
 }
 
-/// Appends lines to the audit file. The file is reopened on every call, so that it can be rotated by renaming it.
+/// Appends lines to the audit file. The file is reopened on every call, so that it can be rotated
+/// by renaming it.
 async fn write_to_file(path: PathBuf, lines: Vec<String>) -> Result<(), String> {
     let append = move || {
         let mut file = open(&path)?;
         let before = file.metadata()?;
         // Truncate after a failed write, because a partial line would also corrupt the next line.
-        file.write_all((lines.join("\n") + "\n").as_bytes()).inspect_err(|_| drop(file.set_len(before.len())))?;
+        file.write_all((lines.join("\n") + "\n").as_bytes())
+            .inspect_err(|_| drop(file.set_len(before.len())))?;
         // Only regular files can be synced, not pipes or terminals.
-        if before.is_file() { file.sync_data() } else { Ok(()) }
+        if before.is_file() {
+            file.sync_data()
+        } else {
+            Ok(())
+        }
     };
-    tokio::task::spawn_blocking(append).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    tokio::task::spawn_blocking(append)
+        .await
+        .map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())
 }
 
 /// Appends lines to partition 0 of the audit topic, creating the topic if necessary.
@@ -122,23 +146,51 @@ async fn write_to_topic(context: &Context, name: &str, lines: &[String]) -> Resu
     if context.controller.topic_id(name).is_none() {
         create_audit_topic(context, name).await?;
     }
-    let id = context.controller.partition(name, 0).ok_or("the topic was deleted")?;
-    context.controller.wait_served(APPEND_TIMEOUT, || context.leader(id).is_some()).await;
+    let id = context
+        .controller
+        .partition(name, 0)
+        .ok_or("the topic was deleted")?;
+    context
+        .controller
+        .wait_served(APPEND_TIMEOUT, || context.leader(id).is_some())
+        .await;
     let (leader, _) = context.leader(id).ok_or("the topic has no leader")?;
 
     let (mut batch, timestamp) = (BatchBuilder::new(Compression::None), context.clock.now().0);
     for line in lines {
-        batch.push(&NewRecord { timestamp, value: Some(line.as_bytes()), ..NewRecord::default() });
+        batch.push(&NewRecord {
+            timestamp,
+            value: Some(line.as_bytes()),
+            ..NewRecord::default()
+        });
     }
 
-    let is_committed = match context.node.peers().link(leader).filter(|_| leader != context.broker) {
-        Some(_) if context.controller.read(ClusterMetadata::cluster_version) < ClusterVersion::SECURITY => {
-            return Err("the topic's leader is another broker, which accepts audit lines only after `ottla cluster upgrade`".to_owned());
+    let is_committed = match context
+        .node
+        .peers()
+        .link(leader)
+        .filter(|_| leader != context.broker)
+    {
+        Some(_)
+            if context.controller.read(ClusterMetadata::cluster_version)
+                < ClusterVersion::SECURITY =>
+        {
+            return Err(
+                "the topic's leader is another broker, which accepts audit lines only after \
+                 `ottla cluster upgrade`"
+                    .to_owned(),
+            );
         }
-        Some(link) => calls::append_audit(&link, id, batch.build()).await.map_err(|error| error.to_string())?,
+        Some(link) => calls::append_audit(&link, id, batch.build())
+            .await
+            .map_err(|error| error.to_string())?,
         None => append_local(context.replicas.get(id), batch.build()).await,
     };
-    if is_committed { Ok(()) } else { Err("the topic is not accepting writes, or is compacted".to_owned()) }
+    if is_committed {
+        Ok(())
+    } else {
+        Err("the topic is not accepting writes, or is compacted".to_owned())
+    }
 }
 
 async fn create_audit_topic(context: &Context, name: &str) -> Result<(), String> {
@@ -159,19 +211,40 @@ async fn create_audit_topic(context: &Context, name: &str) -> Result<(), String>
         if controller.topic(name).is_some() {
             return Ok((Vec::new(), ()));
         }
-        let replication_factor =
-            context.topics.replication_factor.unwrap_or_else(|| default_replication_factor(controller));
-        let defaults = TopicDefaults { partitions: 1, replication_factor };
-        let decided = controller.decide_create_topics(&topic, defaults, &|broker| alive.contains(&broker));
-        decided.into_iter().map(|made| made.map(|made| made.record)).collect::<Result<Vec<_>, _>>().map(|it| (it, ()))
+        let replication_factor = context
+            .topics
+            .replication_factor
+            .unwrap_or_else(|| default_replication_factor(controller));
+        let defaults = TopicDefaults {
+            partitions: 1,
+            replication_factor,
+        };
+        let decided =
+            controller.decide_create_topics(&topic, defaults, &|broker| alive.contains(&broker));
+        decided
+            .into_iter()
+            .map(|made| made.map(|made| made.record))
+            .collect::<Result<Vec<_>, _>>()
+            .map(|it| (it, ()))
     };
-    context.controller.change(decide).await.map_err(|error| format!("create the topic: {error}"))
+    context
+        .controller
+        .change(decide)
+        .await
+        .map_err(|error| format!("create the topic: {error}"))
 }
 
-/// Appends a batch of audit lines to a local replica and returns whether the batch was committed. Audit records have no keys, so compacted topics are rejected.
+/// Appends a batch of audit lines to a local replica and returns whether the batch was committed.
+/// Audit records have no keys, so compacted topics are rejected.
 pub(super) async fn append_local(replica: Option<Arc<Replica>>, batch: Bytes) -> bool {
     let replica = replica.filter(|replica| !replica.coordinates() && !replica.config().compact);
-    let (Some(replica), Ok(header)) = (replica, check_client_header(&batch)) else { return false };
-    let outcome = replica.append(batch, header).await.outcome(Some(Instant::now() + APPEND_TIMEOUT)).await;
+    let (Some(replica), Ok(header)) = (replica, check_client_header(&batch)) else {
+        return false;
+    };
+    let outcome = replica
+        .append(batch, header)
+        .await
+        .outcome(Some(Instant::now() + APPEND_TIMEOUT))
+        .await;
     matches!(outcome, AppendWaitResult::Outcome(Ok(_)))
 }

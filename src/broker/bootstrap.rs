@@ -1,29 +1,33 @@
-//! Bootstraps a new cluster or joins an existing one when the broker starts with an empty data directory.
+//! Bootstraps a new cluster or joins an existing one when the broker starts with an empty data
+//! directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::Lane;
+use ottla_rpc::bootstrap::{BootstrapStep, misdirected, step};
+use ottla_rpc::{Introduction, JoinOutcome, Peer, calls};
+use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
 use tokio::time::Instant;
 
-use super::env::Env;
-use super::error::BrokerError;
-use super::identity::{InitialIdentity, announce, directory};
-use super::membership::{SEED_POLL_INTERVAL, InterBrokerPort};
-use super::retry::WaitLogger;
-use crate::cluster::bootstrap::{BootstrapStep, misdirected, step};
-use crate::cluster::{Introduction, JoinOutcome, Peer, calls};
-use crate::log::disk::Lane;
-use crate::machine::controller::{DirectoryId, Endpoints, ClusterVersion};
-use crate::raft::blocking::on_disk;
+use crate::env::Env;
+use crate::error::BrokerError;
+use crate::identity::{InitialIdentity, announce, directory};
+use crate::registration::{InterBrokerPort, SEED_POLL_INTERVAL};
+use crate::retry::WaitLogger;
 
-/// How long a broker waits before bootstrapping a cluster. If it used to belong to a running cluster, this gives that cluster's brokers time to connect to it.
+/// How long a broker waits before bootstrapping a cluster. If it used to belong to a running
+/// cluster, this gives that cluster's brokers time to connect to it.
 const BOOTSTRAP_DELAY: Duration = Duration::from_millis(500);
-/// How long to delay bootstrapping while a seed's host name appears to resolve to the wrong broker. This is longer than a typical DNS update takes.
+/// How long to delay bootstrapping while a seed's host name appears to resolve to the wrong broker.
+/// This is longer than a typical DNS update takes.
 const STALE_NAME_WAIT: Duration = Duration::from_secs(60);
 
-/// Returns the identity for a new data directory (`is_new`), along with the peers discovered while joining. `ids` holds the randomly generated cluster id and directory id.
+/// Returns the identity for a new data directory (`is_new`), along with the peers discovered while
+/// joining. `ids` holds the randomly generated cluster id and directory id.
 pub(super) async fn find_cluster(
     env: &Env,
     port: Option<&InterBrokerPort>,
@@ -33,11 +37,16 @@ pub(super) async fn find_cluster(
     may_found: impl Fn(ClusterVersion) -> Result<(), BrokerError>,
 ) -> Result<(InitialIdentity, Vec<Peer>), BrokerError> {
     match port {
-        Some(port) if is_new => return bootstrap_or_join(env, port, &ids, endpoints, may_found).await,
+        Some(port) if is_new => {
+            return bootstrap_or_join(env, port, &ids, endpoints, may_found).await;
+        }
         None if is_new => may_found(ClusterVersion::NEWEST)?,
         _ => {}
     }
-    Ok((InitialIdentity::new_cluster(ids.0, ids.1, ClusterVersion::NEWEST), Vec::new()))
+    Ok((
+        InitialIdentity::new_cluster(ids.0, ids.1, ClusterVersion::NEWEST),
+        Vec::new(),
+    ))
 }
 
 /// Polls the seeds until this broker has bootstrapped or joined a cluster.
@@ -50,7 +59,9 @@ async fn bootstrap_or_join(
 ) -> Result<(InitialIdentity, Vec<Peer>), BrokerError> {
     let (disk, drawn) = (Arc::clone(&env.disk), drawn.clone());
     let directory_id = &on_disk(&env.disk, Lane::Read, move || announce(&disk, &drawn)).await??;
-    let me = port.handler.update_introduction(|me| me.directory = DirectoryId(directory(directory_id)));
+    let me = port
+        .handler
+        .update_introduction(|me| me.directory = DirectoryId(directory(directory_id)));
     let (mut waiting, opened, mut suspect_since) = (WaitLogger::default(), Instant::now(), None);
     loop {
         let answers = query_seeds(env, &me, &mut waiting).await;
@@ -61,23 +72,52 @@ async fn bootstrap_or_join(
         match step(&me, &answers).map_err(|trouble| BrokerError::Cluster(trouble.to_string()))? {
             BootstrapStep::Found if opened.elapsed() < BOOTSTRAP_DELAY => {}
             BootstrapStep::Found if called.is_some() => waiting.log_reason(&format!(
-                "not bootstrapping a new cluster, because brokers of cluster {} consider this broker a member: add one of them to cluster.seeds",
+                "not bootstrapping a new cluster, because brokers of cluster {} consider this \
+                 broker a member: add one of them to cluster.seeds",
                 called.unwrap_or_default()
             )),
-            BootstrapStep::Found if suspect_since.is_some_and(|since| since.elapsed() < STALE_NAME_WAIT) => waiting.log_reason(&format!(
-                "the seed {} resolves to a broker that advertises a different address; waiting up to a minute for DNS",
-                suspect.unwrap_or_default()
-            )),
+            BootstrapStep::Found
+                if suspect_since.is_some_and(|since| since.elapsed() < STALE_NAME_WAIT) =>
+            {
+                waiting.log_reason(&format!(
+                    "the seed {} resolves to a broker that advertises a different address; \
+                     waiting up to a minute for DNS",
+                    suspect.unwrap_or_default()
+                ))
+            }
             BootstrapStep::Found => {
-                let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, ClusterVersion::min);
+                let level = answers
+                    .values()
+                    .flatten()
+                    .map(|seed| seed.newest)
+                    .fold(me.newest, ClusterVersion::min);
                 may_found(level)?;
                 tracing::info!(cluster = cluster_id, "bootstrapped a new cluster");
-                return Ok((InitialIdentity::new_cluster(cluster_id.clone(), directory_id.clone(), level), Vec::new()));
+                return Ok((
+                    InitialIdentity::new_cluster(cluster_id.clone(), directory_id.clone(), level),
+                    Vec::new(),
+                ));
             }
-            BootstrapStep::Join { address, cluster_id } => match calls::join(&env.network, &address, &cluster_id, &me, endpoints).await {
-                Ok(JoinOutcome::In { cluster_id, controller, peers, level }) => {
+            BootstrapStep::Join {
+                address,
+                cluster_id,
+            } => match calls::join(&env.network, &address, &cluster_id, &me, endpoints).await {
+                Ok(JoinOutcome::In {
+                    cluster_id,
+                    controller,
+                    peers,
+                    level,
+                }) => {
                     tracing::info!(cluster = cluster_id, by = address, "joined a cluster");
-                    return Ok((InitialIdentity { cluster_id, directory_id: directory_id.clone(), controller, level }, peers));
+                    return Ok((
+                        InitialIdentity {
+                            cluster_id,
+                            directory_id: directory_id.clone(),
+                            controller,
+                            level,
+                        },
+                        peers,
+                    ));
                 }
                 Ok(JoinOutcome::Refused(why)) => return Err(BrokerError::Cluster(why)),
                 Ok(JoinOutcome::Unavailable(why)) => waiting.log_reason(&why),
@@ -89,8 +129,17 @@ async fn bootstrap_or_join(
     }
 }
 
-async fn query_seeds(env: &Env, me: &Introduction, waiting: &mut WaitLogger) -> BTreeMap<String, Option<Introduction>> {
-    let hellos = join_all(me.seeds.iter().map(|seed| calls::hello(&env.network, seed, me))).await;
+async fn query_seeds(
+    env: &Env,
+    me: &Introduction,
+    waiting: &mut WaitLogger,
+) -> BTreeMap<String, Option<Introduction>> {
+    let hellos = join_all(
+        me.seeds
+            .iter()
+            .map(|seed| calls::hello(&env.network, seed, me)),
+    )
+    .await;
     let answers = me.seeds.iter().zip(hellos).map(|(seed, hello)| {
         let hello = hello.inspect_err(|error| waiting.log_unreachable(seed, &error.to_string()));
         (seed.clone(), hello.ok().map(|hello| hello.me))

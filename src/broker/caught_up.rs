@@ -1,23 +1,26 @@
-//! Implements the `/caught-up` check: whether this broker has caught up since it started, so that a rolling restart can move on to the next broker.
+//! Implements the `/caught-up` check: whether this broker has caught up since it started, so that a
+//! rolling restart can move on to the next broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::ids::{Offset, PartitionId};
+use ottla_controller::ControllerHandle;
+use ottla_raft::Node;
+use ottla_replica::ReplicaSet;
+use ottla_state::metadata::PartitionScope;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::partitions::Partitions;
-use super::remote_offsets::RemoteOffsets;
-use crate::controller::ControllerHandle;
-use crate::ids::{Offset, PartitionId};
-use crate::machine::controller::PartitionScope;
-use crate::raft::Node;
-use crate::replica::ReplicaSet;
+use crate::partitions::Partitions;
+use crate::remote_offsets::RemoteOffsets;
 
-/// How long after startup leaderless and offline partitions fail the check. They cannot catch up, and a single such partition must not take every broker out of a load balancer.
+/// How long after startup leaderless and offline partitions fail the check. They cannot catch up,
+/// and a single such partition must not take every broker out of a load balancer.
 const UNAVAILABLE_GRACE_PERIOD: Duration = Duration::from_secs(60);
-/// How long a leader may still list a restarted replica as in sync. Used only for leaders that run an older version and do not report their offsets.
+/// How long a leader may still list a restarted replica as in sync. Used only for leaders that run
+/// an older version and do not report their offsets.
 const STALE_ISR_PERIOD: Duration = Duration::from_secs(3);
 
 pub(super) struct CatchUpCheck {
@@ -25,7 +28,9 @@ pub(super) struct CatchUpCheck {
     controller: Arc<ControllerHandle>,
     replicas: Arc<ReplicaSet>,
     started: Instant,
-    /// The partitions that have not been seen in sync yet, each with the first high watermark reported by its leader. Partitions are tracked individually because, under load, they may never all be in sync at the same moment.
+    /// The partitions that have not been seen in sync yet, each with the first high watermark
+    /// reported by its leader. Partitions are tracked individually because, under load, they may
+    /// never all be in sync at the same moment.
     pending: Mutex<BTreeMap<PartitionId, Option<Offset>>>,
 }
 
@@ -46,20 +51,33 @@ impl CatchUpCheck {
         }
     }
 
-    /// Checks whether all replicas have caught up. The error reports how many are still behind and names one of them.
+    /// Checks whether all replicas have caught up. The error reports how many are still behind and
+    /// names one of them.
     pub(super) async fn check(&self) -> Result<(), String> {
         let mut left = self.pending.lock().await;
-        // The ISR that a leader announces may predate a quick restart of this broker, so also compare offsets with the leader.
+        // The ISR that a leader announces may predate a quick restart of this broker, so also
+        // compare offsets with the leader.
         let mut leaders = RemoteOffsets::default();
-        leaders.track(&left.iter().filter(|(_, target)| target.is_none()).map(|(id, _)| *id).collect());
+        leaders.track(
+            &left
+                .iter()
+                .filter(|(_, target)| target.is_none())
+                .map(|(id, _)| *id)
+                .collect(),
+        );
         leaders.refresh(&self.node, &self.controller).await;
         left.retain(|id, target| {
             *target = target.or_else(|| Some(leaders.get(*id)?.end));
             !(self.is_in_sync(*id) && self.has_reached(*id, *target))
         });
 
-        let Some(first) = left.keys().next() else { return Ok(()) };
-        let name = self.controller.topic_name(first.topic).map(|topic| format!("{topic}-{}", first.partition.0));
+        let Some(first) = left.keys().next() else {
+            return Ok(());
+        };
+        let name = self
+            .controller
+            .topic_name(first.topic)
+            .map(|topic| format!("{topic}-{}", first.partition.0));
         Err(format!(
             "replicas not in sync yet: {}, including {}",
             left.len(),
@@ -68,7 +86,13 @@ impl CatchUpCheck {
     }
 
     fn has_reached(&self, id: PartitionId, target: Option<Offset>) -> bool {
-        let Some(replica) = self.replicas.get(id).filter(|replica| replica.term().is_none()) else { return true };
+        let Some(replica) = self
+            .replicas
+            .get(id)
+            .filter(|replica| replica.term().is_none())
+        else {
+            return true;
+        };
         match target {
             Some(target) => replica.log().state().log_end_offset >= target,
             None => self.started.elapsed() > STALE_ISR_PERIOD,
@@ -76,30 +100,44 @@ impl CatchUpCheck {
     }
 
     fn is_in_sync(&self, id: PartitionId) -> bool {
-        let (me, is_late) = (self.node.me(), self.started.elapsed() > UNAVAILABLE_GRACE_PERIOD);
+        let (me, is_late) = (
+            self.node.me(),
+            self.started.elapsed() > UNAVAILABLE_GRACE_PERIOD,
+        );
         if id == PartitionId::CONTROLLER {
             return self.has_controller_role(is_late);
         }
-        let is_assigned =
-            self.controller.read(|it| it.replicas(id).is_some_and(|all| all.iter().any(|it| it.broker == me)));
+        let is_assigned = self.controller.read(|it| {
+            it.replicas(id)
+                .is_some_and(|all| all.iter().any(|it| it.broker == me))
+        });
         if !is_assigned {
             return true;
         }
-        let (Some(replica), Some(_)) = (self.replicas.get(id), self.node.leader_for_clients(id)) else { return is_late };
+        let (Some(replica), Some(_)) = (self.replicas.get(id), self.node.leader_for_clients(id))
+        else {
+            return is_late;
+        };
 
         // A replica that replaces a lost one becomes a voter only after it has caught up.
-        let is_voter =
-            matches!(replica.group().members().voters.as_slice(), [voters] if voters.contains(&replica.group().me()));
-        is_voter && self.controller.read(|it| it.holders(id).contains(&me)) && !self.node.behind(id).contains(&me)
+        let is_voter = matches!(replica.group().members().voters.as_slice(), [voters] if voters.contains(&replica.group().me()));
+        is_voter
+            && self.controller.read(|it| it.holders(id).contains(&me))
+            && !self.node.behind(id).contains(&me)
     }
 
-    /// Returns whether this broker is a voter in the controller group, or is not expected to become one. Startup has already waited for the controller log to catch up.
+    /// Returns whether this broker is a voter in the controller group, or is not expected to become
+    /// one. Startup has already waited for the controller log to catch up.
     fn has_controller_role(&self, is_late: bool) -> bool {
         let group = self.controller.group();
         let members = group.members();
-        let [voters] = members.voters.as_slice() else { return false };
+        let [voters] = members.voters.as_slice() else {
+            return false;
+        };
         let replaces_voter = voters.iter().any(|voter| voter.broker == group.me().broker);
-        let brokers = self.controller.read(|controller| controller.brokers().count());
+        let brokers = self
+            .controller
+            .read(|controller| controller.brokers().count());
         let has_enough_voters = voters.len() >= 3 || brokers < 3 || is_late;
         voters.contains(&group.me()) || (!replaces_voter && has_enough_voters)
     }

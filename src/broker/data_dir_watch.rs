@@ -1,22 +1,25 @@
-//! Terminates the broker if its data directory disappears, because the volume was unmounted or the directory was deleted. Writes to the open files would still succeed, but the data would be lost.
+//! Terminates the broker if its data directory disappears, because the volume was unmounted or the
+//! directory was deleted. Writes to the open files would still succeed, but the data would be lost.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_flush::Flusher;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::{Disk, Lane};
+use ottla_log::journal::JOURNAL;
 use tokio::sync::watch;
 
-use super::tasks::stopped;
-use crate::log::disk::{Disk, Lane};
-use crate::log::journal::JOURNAL;
-use crate::raft::Flusher;
-use crate::raft::blocking::on_disk;
+use crate::tasks::stopped;
 
-/// How often the data directory is checked. Writes acknowledged between its removal and the detection are lost.
+/// How often the data directory is checked. Writes acknowledged between its removal and the
+/// detection are lost.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Watches the data directory until `stop` becomes true. A missing directory is handled like a disk failure.
+/// Watches the data directory until `stop` becomes true. A missing directory is handled like a disk
+/// failure.
 pub(super) async fn run(
     data_dir: PathBuf,
     disk: Arc<dyn Disk>,
@@ -33,7 +36,8 @@ pub(super) async fn run(
     }
 }
 
-/// Waits until the data directory disappears, and returns the reason. Two consecutive checks must fail, because a directory listing can miss a file that is being renamed.
+/// Waits until the data directory disappears, and returns the reason. Two consecutive checks must
+/// fail, because a directory listing can miss a file that is being renamed.
 async fn wait_until_missing(disk: &Arc<dyn Disk>) -> String {
     let mut was_missing = false;
     loop {
@@ -48,7 +52,8 @@ async fn wait_until_missing(disk: &Arc<dyn Disk>) -> String {
     }
 }
 
-/// Returns the reason if the data directory appears to be gone. Other I/O errors are left to the tasks that read and write files.
+/// Returns the reason if the data directory appears to be gone. Other I/O errors are left to the
+/// tasks that read and write files.
 fn missing_reason(disk: &dyn Disk) -> Option<String> {
     match disk.list("") {
         Ok(names) if names.iter().any(|entry| entry.name == JOURNAL) => None,

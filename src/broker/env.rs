@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clock::Clock;
-use crate::coordinator::CoordinatorFaultHook;
-use crate::flaws::Flaws;
-use crate::log::disk::Disk;
-use crate::log::wal;
-use crate::machine::groups::shard::GroupShard;
-use crate::net::Network;
-use crate::raft::FatalHook;
+use ottla_base::clock::Clock;
+use ottla_base::flaws::Flaws;
+use ottla_coordinator::CoordinatorFaultHook;
+use ottla_flush::FatalHook;
+use ottla_log::disk::Disk;
+use ottla_log::wal;
+use ottla_net::Network;
+use ottla_state::groups::shard::GroupShard;
 
 /// The external dependencies of a broker. Tests and the simulation replace them with fakes.
 #[derive(Clone)]
@@ -27,23 +27,27 @@ pub struct Env {
     pub boot_id: String,
     /// The hook that exits the process with code 74 after a failed sync.
     pub fatal: FatalHook,
-    /// The faults that a simulation injects between the group coordinators and their logs. `None` outside of simulations.
+    /// The faults that a simulation injects between the group coordinators and their logs. `None`
+    /// outside of simulations.
     pub tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
     /// The bugs planted by a simulation. Empty outside of simulations.
     pub flaws: Flaws,
 }
 
-/// Internal sizes and timeouts that are not configurable by operators. Tests reduce them so that rare events happen often.
+/// Internal sizes and timeouts that are not configurable by operators. Tests reduce them so that
+/// rare events happen often.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Tuning {
-    /// The size of each WAL file, capped at the default. 0 disables the WAL, so that each log syncs its own segments.
+    /// The size of each WAL file, capped at the default. 0 disables the WAL, so that each log syncs
+    /// its own segments.
     pub wal_file_bytes: u64,
     /// How long a partition must be idle before its Raft core hibernates.
     pub rest_after: Duration,
     /// The interval between compaction checks. Must not be 0.
     pub compaction_round: Duration,
-    /// How long a replica keeps its Raft log after compacting, for the benefit of replicas that have not compacted yet.
+    /// How long a replica keeps its Raft log after compacting, for the benefit of replicas that
+    /// have not compacted yet.
     pub cut_patience: Duration,
 }
 

@@ -1,9 +1,10 @@
 //! The error type for broker startup and shutdown.
 
-use super::identity::IdentityError;
-use crate::log::journal::JournalError;
-use crate::raft::StartError;
-use crate::raft::blocking::DiskStopped;
+use ottla_flush::blocking::DiskStopped;
+use ottla_log::journal::JournalError;
+use ottla_raft::StartError;
+
+use crate::identity::IdentityError;
 
 /// An error that prevents a broker from starting or from shutting down cleanly.
 #[derive(Debug, thiserror::Error)]

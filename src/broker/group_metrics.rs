@@ -1,33 +1,38 @@
 //! Collects consumer group metrics on each scrape of `/metrics`.
 //!
-//! Collection never blocks a coordinator or wakes a hibernating partition. Each coordinator counts its groups and members between two batches of requests. Offsets are read from the committed state. Lag is computed from the published high watermarks, which come from local replicas where possible and from other brokers otherwise.
+//! Collection never blocks a coordinator or wakes a hibernating partition. Each coordinator counts
+//! its groups and members between two batches of requests. Offsets are read from the committed
+//! state. Lag is computed from the published high watermarks, which come from local replicas where
+//! possible and from other brokers otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
+use ottla_controller::ControllerHandle;
+use ottla_coordinator::{GroupCoordinators, Work};
+use ottla_metrics::{GroupPosition, GroupStats, Metrics};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
+use ottla_raft::Node;
+use ottla_replica::ReplicaSet;
+use ottla_replica::watermarks::Watermarks;
+use ottla_state::groups::record::{CommittedOffset, Key, decode_key};
+use ottla_state::groups::shard::GroupShard;
+use ottla_state::groups::{classic, consumer};
+use ottla_state::last_values::LastValues;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
 
-use super::partitions::Partitions;
-use super::remote_offsets::RemoteOffsets;
-use crate::controller::ControllerHandle;
-use crate::coordinator::{GroupCoordinators, Work};
-use crate::ids::{PartitionId, PartitionIndex, TopicId};
-use crate::machine::groups::record::{CommittedOffset, Key, decode_key};
-use crate::machine::groups::shard::GroupShard;
-use crate::machine::groups::{classic, consumer};
-use crate::machine::last_values::LastValues;
-use crate::metrics::{GroupStats, GroupPosition, Metrics};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::raft::Node;
-use crate::replica::ReplicaSet;
-use crate::replica::watermarks::Watermarks;
+use crate::partitions::Partitions;
+use crate::remote_offsets::RemoteOffsets;
 
-/// The maximum number of (group, topic) pairs exported. The first pairs by name are chosen, so that the selection is stable.
+/// The maximum number of (group, topic) pairs exported. The first pairs by name are chosen, so that
+/// the selection is stable.
 const MAX_EXPORTED_PAIRS: usize = 1000;
-/// Groups with longer names are not exported, because every series repeats the name. Client names have the same limit.
+/// Groups with longer names are not exported, because every series repeats the name. Client names
+/// have the same limit.
 const NAME_BYTES_MAX: usize = 255;
 /// The number of keys read each time the coordinator's state is locked.
 const KEYS_PER_STEP: usize = 1024;
@@ -42,7 +47,8 @@ const STATES: [&str; 6] = [
     consumer::State::Assigning.name(),
     consumer::State::Reconciling.name(),
 ];
-/// How long to wait for a coordinator to count its groups. On timeout, its previous counts are exported.
+/// How long to wait for a coordinator to count its groups. On timeout, its previous counts are
+/// exported.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Collects the consumer group metrics.
@@ -53,7 +59,8 @@ pub(super) struct GroupMetricsCollector {
     pub(super) metrics: Arc<Metrics>,
     node: Arc<Node>,
     remote: Mutex<RemoteOffsets>,
-    /// The previous counts of each coordinator. The lock also serializes concurrent scrapes, so that only one offset scan runs at a time.
+    /// The previous counts of each coordinator. The lock also serializes concurrent scrapes, so
+    /// that only one offset scan runs at a time.
     pub(super) last: Mutex<BTreeMap<PartitionId, GroupCounts>>,
 }
 
@@ -75,10 +82,17 @@ impl GroupMetricsCollector {
         let mut census = BTreeMap::new();
         for id in self.coordinators.ids() {
             let counted = GroupCounts::query(&self.coordinators, id).await;
-            census.extend(counted.or_else(|| last.remove(&id)).map(|counted| (id, counted)));
+            census.extend(
+                counted
+                    .or_else(|| last.remove(&id))
+                    .map(|counted| (id, counted)),
+            );
         }
         let states = STATES.map(|name| (name.to_owned(), 0)).into();
-        let mut figures = GroupStats { states, ..self.positions().await };
+        let mut figures = GroupStats {
+            states,
+            ..self.positions().await
+        };
         for (state, count) in census.values().flat_map(|census| &census.states) {
             *figures.states.entry((*state).to_owned()).or_default() += count;
         }
@@ -87,7 +101,8 @@ impl GroupMetricsCollector {
         self.metrics.show_groups(figures);
     }
 
-    /// Returns the committed offsets and lag of all groups. The state and member counts are left empty.
+    /// Returns the committed offsets and lag of all groups. The state and member counts are left
+    /// empty.
     pub(super) async fn positions(&self) -> GroupStats {
         let mut remote = self.remote.lock().await;
         remote.refresh(&self.node, &self.controller).await;
@@ -99,17 +114,24 @@ impl GroupMetricsCollector {
         self.scan_offsets(&remote).await.0
     }
 
-    /// Returns whether the local replica has an up-to-date high watermark, that is, it is neither lagging nor being rebuilt.
+    /// Returns whether the local replica has an up-to-date high watermark, that is, it is neither
+    /// lagging nor being rebuilt.
     fn is_in_sync(&self, id: PartitionId) -> bool {
         let me = self.node.me();
-        !self.node.behind(id).contains(&me) && self.controller.read(|controller| controller.holders(id).contains(&me))
+        !self.node.behind(id).contains(&me)
+            && self
+                .controller
+                .read(|controller| controller.holders(id).contains(&me))
     }
 
-    /// Scans all committed offsets. Returns the group positions, and the partitions whose high watermarks must be fetched from other brokers.
+    /// Scans all committed offsets. Returns the group positions, and the partitions whose high
+    /// watermarks must be fetched from other brokers.
     async fn scan_offsets(&self, remote: &RemoteOffsets) -> (GroupStats, BTreeSet<PartitionId>) {
         let (mut walk, mut needed) = (OffsetScan::new(MAX_EXPORTED_PAIRS), BTreeSet::new());
         for id in self.coordinators.ids() {
-            let Some(replica) = self.replicas.get(id) else { continue };
+            let Some(replica) = self.replicas.get(id) else {
+                continue;
+            };
             walk.begin();
             let mut marks = |id| {
                 let local = self.replicas.get(id).map(|replica| replica.watermarks());
@@ -122,7 +144,10 @@ impl GroupMetricsCollector {
                     high_watermark: it.end,
                     ..Default::default()
                 });
-                of_peer.into_iter().chain(local).max_by_key(|marks| marks.high_watermark)
+                of_peer
+                    .into_iter()
+                    .chain(local)
+                    .max_by_key(|marks| marks.high_watermark)
             };
             let topic = |name: &str| self.controller.topic_id(name);
             let mut goes_on = true;
@@ -130,7 +155,9 @@ impl GroupMetricsCollector {
                 let machine = replica.machine();
                 goes_on = {
                     let machine = machine.lock();
-                    machine.values().is_some_and(|values| walk.scan_next(values, KEYS_PER_STEP, topic, &mut marks))
+                    machine.values().is_some_and(|values| {
+                        walk.scan_next(values, KEYS_PER_STEP, topic, &mut marks)
+                    })
                 };
                 tokio::task::yield_now().await;
             }
@@ -147,7 +174,8 @@ pub(super) struct GroupCounts {
 }
 
 impl GroupCounts {
-    /// Requests the group counts from a coordinator. Returns `None` if the coordinator has stopped or does not respond in time.
+    /// Requests the group counts from a coordinator. Returns `None` if the coordinator has stopped
+    /// or does not respond in time.
     async fn query(coordinators: &GroupCoordinators, id: PartitionId) -> Option<Self> {
         let (tell, told) = oneshot::channel();
         let work: Work<GroupShard> = Box::new(move |turn, ticket| {
@@ -156,7 +184,8 @@ impl GroupCounts {
             turn.out.respond(ticket, ErrorCode::NONE);
         });
         let asked = async {
-            // Ignore the result: the counts are useful even if the coordinator fails to commit its current batch.
+            // Ignore the result: the counts are useful even if the coordinator fails to commit its
+            // current batch.
             drop(coordinators.call(id, false, work).await);
             told.await.ok()
         };
@@ -196,7 +225,13 @@ struct GroupTopicTotals {
 
 impl OffsetScan {
     fn new(shown_max: usize) -> Self {
-        Self { shown_max, shown: BTreeMap::new(), left_out: 0, at: None, pair: None }
+        Self {
+            shown_max,
+            shown: BTreeMap::new(),
+            left_out: 0,
+            at: None,
+            pair: None,
+        }
     }
 
     /// Resets the scan position before scanning the next coordinator.
@@ -220,14 +255,26 @@ impl OffsetScan {
                 break;
             }
             last = Some(key);
-            let Some((prefix, partition)) = key.split_last_chunk::<4>() else { continue };
-            if self.pair.as_ref().is_none_or(|pair| *pair.prefix != *prefix) {
+            let Some((prefix, partition)) = key.split_last_chunk::<4>() else {
+                continue;
+            };
+            if self
+                .pair
+                .as_ref()
+                .is_none_or(|pair| *pair.prefix != *prefix)
+            {
                 self.end_pair();
-                let Ok(Key::Offset(of)) = decode_key(key) else { continue };
+                let Ok(Key::Offset(of)) = decode_key(key) else {
+                    continue;
+                };
                 self.pair = Some(self.pair(prefix, of.group, of.topic, &topic));
             }
             let pair = self.pair.as_mut().expect("the pair was set above");
-            pair.add(PartitionIndex(i32::from_be_bytes(*partition)), value, &mut marks);
+            pair.add(
+                PartitionIndex(i32::from_be_bytes(*partition)),
+                value,
+                &mut marks,
+            );
         }
         self.at = last.map(Into::into);
         if self.at.is_none() {
@@ -236,21 +283,42 @@ impl OffsetScan {
         self.at.is_some()
     }
 
-    fn pair(&mut self, prefix: &[u8], group: Text, topic: Text, id: impl Fn(&str) -> Option<TopicId>) -> GroupTopicTotals {
+    fn pair(
+        &mut self,
+        prefix: &[u8],
+        group: Text,
+        topic: Text,
+        id: impl Fn(&str) -> Option<TopicId>,
+    ) -> GroupTopicTotals {
         let id = id(&topic);
         let names = (group, topic);
         let is_full = self.shown.len() >= self.shown_max;
-        let is_past = is_full && self.shown.last_key_value().is_none_or(|(last, _)| *last < names);
+        let is_past = is_full
+            && self
+                .shown
+                .last_key_value()
+                .is_none_or(|(last, _)| *last < names);
         // Skip deleted topics without counting them as omitted, because their offsets expire soon.
         let fits = id.is_some() && !is_past && names.0.len() <= NAME_BYTES_MAX;
         self.left_out += u64::from(id.is_some() && !fits);
         let shown = id.filter(|_| fits).map(|id| (names.0, names.1, id));
-        GroupTopicTotals { prefix: prefix.into(), shown, position: GroupPosition::default() }
+        GroupTopicTotals {
+            prefix: prefix.into(),
+            shown,
+            position: GroupPosition::default(),
+        }
     }
 
     /// Finishes the current (group, topic) pair and stores its totals.
     fn end_pair(&mut self) {
-        let Some(GroupTopicTotals { shown: Some((group, topic, _)), position, .. }) = self.pair.take() else { return };
+        let Some(GroupTopicTotals {
+            shown: Some((group, topic, _)),
+            position,
+            ..
+        }) = self.pair.take()
+        else {
+            return;
+        };
         if position.partitions == 0 {
             return;
         }
@@ -262,9 +330,15 @@ impl OffsetScan {
     }
 
     fn figures(self) -> GroupStats {
-        let named = |((group, topic), position): ((Text, Text), _)| ((group.to_string(), topic.to_string()), position);
+        let named = |((group, topic), position): ((Text, Text), _)| {
+            ((group.to_string(), topic.to_string()), position)
+        };
         let positions = self.shown.into_iter().map(named).collect();
-        GroupStats { positions, left_out: self.left_out, ..Default::default() }
+        GroupStats {
+            positions,
+            left_out: self.left_out,
+            ..Default::default()
+        }
     }
 }
 
@@ -275,14 +349,20 @@ impl GroupTopicTotals {
         value: &[u8],
         mut marks: impl FnMut(PartitionId) -> Option<Watermarks>,
     ) {
-        let Some((_, _, topic)) = self.shown else { return };
-        let Ok(committed) = CommittedOffset::decode(value) else { return };
+        let Some((_, _, topic)) = self.shown else {
+            return;
+        };
+        let Ok(committed) = CommittedOffset::decode(value) else {
+            return;
+        };
         // Skip offsets committed for a deleted topic that had the same name.
         if committed.topic.is_some_and(|of| of != topic) {
             return;
         }
-        let (Ok(offset), Some(marks)) = (u64::try_from(committed.offset.0), marks(PartitionId { topic, partition }))
-        else {
+        let (Ok(offset), Some(marks)) = (
+            u64::try_from(committed.offset.0),
+            marks(PartitionId { topic, partition }),
+        ) else {
             return;
         };
         let from = committed.offset.max(marks.log_start);
@@ -297,13 +377,21 @@ impl GroupTopicTotals {
 
 #[cfg(test)]
 mod tests {
+    use ottla_base::ids::{Offset, Timestamp};
+    use ottla_state::groups::record::{group_key, offset_key};
+
     use super::*;
-    use crate::ids::{Offset, Timestamp};
-    use crate::machine::groups::record::{group_key, offset_key};
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
-    fn put(values: &mut LastValues, group: &str, topic: &str, partition: i32, offset: i64, of: Option<TopicId>) {
+    fn put(
+        values: &mut LastValues,
+        group: &str,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+        of: Option<TopicId>,
+    ) {
         let committed = CommittedOffset {
             offset: Offset(offset),
             leader_epoch: -1,
@@ -316,9 +404,14 @@ mod tests {
         values.put(&key, Some(&committed.encode()));
     }
 
-    /// Returns watermarks for offsets 100 to 1000 for every partition except 9, which has no local replica.
+    /// Returns watermarks for offsets 100 to 1000 for every partition except 9, which has no local
+    /// replica.
     fn marks(id: PartitionId) -> Option<Watermarks> {
-        let marks = Watermarks { high_watermark: Offset(1000), log_start: Offset(100), ..Default::default() };
+        let marks = Watermarks {
+            high_watermark: Offset(1000),
+            log_start: Offset(100),
+            ..Default::default()
+        };
         (id.topic == TOPIC && id.partition.0 != 9).then_some(marks)
     }
 
@@ -326,13 +419,22 @@ mod tests {
         let mut walk = OffsetScan::new(shown_max);
         for values in coordinators {
             walk.begin();
-            while walk.scan_next(values, keys_max, |topic| (topic != "gone").then_some(TOPIC), marks) {}
+            while walk.scan_next(
+                values,
+                keys_max,
+                |topic| (topic != "gone").then_some(TOPIC),
+                marks,
+            ) {}
         }
         walk.figures()
     }
 
     fn shown(figures: &GroupStats) -> Vec<(&str, &str)> {
-        figures.positions.keys().map(|(group, topic)| (group.as_str(), topic.as_str())).collect()
+        figures
+            .positions
+            .keys()
+            .map(|(group, topic)| (group.as_str(), topic.as_str()))
+            .collect()
     }
 
     #[test]
@@ -340,11 +442,13 @@ mod tests {
         let mut values = LastValues::default();
         put(&mut values, "readers", "a", 0, 400, Some(TOPIC));
         put(&mut values, "readers", "a", 1, 990, None);
-        // Offsets below the log start offset, past the end of a truncated log, and for a partition without a local replica.
+        // Offsets below the log start offset, past the end of a truncated log, and for a partition
+        // without a local replica.
         put(&mut values, "readers", "b", 0, 30, Some(TOPIC));
         put(&mut values, "readers", "b", 1, 1_000_000, Some(TOPIC));
         put(&mut values, "readers", "b", 9, 7, Some(TOPIC));
-        // An offset of -1, an offset for an earlier topic with the same name, and an offset for a deleted topic.
+        // An offset of -1, an offset for an earlier topic with the same name, and an offset for a
+        // deleted topic.
         put(&mut values, "idle", "a", 0, -1, Some(TOPIC));
         put(&mut values, "idle", "b", 0, 5, Some(TopicId([2; 16])));
         put(&mut values, "idle", "gone", 0, 5, None);
@@ -352,10 +456,30 @@ mod tests {
         values.put(b"", Some(b"an unknown kind of record"));
         for keys_max in [1, 2, 3, 100] {
             let figures = walk(&[&values], 10, keys_max);
-            assert_eq!(shown(&figures), [("readers", "a"), ("readers", "b")], "{keys_max} at once");
+            assert_eq!(
+                shown(&figures),
+                [("readers", "a"), ("readers", "b")],
+                "{keys_max} at once"
+            );
             let of = |topic: &str| figures.positions[&("readers".to_owned(), topic.to_owned())];
-            assert_eq!(of("a"), GroupPosition { partitions: 2, committed: 1390, lag: 610, lag_max: 600 });
-            assert_eq!(of("b"), GroupPosition { partitions: 2, committed: 1_000_030, lag: 900, lag_max: 900 });
+            assert_eq!(
+                of("a"),
+                GroupPosition {
+                    partitions: 2,
+                    committed: 1390,
+                    lag: 610,
+                    lag_max: 600
+                }
+            );
+            assert_eq!(
+                of("b"),
+                GroupPosition {
+                    partitions: 2,
+                    committed: 1_000_030,
+                    lag: 900,
+                    lag_max: 900
+                }
+            );
             assert_eq!(figures.left_out, 0);
         }
     }
@@ -363,7 +487,10 @@ mod tests {
     #[test]
     fn the_first_by_name_are_shown_wherever_they_are_and_the_others_counted() {
         let (mut one, mut two) = (LastValues::default(), LastValues::default());
-        for (number, name) in ["zebra", "a", "mm", "bb", "long name"].into_iter().enumerate() {
+        for (number, name) in ["zebra", "a", "mm", "bb", "long name"]
+            .into_iter()
+            .enumerate()
+        {
             let values = if number % 2 == 0 { &mut one } else { &mut two };
             put(values, name, "t", 0, 500, None);
             put(values, name, "u", 0, 500, None);
@@ -371,7 +498,10 @@ mod tests {
         put(&mut one, &"a".repeat(256), "t", 0, 500, None);
         put(&mut two, &"b".repeat(255), "t", 0, 500, None);
         for (shown_max, count) in [(3, 3), (11, 11), (100, 11)] {
-            let (figures, turned) = (walk(&[&one, &two], shown_max, 2), walk(&[&two, &one], shown_max, 3));
+            let (figures, turned) = (
+                walk(&[&one, &two], shown_max, 2),
+                walk(&[&two, &one], shown_max, 3),
+            );
             assert_eq!(figures, turned, "the order of coordinators does not matter");
             assert_eq!(figures.positions.len(), count);
             assert_eq!(figures.left_out, 12 - u64::try_from(count).unwrap());

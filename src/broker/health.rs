@@ -4,29 +4,32 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_base::clock::Clock;
+use ottla_base::ids::{PartitionId, PartitionIndex, ReplicaId};
+use ottla_config::Config;
+use ottla_controller::ControllerHandle;
+use ottla_flush::Flusher;
+use ottla_http::admin;
+use ottla_http::admin::{Console, Health};
+use ottla_net::BoxFuture;
+use ottla_raft::Node;
+use ottla_raft::liveness::SUSPECT_AFTER;
+use ottla_security::Security;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::admin_listener::AdminListener;
-use super::caught_up::CatchUpCheck;
-use super::cluster_metrics::ClusterMetricsCollector;
-use super::error::BrokerError;
-use super::group_metrics::GroupMetricsCollector;
-use super::history;
-use super::partitions::Partitions;
-use super::resource_metrics::ResourceMetricsCollector;
-use super::transaction_metrics::TransactionMetricsCollector;
-use crate::admin::{self, Console, Health};
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::controller::ControllerHandle;
-use crate::ids::{PartitionId, PartitionIndex, ReplicaId};
-use crate::net::BoxFuture;
-use crate::raft::liveness::SUSPECT_AFTER;
-use crate::raft::{Flusher, Node};
-use crate::security::Security;
+use crate::admin_listener::AdminListener;
+use crate::caught_up::CatchUpCheck;
+use crate::cluster_metrics::ClusterMetricsCollector;
+use crate::error::BrokerError;
+use crate::group_metrics::GroupMetricsCollector;
+use crate::history;
+use crate::partitions::Partitions;
+use crate::resource_metrics::ResourceMetricsCollector;
+use crate::transaction_metrics::TransactionMetricsCollector;
 
-/// How long a starting broker waits to learn the partition leaders. This is longer than an election takes.
+/// How long a starting broker waits to learn the partition leaders. This is longer than an election
+/// takes.
 const LEADER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -53,7 +56,11 @@ impl Health for HealthProbe {
 
     fn ready(&self) -> Result<(), String> {
         self.healthy()?;
-        if *self.stopping.borrow() { Err("the broker is stopping".to_owned()) } else { Ok(()) }
+        if *self.stopping.borrow() {
+            Err("the broker is stopping".to_owned())
+        } else {
+            Ok(())
+        }
     }
 
     fn caught_up(&self) -> BoxFuture<'_, Result<(), String>> {
@@ -81,8 +88,19 @@ impl Health for HealthProbe {
 }
 
 impl HealthProbe {
-    fn new(partitions: &Partitions, security: &Arc<Security>, stopping: watch::Receiver<bool>) -> Self {
-        let Partitions { node, controller, replicas, metrics, flusher, .. } = partitions;
+    fn new(
+        partitions: &Partitions,
+        security: &Arc<Security>,
+        stopping: watch::Receiver<bool>,
+    ) -> Self {
+        let Partitions {
+            node,
+            controller,
+            replicas,
+            metrics,
+            flusher,
+            ..
+        } = partitions;
         let cluster = ClusterMetricsCollector {
             node: Arc::clone(node),
             controller: Arc::clone(controller),
@@ -118,7 +136,8 @@ pub(super) struct AdminPort {
     pub(super) console: Arc<OnceLock<Console>>,
 }
 
-/// Starts the OTLP exporter and the admin port, if they are configured. With an admin port, also starts sampling the metrics history that the console displays.
+/// Starts the OTLP exporter and the admin port, if they are configured. With an admin port, also
+/// starts sampling the metrics history that the console displays.
 pub(super) async fn start_admin(
     config: &Config,
     clock: &Arc<dyn Clock>,
@@ -128,41 +147,67 @@ pub(super) async fn start_admin(
 ) -> Result<Option<AdminPort>, BrokerError> {
     partitions.metrics.history().begin(clock.now().0);
     let probe = Arc::new(HealthProbe::new(partitions, security, stopping.clone()));
-    super::otlp::start(config, security, partitions, Arc::<HealthProbe>::clone(&probe), stopping.clone());
+    crate::otlp::start(
+        config,
+        security,
+        partitions,
+        Arc::<HealthProbe>::clone(&probe),
+        stopping.clone(),
+    );
 
-    let Some(address) = &config.admin.listen else { return Ok(None) };
+    let Some(address) = &config.admin.listen else {
+        return Ok(None);
+    };
     let address = address.to_string();
-    let listener = security.admin_network.listen(&address).await.map_err(|source| BrokerError::Listen {
-        address,
-        what: "metrics and health checks",
-        source,
-    })?;
+    let listener = security
+        .admin_network
+        .listen(&address)
+        .await
+        .map_err(|source| BrokerError::Listen {
+            address,
+            what: "metrics and health checks",
+            source,
+        })?;
     let bound = listener.local_addr();
     let is_local = !listener.is_public() && bound.ip().to_canonical().is_loopback();
-    let port = AdminPort { address: bound, is_local, console: Arc::clone(&probe.console) };
+    let port = AdminPort {
+        address: bound,
+        is_local,
+        console: Arc::clone(&probe.console),
+    };
 
-    partitions.tasks.spawn(history::record_samples(GroupMetricsCollector::of(partitions), Arc::clone(clock)));
+    partitions.tasks.spawn(history::record_samples(
+        GroupMetricsCollector::of(partitions),
+        Arc::clone(clock),
+    ));
     let metrics = Arc::clone(&partitions.metrics);
     let mut stop = stopping;
     let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
     partitions.tasks.spawn(async move {
-        if let Err(error) = admin::serve(AdminListener::new(listener), metrics, probe, stopped).await {
+        if let Err(error) =
+            admin::serve(AdminListener::new(listener), metrics, probe, stopped).await
+        {
             tracing::error!(%error, "the admin port has stopped");
         }
     });
     Ok(Some(port))
 }
 
-/// Waits until this broker knows the leader of every partition that has a live replica. Gives up after one second, because some partitions may be leaderless.
+/// Waits until this broker knows the leader of every partition that has a live replica. Gives up
+/// after one second, because some partitions may be leaderless.
 ///
-/// A client that connected earlier would see leaderless partitions and back off for a second. A client whose connection is refused tries another broker instead.
+/// A client that connected earlier would see leaderless partitions and back off for a second. A
+/// client whose connection is refused tries another broker instead.
 pub(super) async fn wait_for_leaders(node: &Node, controller: &ControllerHandle) {
     let lives = |replica: &ReplicaId| !node.is_silent_for(replica.broker, SUSPECT_AFTER);
     let knows = || {
         controller.read(|controller| {
             controller.topics().all(|topic| {
                 (0..).zip(&topic.partitions).all(|(at, replicas)| {
-                    let id = PartitionId { topic: topic.id, partition: PartitionIndex(at) };
+                    let id = PartitionId {
+                        topic: topic.id,
+                        partition: PartitionIndex(at),
+                    };
                     node.leader_for_clients(id).is_some() || !replicas.iter().any(lives)
                 })
             })

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::clock::Clock;
 use tokio::time::{Instant, sleep};
 
-use super::group_metrics::GroupMetricsCollector;
-use crate::clock::Clock;
+use crate::group_metrics::GroupMetricsCollector;
 
 const RATE_SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 const LAG_SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
-/// Computing lag is slow with very many committed offsets, so the delay until the next sample is this multiple of the time the last one took.
+/// Computing lag is slow with very many committed offsets, so the delay until the next sample is
+/// this multiple of the time the last one took.
 const LAG_BACKOFF_FACTOR: u32 = 200;
 
 /// Records samples periodically until the future is dropped.
@@ -19,7 +20,10 @@ pub(super) async fn record_samples(groups: GroupMetricsCollector, clock: Arc<dyn
     let rates = async {
         let mut last = Instant::now();
         loop {
-            metrics.note_rates(clock.now().0, std::mem::replace(&mut last, Instant::now()).elapsed());
+            metrics.note_rates(
+                clock.now().0,
+                std::mem::replace(&mut last, Instant::now()).elapsed(),
+            );
             sleep(RATE_SAMPLE_INTERVAL).await;
         }
     };
@@ -30,7 +34,9 @@ pub(super) async fn record_samples(groups: GroupMetricsCollector, clock: Arc<dyn
             let began = Instant::now();
             let figures = groups.positions().await;
             metrics.history().note_lags(clock.now().0, &figures);
-            rest = LAG_SAMPLE_INTERVAL.max(began.elapsed() * LAG_BACKOFF_FACTOR).min(10 * LAG_SAMPLE_INTERVAL);
+            rest = LAG_SAMPLE_INTERVAL
+                .max(began.elapsed() * LAG_BACKOFF_FACTOR)
+                .min(10 * LAG_SAMPLE_INTERVAL);
         }
     };
     futures::future::join::<_, _>(rates, lags).await;

@@ -1,29 +1,38 @@
 //! Manages the files that identify a data directory and record how the broker's last run ended.
 //!
-//! `identity.toml` is written when a broker first uses the directory, and rewritten whenever the format version changes. `life.toml` is replaced at every startup and shutdown. It records the kernel's boot id and whether the broker shut down cleanly. A directory that contains `topics/` or a journal but no identity is never reinitialized: files have been lost, and starting over would lose the remaining data.
+//! `identity.toml` is written when a broker first uses the directory, and rewritten whenever the
+//! format version changes. `life.toml` is replaced at every startup and shutdown. It records the
+//! kernel's boot id and whether the broker shut down cleanly. A directory that contains `topics/`
+//! or a journal but no identity is never reinitialized: files have been lost, and starting over
+//! would lose the remaining data.
 //!
-//! A failed disk may not accept any more writes. A running broker therefore keeps a synced failure record next to `life.toml`, so that recording a failure only takes a rename. If the machine has not rebooted, the next start sees the rename even if it never reached the device. After a reboot, the page cache is considered lost anyway.
+//! A failed disk may not accept any more writes. A running broker therefore keeps a synced failure
+//! record next to `life.toml`, so that recording a failure only takes a rename. If the machine has
+//! not rebooted, the next start sees the rename even if it never reached the device. After a
+//! reboot, the page cache is considered lost anyway.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_base::ids::{BASE64_URL, BrokerId, Incarnation};
+use ottla_base::sync::{Mutex, order};
+use ottla_log::disk::{Disk, Open};
+use ottla_state::metadata::ClusterVersion;
+use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{BASE64_URL, BrokerId, Incarnation};
-use crate::log::disk::{Disk, Open};
-use crate::machine::controller::ClusterVersion;
-use crate::machine::controller::brokers::BOOTSTRAP_INCARNATION;
-use crate::sync::{Mutex, order};
-
-/// The newest data directory format that this binary can read and write. The format version is the highest cluster version whose data the directory may contain.
+/// The newest data directory format that this binary can read and write. The format version is the
+/// highest cluster version whose data the directory may contain.
 pub const FORMAT_VERSION: u32 = ClusterVersion::NEWEST.0;
-/// Added to the stored format version while the WAL may contain records. Releases without a WAL then refuse to start, instead of discarding acknowledged writes.
+/// Added to the stored format version while the WAL may contain records. Releases without a WAL
+/// then refuse to start, instead of discarding acknowledged writes.
 const WITH_WAL: u32 = 1000;
 
 /// The advice printed when `identity.toml` is missing or corrupt.
-const RESTORE_ADVICE: &str = "restore it from a backup; no other file identifies this broker. Unless the last shutdown was \
-    clean, add 1000 to format_version if it is below 1000, so that the write-ahead log is replayed";
+const RESTORE_ADVICE: &str = "restore it from a backup; no other file identifies this broker. \
+                              Unless the last shutdown was clean, add 1000 to format_version if \
+                              it is below 1000, so that the write-ahead log is replayed";
 
 /// The maximum size of the files that this module reads.
 const FILE_BYTES_MAX: usize = 64 << 10;
@@ -41,7 +50,8 @@ pub enum IdentityError {
     InUse,
     /// The directory was written by a newer version of Ottla.
     #[error(
-        "the data directory has format {found}; this binary supports formats up to {FORMAT_VERSION}: use a newer ottla"
+        "the data directory has format {found}; this binary supports formats up to \
+         {FORMAT_VERSION}: use a newer ottla"
     )]
     TooNew {
         /// The format version of the directory.
@@ -65,7 +75,8 @@ pub enum IdentityError {
     },
     /// The directory contains data but no identity file.
     #[error(
-        "the data directory contains {what} but no {IDENTITY}: refusing to reinitialize a corrupt directory; run `ottla repair`"
+        "the data directory contains {what} but no {IDENTITY}: refusing to reinitialize a corrupt \
+         directory; run `ottla repair`"
     )]
     Lost {
         /// A description of the data that was found.
@@ -105,7 +116,8 @@ pub struct Identity {
     pub broker_id: i32,
     /// The unique id of this directory, used to detect a copied or replaced disk.
     pub directory_id: String,
-    /// The incarnation of this broker's controller replica. It is 1 on the broker that bootstrapped the cluster.
+    /// The incarnation of this broker's controller replica. It is 1 on the broker that bootstrapped
+    /// the cluster.
     #[serde(default = "founder")]
     pub controller_incarnation: u64,
 }
@@ -128,7 +140,10 @@ pub fn directory(id: &str) -> [u8; 16] {
     let mut bits = 0u128;
     for character in id.bytes() {
         let letter = BASE64_URL.iter().position(|it| *it == character);
-        bits = (bits << 6) | u128::from(letter.map_or(0, |at| u8::try_from(at).expect("a base64 digit fits in u8")));
+        bits = (bits << 6)
+            | u128::from(
+                letter.map_or(0, |at| u8::try_from(at).expect("a base64 digit fits in u8")),
+            );
     }
     bits.to_be_bytes()
 }
@@ -147,9 +162,19 @@ pub struct InitialIdentity {
 }
 
 impl InitialIdentity {
-    /// Returns the identity for the broker that bootstraps a cluster. `level` is the highest cluster version that all seeds support.
-    pub(super) const fn new_cluster(cluster_id: String, directory_id: String, level: ClusterVersion) -> Self {
-        Self { cluster_id, directory_id, controller: BOOTSTRAP_INCARNATION, level }
+    /// Returns the identity for the broker that bootstraps a cluster. `level` is the highest
+    /// cluster version that all seeds support.
+    pub(super) const fn new_cluster(
+        cluster_id: String,
+        directory_id: String,
+        level: ClusterVersion,
+    ) -> Self {
+        Self {
+            cluster_id,
+            directory_id,
+            controller: BOOTSTRAP_INCARNATION,
+            level,
+        }
     }
 }
 
@@ -170,7 +195,8 @@ pub enum RunState {
 pub struct LastRun {
     /// The state in which the run was last recorded.
     pub state: RunState,
-    /// The kernel's boot id during the run. If the machine has rebooted since, unsynced writes are lost.
+    /// The kernel's boot id during the run. If the machine has rebooted since, unsynced writes are
+    /// lost.
     pub boot_id: String,
 }
 
@@ -196,10 +222,11 @@ pub struct DataDir {
 /// The state of the pre-written record that marks the current run as failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum FailureRecord {
-    /// No failure record is needed, because `life.toml` describes an earlier run or a clean shutdown.
+    /// No failure record is needed, because `life.toml` describes an earlier run or a clean
+    /// shutdown.
     #[default]
     Unwritten,
-    /// The failure record is written to [`LIFE_NEW`] and only needs to be renamed.
+    /// The failure record is written to [`RUN_RECORD_NEW`] and only needs to be renamed.
     Ready,
     /// The failure was recorded.
     Told,
@@ -209,11 +236,13 @@ fn io_error(doing: &'static str) -> impl Fn(io::Error) -> IdentityError {
     move |source| IdentityError::Io { doing, source }
 }
 
-/// A data directory locked by an offline command, with the problems found in `identity.toml` and `life.toml`.
+/// A data directory locked by an offline command, with the problems found in `identity.toml` and
+/// `life.toml`.
 pub struct InspectedDataDir {
     /// One message for each missing or corrupt file, including how to fix it.
     pub problems: Vec<String>,
-    /// Whether `life.toml` is corrupt. After [`replace_life`] replaces the file, the next start runs crash recovery.
+    /// Whether `life.toml` is corrupt. After [`replace_run_record`] replaces the file, the next
+    /// start runs crash recovery.
     pub life_is_damaged: bool,
     _lock: Box<dyn std::any::Any + Send + Sync>,
 }
@@ -221,18 +250,23 @@ pub struct InspectedDataDir {
 /// Locks a data directory and checks its identity, without modifying it.
 ///
 /// # Errors
-/// Returns [`IdentityError::InUse`] if a broker is running on the directory. Also fails on a disk error, or if a newer version wrote the directory.
+/// Returns [`IdentityError::InUse`] if a broker is running on the directory. Also fails on a disk
+/// error, or if a newer version wrote the directory.
 pub fn inspect(disk: &Arc<dyn Disk>) -> Result<InspectedDataDir, IdentityError> {
     let lock = lock(disk)?;
     let mut problems = Vec::new();
     match read_identity(disk) {
         Ok(Some(identity)) if identity.format_version > FORMAT_VERSION => {
-            return Err(IdentityError::TooNew { found: identity.format_version });
+            return Err(IdentityError::TooNew {
+                found: identity.format_version,
+            });
         }
         Ok(Some(_)) => {}
         Ok(None) => problems.push(format!("{IDENTITY} is missing: {RESTORE_ADVICE}")),
         Err(IdentityError::Damaged { reason, .. }) => {
-            problems.push(format!("{IDENTITY} is corrupt ({reason}): {RESTORE_ADVICE}"));
+            problems.push(format!(
+                "{IDENTITY} is corrupt ({reason}): {RESTORE_ADVICE}"
+            ));
         }
         Err(error) => return Err(error),
     }
@@ -241,10 +275,15 @@ pub fn inspect(disk: &Arc<dyn Disk>) -> Result<InspectedDataDir, IdentityError> 
         Err(IdentityError::Damaged { .. }) => true,
         Err(error) => return Err(error),
     };
-    Ok(InspectedDataDir { problems, life_is_damaged, _lock: lock })
+    Ok(InspectedDataDir {
+        problems,
+        life_is_damaged,
+        _lock: lock,
+    })
 }
 
-/// Replaces a corrupt `life.toml`, keeps a copy of it, and returns the name of the copy. The new record makes the next start assume an unclean shutdown followed by a reboot.
+/// Replaces a corrupt `life.toml`, keeps a copy of it, and returns the name of the copy. The new
+/// record makes the next start assume an unclean shutdown followed by a reboot.
 ///
 /// # Errors
 /// Fails on a disk error.
@@ -257,23 +296,36 @@ pub fn replace_run_record(disk: &Arc<dyn Disk>) -> Result<String, IdentityError>
         write_bytes(disk, &to, &bytes[..read])
     };
     copy().map_err(io_error("keep a copy of the corrupt life.toml"))?;
-    // Write a new record instead of deleting the file. Without one, the next start would treat the directory as never used.
-    write(disk, RUN_RECORD, &LastRun { state: RunState::Running, boot_id: String::new() })?;
+    // Write a new record instead of deleting the file. Without one, the next start would treat the
+    // directory as never used.
+    write(
+        disk,
+        RUN_RECORD,
+        &LastRun {
+            state: RunState::Running,
+            boot_id: String::new(),
+        },
+    )?;
     Ok(to)
 }
 
 fn lock(disk: &Arc<dyn Disk>) -> Result<Box<dyn std::any::Any + Send + Sync>, IdentityError> {
     disk.lock(LOCK).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => IdentityError::InUse,
-        _ => IdentityError::Io { doing: "lock the data directory", source },
+        _ => IdentityError::Io {
+            doing: "lock the data directory",
+            source,
+        },
     })
 }
 
 impl DataDir {
-    /// Locks the directory and reads its identity. An empty directory is initialized with the identity in `founding`.
+    /// Locks the directory and reads its identity. An empty directory is initialized with the
+    /// identity in `founding`.
     ///
     /// # Errors
-    /// Fails if the directory is locked, corrupt, too new, or belongs to another broker or cluster. See [`IdentityError`].
+    /// Fails if the directory is locked, corrupt, too new, or belongs to another broker or cluster.
+    /// See [`IdentityError`].
     pub fn open(
         disk: Arc<dyn Disk>,
         broker: BrokerId,
@@ -283,15 +335,23 @@ impl DataDir {
         let lock = lock(&disk)?;
         let (identity, last_life) = match read_identity(&disk)? {
             Some(identity) => (identity, read::<LastRun>(&disk, RUN_RECORD)?),
-            None => (create_identity(&disk, broker, cluster_name, founding)?, None),
+            None => (
+                create_identity(&disk, broker, cluster_name, founding)?,
+                None,
+            ),
         };
 
         if identity.format_version > FORMAT_VERSION {
-            return Err(IdentityError::TooNew { found: identity.format_version });
+            return Err(IdentityError::TooNew {
+                found: identity.format_version,
+            });
         }
         let found = BrokerId(identity.broker_id);
         if found != broker {
-            return Err(IdentityError::OtherBroker { found, configured: broker });
+            return Err(IdentityError::OtherBroker {
+                found,
+                configured: broker,
+            });
         }
         if identity.cluster_name != cluster_name {
             let (found, configured) = (identity.cluster_name, cluster_name.to_owned());
@@ -299,31 +359,50 @@ impl DataDir {
         }
 
         let is_raising = AtomicBool::new(false);
-        Ok(Self { disk, identity, last_life, failure: Mutex::default(), is_raising, _lock: lock })
-    }
-
-    /// Returns whether the last run shut down cleanly, in which case the logs need no crash recovery.
-    #[must_use]
-    pub fn was_clean(&self) -> bool {
-        self.last_life.as_ref().is_some_and(|life| life.state == RunState::Clean)
-    }
-
-    /// Returns whether unsynced writes from the last run may be lost. That is the case after a failed sync, or after an unclean shutdown followed by a reboot.
-    #[must_use]
-    pub fn lost_page_cache(&self, boot_id: &str) -> bool {
-        self.last_life.as_ref().is_some_and(|life| match life.state {
-            RunState::Clean => false,
-            RunState::Running => life.boot_id != boot_id,
-            RunState::Failed => true,
+        Ok(Self {
+            disk,
+            identity,
+            last_life,
+            failure: Mutex::default(),
+            is_raising,
+            _lock: lock,
         })
     }
 
-    /// Durably raises the directory's format to the cluster version `to`. Releases that do not support that version then refuse to start. Blocks on disk I/O.
+    /// Returns whether the last run shut down cleanly, in which case the logs need no crash
+    /// recovery.
+    #[must_use]
+    pub fn was_clean(&self) -> bool {
+        self.last_life
+            .as_ref()
+            .is_some_and(|life| life.state == RunState::Clean)
+    }
+
+    /// Returns whether unsynced writes from the last run may be lost. That is the case after a
+    /// failed sync, or after an unclean shutdown followed by a reboot.
+    #[must_use]
+    pub fn lost_page_cache(&self, boot_id: &str) -> bool {
+        self.last_life
+            .as_ref()
+            .is_some_and(|life| match life.state {
+                RunState::Clean => false,
+                RunState::Running => life.boot_id != boot_id,
+                RunState::Failed => true,
+            })
+    }
+
+    /// Durably raises the directory's format to the cluster version `to`. Releases that do not
+    /// support that version then refuse to start. Blocks on disk I/O.
     ///
     /// # Errors
-    /// Fails on a disk error, or with [`IdentityError::Busy`] if another format change is in progress.
+    /// Fails on a disk error, or with [`IdentityError::Busy`] if another format change is in
+    /// progress.
     pub fn raise(&self, to: ClusterVersion) -> Result<(), IdentityError> {
-        self.with_identity_lock(|disk| change_format(disk, |format| format + to.0.saturating_sub(without_wal(format))))
+        self.with_identity_lock(|disk| {
+            change_format(disk, |format| {
+                format + to.0.saturating_sub(without_wal(format))
+            })
+        })
     }
 
     /// Calls [`note_wal`] on a running broker, guarding against concurrent format changes.
@@ -331,8 +410,12 @@ impl DataDir {
         self.with_identity_lock(|disk| note_wal(disk, is_used))
     }
 
-    /// Runs `change` with exclusive access to the identity file, because two concurrent writers would corrupt it.
-    fn with_identity_lock(&self, change: impl FnOnce(&Arc<dyn Disk>) -> Result<(), IdentityError>) -> Result<(), IdentityError> {
+    /// Runs `change` with exclusive access to the identity file, because two concurrent writers
+    /// would corrupt it.
+    fn with_identity_lock(
+        &self,
+        change: impl FnOnce(&Arc<dyn Disk>) -> Result<(), IdentityError>,
+    ) -> Result<(), IdentityError> {
         if self.is_raising.swap(true, Ordering::SeqCst) {
             return Err(IdentityError::Busy);
         }
@@ -341,7 +424,8 @@ impl DataDir {
         changed
     }
 
-    /// Durably records the state of this run in `life.toml`. For a running broker, also pre-writes the failure record.
+    /// Durably records the state of this run in `life.toml`. For a running broker, also pre-writes
+    /// the failure record.
     ///
     /// # Errors
     /// Fails on a disk error, or if a sync has already failed in this run.
@@ -349,35 +433,55 @@ impl DataDir {
         let mut failure = self.failure.lock();
         if *failure == FailureRecord::Told {
             let source = io::Error::other("a sync has failed since the broker was started");
-            return Err(IdentityError::Io { doing: "record the broker's run state", source });
+            return Err(IdentityError::Io {
+                doing: "record the broker's run state",
+                source,
+            });
         }
         *failure = FailureRecord::Unwritten;
-        write(&self.disk, RUN_RECORD, &LastRun { state, boot_id: boot_id.to_owned() })?;
+        write(
+            &self.disk,
+            RUN_RECORD,
+            &LastRun {
+                state,
+                boot_id: boot_id.to_owned(),
+            },
+        )?;
         if state == RunState::Running {
-            let failed = toml(&LastRun { state: RunState::Failed, boot_id: boot_id.to_owned() });
-            write_synced_file(&self.disk, RUN_RECORD_NEW, failed.as_bytes()).map_err(io_error(WRITE))?;
+            let failed = toml(&LastRun {
+                state: RunState::Failed,
+                boot_id: boot_id.to_owned(),
+            });
+            write_synced_file(&self.disk, RUN_RECORD_NEW, failed.as_bytes())
+                .map_err(io_error(WRITE))?;
             *failure = FailureRecord::Ready;
         }
         Ok(())
     }
 
-    /// Records that a sync has failed in this run. This is best effort, because the device is failing.
+    /// Records that a sync has failed in this run. This is best effort, because the device is
+    /// failing.
     ///
     /// # Errors
     /// Fails if the failure record cannot be renamed into place.
     pub fn record_failure(&self) -> Result<(), IdentityError> {
         let mut failure = self.failure.lock();
         match std::mem::replace(&mut *failure, FailureRecord::Told) {
-            FailureRecord::Ready => match self.disk.rename_after_failure(RUN_RECORD_NEW, RUN_RECORD) {
-                // The data directory was deleted, so there is nothing left to mark as failed.
-                Err(error)
-                    if error.kind() == io::ErrorKind::NotFound && self.disk.open(RUN_RECORD, Open::ReadOnly).is_err() =>
-                {
-                    Ok(())
+            FailureRecord::Ready => {
+                match self.disk.rename_after_failure(RUN_RECORD_NEW, RUN_RECORD) {
+                    // The data directory was deleted, so there is nothing left to mark as failed.
+                    Err(error)
+                        if error.kind() == io::ErrorKind::NotFound
+                            && self.disk.open(RUN_RECORD, Open::ReadOnly).is_err() =>
+                    {
+                        Ok(())
+                    }
+                    noted => noted.map_err(io_error(WRITE)),
                 }
-                noted => noted.map_err(io_error(WRITE)),
-            },
-            // Nothing to record. Until this run first writes `life.toml`, the previous run is either already treated as failed or left no unsynced data. After a clean shutdown, all data is synced.
+            }
+            // Nothing to record. Until this run first writes `life.toml`, the previous run is
+            // either already treated as failed or left no unsynced data. After a clean shutdown,
+            // all data is synced.
             FailureRecord::Unwritten | FailureRecord::Told => Ok(()),
         }
     }
@@ -404,10 +508,12 @@ fn create_identity(
     Ok(identity)
 }
 
-/// Returns the identity of a data directory, or `None` if the directory is empty. Does not modify the directory.
+/// Returns the identity of a data directory, or `None` if the directory is empty. Does not modify
+/// the directory.
 ///
 /// # Errors
-/// Fails on a disk error, if the identity file is corrupt, or if the directory has data but no identity.
+/// Fails on a disk error, if the identity file is corrupt, or if the directory has data but no
+/// identity.
 pub fn stored(disk: &Arc<dyn Disk>) -> Result<Option<Identity>, IdentityError> {
     let identity = read_identity(disk)?;
     if identity.is_none() {
@@ -416,9 +522,11 @@ pub fn stored(disk: &Arc<dyn Disk>) -> Result<Option<Identity>, IdentityError> {
     Ok(identity)
 }
 
-/// Returns the id for a directory that has no identity yet: the id generated by an earlier start if there is one, otherwise `drawn`.
+/// Returns the id for a directory that has no identity yet: the id generated by an earlier start if
+/// there is one, otherwise `drawn`.
 ///
-/// The id is made durable before it is sent to other brokers, so a broker that restarts during a join retries with the same id.
+/// The id is made durable before it is sent to other brokers, so a broker that restarts during a
+/// join retries with the same id.
 ///
 /// # Errors
 /// Fails on a disk error, or if `arriving.toml` is corrupt.
@@ -426,7 +534,13 @@ pub fn announce(disk: &Arc<dyn Disk>, drawn: &str) -> Result<String, IdentityErr
     if let Some(earlier) = read::<PendingIdentity>(disk, ANNOUNCED)? {
         return Ok(earlier.directory_id);
     }
-    write(disk, ANNOUNCED, &PendingIdentity { directory_id: drawn.to_owned() })?;
+    write(
+        disk,
+        ANNOUNCED,
+        &PendingIdentity {
+            directory_id: drawn.to_owned(),
+        },
+    )?;
     Ok(drawn.to_owned())
 }
 
@@ -440,37 +554,66 @@ pub fn replace(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(), Identity
 
 /// Returns whether the write-ahead log may have records.
 pub(super) fn uses_wal(disk: &Arc<dyn Disk>) -> Result<bool, IdentityError> {
-    Ok(read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "data" })?.format_version > WITH_WAL)
+    Ok(read::<Identity>(disk, IDENTITY)?
+        .ok_or(IdentityError::Lost { what: "data" })?
+        .format_version
+        > WITH_WAL)
 }
 
 /// Durably records whether the write-ahead log may contain records.
 pub(super) fn note_wal(disk: &Arc<dyn Disk>, is_used: bool) -> Result<(), IdentityError> {
-    change_format(disk, |format| without_wal(format) + if is_used { WITH_WAL } else { 0 })
+    change_format(disk, |format| {
+        without_wal(format) + if is_used { WITH_WAL } else { 0 }
+    })
 }
 
-/// Updates the format version in `identity.toml`. The file is rewritten even if the version is unchanged, because after `kill -9` its directory entry may exist only in the page cache.
-fn change_format(disk: &Arc<dyn Disk>, change: impl FnOnce(u32) -> u32) -> Result<(), IdentityError> {
-    let stored = read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "a running broker's data" })?;
-    write(disk, IDENTITY, &Identity { format_version: change(stored.format_version), ..stored })?;
-    // Reserve a disk block that the next update frees before writing, so that the broker can start and stop on a full disk.
+/// Updates the format version in `identity.toml`. The file is rewritten even if the version is
+/// unchanged, because after `kill -9` its directory entry may exist only in the page cache.
+fn change_format(
+    disk: &Arc<dyn Disk>,
+    change: impl FnOnce(u32) -> u32,
+) -> Result<(), IdentityError> {
+    let stored = read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost {
+        what: "a running broker's data",
+    })?;
+    write(
+        disk,
+        IDENTITY,
+        &Identity {
+            format_version: change(stored.format_version),
+            ..stored
+        },
+    )?;
+    // Reserve a disk block that the next update frees before writing, so that the broker can start
+    // and stop on a full disk.
     let spare = disk.open(&format!("{IDENTITY}.new"), Open::New);
     drop(spare.and_then(|spare| spare.allocate(0, 1)));
     Ok(())
 }
 
 const fn without_wal(format: u32) -> u32 {
-    if format > WITH_WAL { format - WITH_WAL } else { format }
+    if format > WITH_WAL {
+        format - WITH_WAL
+    } else {
+        format
+    }
 }
 
 fn read_identity(disk: &Arc<dyn Disk>) -> Result<Option<Identity>, IdentityError> {
     let stored = read::<Identity>(disk, IDENTITY)?;
-    Ok(stored.map(|stored| Identity { format_version: without_wal(stored.format_version), ..stored }))
+    Ok(stored.map(|stored| Identity {
+        format_version: without_wal(stored.format_version),
+        ..stored
+    }))
 }
 
 /// Fails if a directory without an identity holds data.
 fn check_empty(disk: &Arc<dyn Disk>) -> Result<(), IdentityError> {
     let names = disk.list("").map_err(io_error("list the data directory"))?;
-    for (name, what) in [("topics", "topics"), (crate::log::journal::JOURNAL, "a journal")] {
+    for (name, what) in [
+        ("topics", "topics"),
+        (ottla_log::journal::JOURNAL, "a journal"),
+    ] {
         if names.iter().any(|entry| entry.name == name) {
             return Err(IdentityError::Lost { what });
         }
@@ -478,18 +621,30 @@ fn check_empty(disk: &Arc<dyn Disk>) -> Result<(), IdentityError> {
     Ok(())
 }
 
-fn read<T: for<'a> Deserialize<'a>>(disk: &Arc<dyn Disk>, file: &'static str) -> Result<Option<T>, IdentityError> {
+fn read<T: for<'a> Deserialize<'a>>(
+    disk: &Arc<dyn Disk>,
+    file: &'static str,
+) -> Result<Option<T>, IdentityError> {
     let damaged = |reason: String| IdentityError::Damaged { file, reason };
     let handle = match disk.open(file, Open::ReadOnly) {
         Ok(handle) => handle,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(IdentityError::Io { doing: "open the data directory's identity", source }),
+        Err(source) => {
+            return Err(IdentityError::Io {
+                doing: "open the data directory's identity",
+                source,
+            });
+        }
     };
     let mut bytes = vec![0; FILE_BYTES_MAX];
-    let length = handle.read_at(0, &mut bytes).map_err(io_error("read the data directory's identity"))?;
+    let length = handle
+        .read_at(0, &mut bytes)
+        .map_err(io_error("read the data directory's identity"))?;
     bytes.truncate(length);
     let text = String::from_utf8(bytes).map_err(|error| damaged(error.to_string()))?;
-    toml::from_str(&text).map(Some).map_err(|error| damaged(error.message().to_owned()))
+    toml::from_str(&text)
+        .map(Some)
+        .map_err(|error| damaged(error.message().to_owned()))
 }
 
 const WRITE: &str = "write the data directory's identity";
@@ -499,7 +654,11 @@ fn toml<T: Serialize>(value: &T) -> String {
 }
 
 /// Atomically replaces a TOML file: after a power loss, either the old or the new version exists.
-fn write<T: Serialize>(disk: &Arc<dyn Disk>, file: &'static str, value: &T) -> Result<(), IdentityError> {
+fn write<T: Serialize>(
+    disk: &Arc<dyn Disk>,
+    file: &'static str,
+    value: &T,
+) -> Result<(), IdentityError> {
     write_bytes(disk, file, toml(value).as_bytes()).map_err(io_error(WRITE))
 }
 
@@ -524,9 +683,10 @@ fn write_synced_file(disk: &Arc<dyn Disk>, new: &str, bytes: &[u8]) -> io::Resul
 
 #[cfg(test)]
 mod tests {
+    use ottla_base::ids::Incarnation;
+    use ottla_log::disk::mem_disk::MemDisk;
+
     use super::*;
-    use crate::ids::Incarnation;
-    use crate::log::disk::mem_disk::MemDisk;
 
     #[test]
     fn who_starts_again_before_it_has_a_place_asks_for_it_as_the_same() {
@@ -536,13 +696,23 @@ mod tests {
         memory.cut_power_now();
         let disk: Arc<dyn Disk> = Arc::new(memory.after_power_cut());
         let directory_id = announce(&disk, "second").unwrap();
-        assert_eq!(directory_id, "first", "the id must be durable before it is returned");
-        let founding =
-            InitialIdentity { cluster_id: "c".to_owned(), directory_id, controller: Incarnation(7), level: ClusterVersion::FIRST };
+        assert_eq!(
+            directory_id, "first",
+            "the id must be durable before it is returned"
+        );
+        let founding = InitialIdentity {
+            cluster_id: "c".to_owned(),
+            directory_id,
+            controller: Incarnation(7),
+            level: ClusterVersion::FIRST,
+        };
         let home = DataDir::open(Arc::clone(&disk), BrokerId(1), "", founding).unwrap();
         assert_eq!(home.identity.directory_id, "first");
         let names = disk.list("").unwrap();
-        assert!(names.iter().all(|entry| entry.name != ANNOUNCED), "arriving.toml must be removed once the identity exists");
+        assert!(
+            names.iter().all(|entry| entry.name != ANNOUNCED),
+            "arriving.toml must be removed once the identity exists"
+        );
     }
 
     #[test]
@@ -550,40 +720,89 @@ mod tests {
         let memory = MemDisk::inline();
         let open = |disk: Arc<dyn Disk>, level| {
             let (cluster_id, directory_id) = ("c".to_owned(), "d".to_owned());
-            DataDir::open(disk, BrokerId(1), "", InitialIdentity { cluster_id, directory_id, controller: BOOTSTRAP_INCARNATION, level })
+            DataDir::open(
+                disk,
+                BrokerId(1),
+                "",
+                InitialIdentity {
+                    cluster_id,
+                    directory_id,
+                    controller: BOOTSTRAP_INCARNATION,
+                    level,
+                },
+            )
         };
         let home = open(Arc::new(memory.clone()), ClusterVersion::FIRST).unwrap();
-        assert_eq!(home.identity.format_version, 1, "the first release must be able to open the directory");
+        assert_eq!(
+            home.identity.format_version, 1,
+            "the first release must be able to open the directory"
+        );
         home.raise(ClusterVersion(2)).unwrap();
         home.raise(ClusterVersion(1)).unwrap();
         memory.cut_power_now();
         let disk: Arc<dyn Disk> = Arc::new(memory.after_power_cut());
         let raised = open(Arc::clone(&disk), ClusterVersion::FIRST).unwrap();
-        assert_eq!(raised.identity, Identity { format_version: 2, ..home.identity.clone() });
+        assert_eq!(
+            raised.identity,
+            Identity {
+                format_version: 2,
+                ..home.identity.clone()
+            }
+        );
         drop(raised);
-        write(&disk, IDENTITY, &Identity { format_version: FORMAT_VERSION + 1, ..home.identity.clone() }).unwrap();
-        assert!(matches!(open(disk, ClusterVersion::FIRST), Err(IdentityError::TooNew { .. })), "a newer format must be rejected");
+        write(
+            &disk,
+            IDENTITY,
+            &Identity {
+                format_version: FORMAT_VERSION + 1,
+                ..home.identity.clone()
+            },
+        )
+        .unwrap();
+        assert!(
+            matches!(
+                open(disk, ClusterVersion::FIRST),
+                Err(IdentityError::TooNew { .. })
+            ),
+            "a newer format must be rejected"
+        );
     }
 
     fn open_first(memory: &MemDisk) -> Result<DataDir, IdentityError> {
-        let founding = InitialIdentity::new_cluster("c".to_owned(), "d".to_owned(), ClusterVersion::FIRST);
+        let founding =
+            InitialIdentity::new_cluster("c".to_owned(), "d".to_owned(), ClusterVersion::FIRST);
         DataDir::open(Arc::new(memory.clone()), BrokerId(1), "", founding)
     }
 
     #[test]
     fn the_format_keeps_older_versions_out_while_the_wal_is_used() -> Result<(), IdentityError> {
         let mut memory = MemDisk::inline();
-        for (note, level, format) in [(true, 1, 1001), (true, 2, 1002), (true, 1, 1002), (false, 1, 2), (false, 2, 2)] {
+        for (note, level, format) in [
+            (true, 1, 1001),
+            (true, 2, 1002),
+            (true, 1, 1002),
+            (false, 1, 2),
+            (false, 2, 2),
+        ] {
             let home = open_first(&memory)?;
             home.set_wal_in_use(note)?;
             home.raise(ClusterVersion(level))?;
             memory = memory.after_power_cut();
             let home = open_first(&memory)?;
-            assert_eq!(read::<Identity>(&home.disk, IDENTITY)?.map(|it| it.format_version), Some(format));
-            assert_eq!((uses_wal(&home.disk)?, home.identity.format_version), (note, format % 1000));
+            assert_eq!(
+                read::<Identity>(&home.disk, IDENTITY)?.map(|it| it.format_version),
+                Some(format)
+            );
+            assert_eq!(
+                (uses_wal(&home.disk)?, home.identity.format_version),
+                (note, format % 1000)
+            );
         }
-        open_first(&memory).and_then(|home| change_format(&home.disk, |_| WITH_WAL + FORMAT_VERSION + 1))?;
-        assert!(matches!(open_first(&memory), Err(IdentityError::TooNew { found }) if found == FORMAT_VERSION + 1));
+        open_first(&memory)
+            .and_then(|home| change_format(&home.disk, |_| WITH_WAL + FORMAT_VERSION + 1))?;
+        assert!(
+            matches!(open_first(&memory), Err(IdentityError::TooNew { found }) if found == FORMAT_VERSION + 1)
+        );
         Ok(())
     }
 }

@@ -1,20 +1,23 @@
 //! Pushes metrics to an OTLP collector (`admin.otlp`).
 //!
-//! Only one push is in flight at a time, and failed pushes are neither buffered nor retried. Counters and histograms are cumulative, so the next push makes up for a lost one. Shutdown does not wait for a push.
+//! Only one push is in flight at a time, and failed pushes are neither buffered nor retried.
+//! Counters and histograms are cumulative, so the next push makes up for a lost one. Shutdown does
+//! not wait for a push.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::clock::Clock;
+use ottla_config::Config;
+use ottla_http::admin::Health;
+use ottla_http::otlp::Collector;
+use ottla_metrics::{Metrics, MetricsOrigin, otlp};
+use ottla_security::Security;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::partitions::Partitions;
-use super::tasks::stopped;
-use crate::admin::Health;
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::metrics::{Metrics, MetricsOrigin, otlp};
-use crate::security::{Collector, Security};
+use crate::partitions::Partitions;
+use crate::tasks::stopped;
 
 struct OtlpExporter {
     collector: Arc<Collector>,
@@ -24,7 +27,8 @@ struct OtlpExporter {
     clock: Arc<dyn Clock>,
 }
 
-/// Spawns a task that pushes metrics until `stop` becomes true, if a collector is configured. `health` refreshes the metrics that are only collected on demand.
+/// Spawns a task that pushes metrics until `stop` becomes true, if a collector is configured.
+/// `health` refreshes the metrics that are only collected on demand.
 pub(super) fn start(
     config: &Config,
     security: &Security,
@@ -32,9 +36,23 @@ pub(super) fn start(
     health: Arc<dyn Health>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let Partitions { metrics, clock, tasks, .. } = partitions;
-    let (Some(collector), Some(origin)) = (security.collector.clone(), metrics.origin().cloned()) else { return };
-    let pusher = OtlpExporter { collector, health, metrics: Arc::clone(metrics), origin, clock: Arc::clone(clock) };
+    let Partitions {
+        metrics,
+        clock,
+        tasks,
+        ..
+    } = partitions;
+    let (Some(collector), Some(origin)) = (security.collector.clone(), metrics.origin().cloned())
+    else {
+        return;
+    };
+    let pusher = OtlpExporter {
+        collector,
+        health,
+        metrics: Arc::clone(metrics),
+        origin,
+        clock: Arc::clone(clock),
+    };
     let every = Duration::from_secs(config.admin.otlp_seconds.max(1));
     tasks.spawn(async move {
         tokio::select! {
@@ -54,8 +72,12 @@ impl OtlpExporter {
             let pushed = self.push().await;
             self.metrics.pushed(pushed.is_ok());
             match &pushed {
-                Err(error) if !has_failed => tracing::warn!(host, %error, "failed to push metrics to admin.otlp"),
-                Ok(()) if has_failed => tracing::info!(host, "resumed pushing metrics to admin.otlp"),
+                Err(error) if !has_failed => {
+                    tracing::warn!(host, %error, "failed to push metrics to admin.otlp")
+                }
+                Ok(()) if has_failed => {
+                    tracing::info!(host, "resumed pushing metrics to admin.otlp")
+                }
                 _ => {}
             }
             has_failed = pushed.is_err();

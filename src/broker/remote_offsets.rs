@@ -5,12 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::join_all;
-
-use crate::controller::ControllerHandle;
-use crate::ids::{BrokerId, Offset, PartitionId};
-use crate::raft::Node;
-use crate::raft::transport::offsets;
-use crate::replica::ReplicaSet;
+use ottla_base::ids::{BrokerId, Offset, PartitionId};
+use ottla_controller::ControllerHandle;
+use ottla_raft::Node;
+use ottla_raft::transport::offsets;
+use ottla_replica::ReplicaSet;
 
 /// Registers the handler that reports the offsets of local replicas to other brokers.
 pub(super) fn serve(node: &Node, replicas: &Arc<ReplicaSet>) {
@@ -22,7 +21,8 @@ pub(super) fn serve(node: &Node, replicas: &Arc<ReplicaSet>) {
     }));
 }
 
-/// A cache of the offsets of remote partitions. Cached values are kept while no broker responds, so that reported lag does not drop during a failover.
+/// A cache of the offsets of remote partitions. Cached values are kept while no broker responds, so
+/// that reported lag does not drop during a failover.
 #[derive(Debug, Default)]
 pub(super) struct RemoteOffsets(BTreeMap<PartitionId, Option<Range<Offset>>>);
 
@@ -35,23 +35,36 @@ impl RemoteOffsets {
     pub(super) fn track(&mut self, needed: &BTreeSet<PartitionId>) -> bool {
         self.0.retain(|id, _| needed.contains(id));
         let before = self.0.len();
-        needed.iter().for_each(|id| _ = self.0.entry(*id).or_default());
+        needed
+            .iter()
+            .for_each(|id| _ = self.0.entry(*id).or_default());
         self.0.len() > before
     }
 
-    /// Fetches the offsets of each tracked partition from its leader, or from any reachable replica if it is leaderless. Sends one request per broker.
+    /// Fetches the offsets of each tracked partition from its leader, or from any reachable replica
+    /// if it is leaderless. Sends one request per broker.
     pub(super) async fn refresh(&mut self, node: &Node, controller: &ControllerHandle) {
         let mut by_broker: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
         for id in self.0.keys().copied() {
-            let any = || controller.read(|it| it.holders(id)).into_iter().find(|broker| node.is_alive(*broker));
+            let any = || {
+                controller
+                    .read(|it| it.holders(id))
+                    .into_iter()
+                    .find(|broker| node.is_alive(*broker))
+            };
             if let Some(broker) = node.leader(id).map(|(leader, _)| leader).or_else(any) {
                 by_broker.entry(broker).or_default().push(id);
             }
         }
-        let calls = by_broker
-            .iter()
-            .map(|(broker, ids)| async move { Some(offsets::ask(&*node.peers().link(*broker)?, ids).await) });
-        for (id, offsets) in join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().flatten() {
+        let calls = by_broker.iter().map(|(broker, ids)| async move {
+            Some(offsets::ask(&*node.peers().link(*broker)?, ids).await)
+        });
+        for (id, offsets) in join_all(calls.collect::<Vec<_>>())
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
             self.0.entry(id).and_modify(|known| *known = Some(offsets));
         }
     }

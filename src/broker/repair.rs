@@ -1,21 +1,27 @@
-//! Implements `ottla repair`, which checks a data directory offline and removes unreadable ranges from its logs.
+//! Implements `ottla repair`, which checks a data directory offline and removes unreadable ranges
+//! from its logs.
 //!
-//! At startup, a group's state is restored by replaying all entries after its last checkpoint. If a repair removes some of those entries, their effects are missing from the state. For a topic partition, that loses the sequence numbers of a few producers. For the controller, it could lose a topic, whose files the next start would then delete. The controller log is therefore never repaired after its last checkpoint.
+//! At startup, a group's state is restored by replaying all entries after its last checkpoint. If a
+//! repair removes some of those entries, their effects are missing from the state. For a topic
+//! partition, that loses the sequence numbers of a few producers. For the controller, it could lose
+//! a topic, whose files the next start would then delete. The controller log is therefore never
+//! repaired after its last checkpoint.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::identity::{IdentityError, inspect, replace_run_record, uses_wal};
-use super::wal;
-use crate::flaws::Flaws;
-use crate::ids::{LogId, PartitionId, PartitionIndex, RaftIndex, TopicId};
-use crate::log::disk::Disk;
-use crate::log::entry::RaftEntryKind;
-use crate::log::journal::{GroupState, JOURNAL, Journal, JournalError};
-use crate::log::repair::{ExaminedLog, examine};
-use crate::log::{Hole, LogError, TOPICS};
-use crate::machine::controller::ClusterMetadata;
-use crate::machine::{CommittedEntry, StateMachine, Payload};
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::{LogId, PartitionId, PartitionIndex, RaftIndex, TopicId};
+use ottla_log::disk::Disk;
+use ottla_log::entry::RaftEntryKind;
+use ottla_log::journal::{GroupState, JOURNAL, Journal, JournalError};
+use ottla_log::repair::{ExaminedLog, examine};
+use ottla_log::{Hole, LogError, TOPICS};
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::{CommittedEntry, Payload, StateMachine};
+
+use crate::identity::{IdentityError, inspect, replace_run_record, uses_wal};
+use crate::wal;
 
 /// The options of a repair: which logs to check, and whether to modify them.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +58,8 @@ pub struct CorruptLog {
     pub id: PartitionId,
     /// The topic name, if it is found in the controller log.
     pub topic: Option<String>,
-    /// The unreadable ranges. A range that was removed comes with the path of the file that preserves its bytes.
+    /// The unreadable ranges. A range that was removed comes with the path of the file that
+    /// preserves its bytes.
     pub holes: Vec<(Hole, Option<String>)>,
     /// Whether the corrupt ranges were removed.
     pub repaired: bool,
@@ -86,68 +93,104 @@ fn describe_journal_error(error: &JournalError) -> String {
         JournalError::Damaged { position } => {
             format!("{JOURNAL} is corrupt at byte {position}, and valid data follows")
         }
-        JournalError::Exists | JournalError::Version { .. } | JournalError::Newer { .. } | JournalError::Io(_) => {
-            error.to_string()
-        }
+        JournalError::Exists
+        | JournalError::Version { .. }
+        | JournalError::Newer { .. }
+        | JournalError::Io(_) => error.to_string(),
     }
 }
 
 /// Checks a data directory, and repairs it if `wanted.apply` is set. Blocks on disk I/O.
 ///
 /// # Errors
-/// Fails if a broker is running on the directory, the journal is unreadable, or a disk operation fails.
+/// Fails if a broker is running on the directory, the journal is unreadable, or a disk operation
+/// fails.
 pub fn repair(disk: &Arc<dyn Disk>, wanted: &RepairOptions) -> Result<RepairReport, RepairError> {
     let inspected = inspect(disk)?;
-    let mut report = RepairReport { problems: inspected.problems, ..RepairReport::default() };
+    let mut report = RepairReport {
+        problems: inspected.problems,
+        ..RepairReport::default()
+    };
     if inspected.life_is_damaged && wanted.apply {
         let aside = replace_run_record(disk)?;
         report.done.push(format!(
             "life.toml is corrupt and was saved as {aside}; the next start will run crash recovery"
         ));
     } else if inspected.life_is_damaged {
-        report.problems.push("life.toml is corrupt; run with --apply to replace it".to_owned());
+        report
+            .problems
+            .push("life.toml is corrupt; run with --apply to replace it".to_owned());
     }
 
-    // Do not apply repairs without a readable identity, because entries that appear to be missing may still be in the WAL.
+    // Do not apply repairs without a readable identity, because entries that appear to be missing
+    // may still be in the WAL.
     let has_wal = uses_wal(disk);
-    let wanted = &RepairOptions { apply: wanted.apply && has_wal.is_ok(), ..wanted.clone() };
+    let wanted = &RepairOptions {
+        apply: wanted.apply && has_wal.is_ok(),
+        ..wanted.clone()
+    };
     if has_wal.unwrap_or(false) {
         let journal = Journal::open(Arc::clone(disk)).map_err(RepairError::Journal)?;
         let replayed = wal::replay(disk, &journal, Flaws::NONE)?;
-        report.done.extend(replayed.damage.iter().map(|damage| format!("replayed the write-ahead log, but {damage}")));
+        report.done.extend(
+            replayed
+                .damage
+                .iter()
+                .map(|damage| format!("replayed the write-ahead log, but {damage}")),
+        );
     }
 
     let groups = Journal::inspect(disk.as_ref()).map_err(RepairError::Journal)?;
     let unknown = GroupState::default();
     let state = |id: PartitionId| groups.get(&id).unwrap_or(&unknown);
     let examined = |id: PartitionId| {
-        examine(disk.as_ref(), state(id), id).map_err(|source| failed(&format!("read the log of {id}"), source))
+        examine(disk.as_ref(), state(id), id)
+            .map_err(|source| failed(&format!("read the log of {id}"), source))
     };
     let controller = examined(PartitionId::CONTROLLER)?;
     let topics = replay_controller_log(&controller, state(PartitionId::CONTROLLER))?;
     let chosen = select_partitions(disk, &topics, wanted)?;
 
-    // Corrupt ranges of a replicated log may still be recoverable from other replicas, so discard them only if the operator names the topic.
+    // Corrupt ranges of a replicated log may still be recoverable from other replicas, so discard
+    // them only if the operator names the topic.
     let by_others = |id: PartitionId| match id {
         PartitionId::CONTROLLER => topics.brokers().nth(1).is_some(),
-        _ => topics.replicas(id).is_some_and(|replicas| replicas.len() > 1),
+        _ => topics
+            .replicas(id)
+            .is_some_and(|replicas| replicas.len() > 1),
     };
     let by_others = |id: PartitionId| wanted.topic.is_none() && by_others(id);
     if wanted.topic.is_none() {
         let (id, mended) = (PartitionId::CONTROLLER, by_others(PartitionId::CONTROLLER));
-        check_and_repair_log(disk, &mut report, (id, None), controller, (wanted.apply, mended))?;
+        check_and_repair_log(
+            disk,
+            &mut report,
+            (id, None),
+            controller,
+            (wanted.apply, mended),
+        )?;
     }
     for (id, name) in chosen {
-        check_and_repair_log(disk, &mut report, (id, name), examined(id)?, (wanted.apply, by_others(id)))?;
+        check_and_repair_log(
+            disk,
+            &mut report,
+            (id, name),
+            examined(id)?,
+            (wanted.apply, by_others(id)),
+        )?;
     }
     Ok(report)
 }
 
 fn failed(doing: &str, source: LogError) -> RepairError {
-    RepairError::Log { doing: doing.to_owned(), source }
+    RepairError::Log {
+        doing: doing.to_owned(),
+        source,
+    }
 }
 
-/// Adds an examined log to the report. If `apply` is set, also removes its corrupt ranges, unless that is unsafe or other replicas can repair them.
+/// Adds an examined log to the report. If `apply` is set, also removes its corrupt ranges, unless
+/// that is unsafe or other replicas can repair them.
 fn check_and_repair_log(
     disk: &Arc<dyn Disk>,
     report: &mut RepairReport,
@@ -163,8 +206,8 @@ fn check_and_repair_log(
 
     let refused = match by_others {
         true => Some(format!(
-            "the log of {id} has other replicas: start the broker to repair it from them; if none of them has the \
-             data, name the topic with --topic"
+            "the log of {id} has other replicas: start the broker to repair it from them; if none \
+             of them has the data, name the topic with --topic"
         )),
         false => unsafe_repair_reason(id, &examined)?,
     };
@@ -173,32 +216,50 @@ fn check_and_repair_log(
     report.problems.extend(refused);
 
     let kept = match repaired {
-        true => examined.apply(disk.as_ref()).map_err(|source| failed(&format!("repair the log of {id}"), source))?,
+        true => examined
+            .apply(disk.as_ref())
+            .map_err(|source| failed(&format!("repair the log of {id}"), source))?,
         false => vec![None; examined.holes.len()],
     };
     let holes = examined.holes.into_iter().zip(kept).collect();
-    report.damaged.push(CorruptLog { id, topic, holes, repaired });
+    report.damaged.push(CorruptLog {
+        id,
+        topic,
+        holes,
+        repaired,
+    });
     Ok(())
 }
 
 /// Returns the reason if it is unsafe to repair a log.
-fn unsafe_repair_reason(id: PartitionId, examined: &ExaminedLog) -> Result<Option<String>, RepairError> {
+fn unsafe_repair_reason(
+    id: PartitionId,
+    examined: &ExaminedLog,
+) -> Result<Option<String>, RepairError> {
     if id == PartitionId::CONTROLLER {
         return Ok(examined.first_hole_after_checkpoint().map(|hole| {
             format!(
-                "{}: the controller log is corrupt after its last checkpoint, and the lost entries may have created a \
-                 topic: restore the data directory from a backup",
+                "{}: the controller log is corrupt after its last checkpoint, and the lost \
+                 entries may have created a topic: restore the data directory from a backup",
                 hole.damage
             )
         }));
     }
-    let known = examined.has_membership().map_err(|source| failed(&format!("read the log of {id}"), source))?;
-    Ok((!known)
-        .then(|| format!("the log of {id} has lost its membership entry: restore its directory from a backup")))
+    let known = examined
+        .has_membership()
+        .map_err(|source| failed(&format!("read the log of {id}"), source))?;
+    Ok((!known).then(|| {
+        format!(
+            "the log of {id} has lost its membership entry: restore its directory from a backup"
+        )
+    }))
 }
 
 /// Rebuilds the controller state from the last checkpoint and the readable log entries after it.
-pub(super) fn replay_controller_log(examined: &ExaminedLog, group: &GroupState) -> Result<ClusterMetadata, RepairError> {
+pub(super) fn replay_controller_log(
+    examined: &ExaminedLog,
+    group: &GroupState,
+) -> Result<ClusterMetadata, RepairError> {
     let (mut controller, from) = match group.checkpoint() {
         Some(checkpoint) => match ClusterMetadata::restore(&checkpoint.machine) {
             Ok(controller) => (controller, checkpoint.id.index.next()),
@@ -209,7 +270,10 @@ pub(super) fn replay_controller_log(examined: &ExaminedLog, group: &GroupState) 
     let apply = |id: LogId, kind, body: bytes::Bytes| {
         if kind == RaftEntryKind::Command {
             // An entry that cannot be decoded is skipped.
-            drop(controller.apply(CommittedEntry { id, payload: Payload::Command(&body) }));
+            drop(controller.apply(CommittedEntry {
+                id,
+                payload: Payload::Command(&body),
+            }));
         }
     };
     let read = examined.raft_entries(from, apply);
@@ -217,7 +281,8 @@ pub(super) fn replay_controller_log(examined: &ExaminedLog, group: &GroupState) 
     Ok(controller)
 }
 
-/// Returns the partitions selected by `wanted` that have files in the data directory, with their topic names.
+/// Returns the partitions selected by `wanted` that have files in the data directory, with their
+/// topic names.
 fn select_partitions(
     disk: &Arc<dyn Disk>,
     controller: &ClusterMetadata,
@@ -225,24 +290,43 @@ fn select_partitions(
 ) -> Result<BTreeMap<PartitionId, Option<String>>, RepairError> {
     let mut chosen = BTreeMap::new();
     for topic in list_subdirectories(disk, TOPICS)? {
-        let Some(id) = TopicId::parse(&topic).filter(|id| *id != TopicId::CONTROLLER) else { continue };
+        let Some(id) = TopicId::parse(&topic).filter(|id| *id != TopicId::CONTROLLER) else {
+            continue;
+        };
         let name = controller.topic_by_id(id).map(|topic| topic.name.clone());
-        if wanted.topic.as_ref().is_some_and(|wanted| Some(wanted) != name.as_ref() && *wanted != topic) {
+        if wanted
+            .topic
+            .as_ref()
+            .is_some_and(|wanted| Some(wanted) != name.as_ref() && *wanted != topic)
+        {
             continue;
         }
         for partition in list_subdirectories(disk, &format!("{TOPICS}/{topic}"))? {
-            let Some(partition) =
-                partition.parse().ok().filter(|number| wanted.partition.is_none_or(|it| it == *number))
+            let Some(partition) = partition
+                .parse()
+                .ok()
+                .filter(|number| wanted.partition.is_none_or(|it| it == *number))
             else {
                 continue;
             };
-            chosen.insert(PartitionId { topic: id, partition: PartitionIndex(partition) }, name.clone());
+            chosen.insert(
+                PartitionId {
+                    topic: id,
+                    partition: PartitionIndex(partition),
+                },
+                name.clone(),
+            );
         }
     }
     match &wanted.topic {
         Some(topic) if chosen.is_empty() => {
-            let partition = wanted.partition.map(|number| format!(" with a partition {number}")).unwrap_or_default();
-            Err(RepairError::NotFound(format!("topic {topic}{partition} in this data directory")))
+            let partition = wanted
+                .partition
+                .map(|number| format!(" with a partition {number}"))
+                .unwrap_or_default();
+            Err(RepairError::NotFound(format!(
+                "topic {topic}{partition} in this data directory"
+            )))
         }
         _ => Ok(chosen),
     }
@@ -252,6 +336,10 @@ fn list_subdirectories(disk: &Arc<dyn Disk>, dir: &str) -> Result<Vec<String>, R
     match disk.list(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(failed(&format!("list {dir}"), error.into())),
-        Ok(entries) => Ok(entries.into_iter().filter(|entry| entry.is_dir).map(|entry| entry.name).collect()),
+        Ok(entries) => Ok(entries
+            .into_iter()
+            .filter(|entry| entry.is_dir)
+            .map(|entry| entry.name)
+            .collect()),
     }
 }

@@ -4,17 +4,18 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::{Disk, Lane};
+use ottla_metrics::{DiskStats, Metrics, ProcessStats};
+use ottla_replica::ReplicaSet;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::partitions::Partitions;
-use crate::log::disk::{Disk, Lane};
-use crate::metrics::{DiskStats, Metrics, ProcessStats};
-use crate::raft::blocking::on_disk;
-use crate::replica::ReplicaSet;
+use crate::partitions::Partitions;
 
-/// The timeout for collecting the values. On timeout, the previous values are exported, so that a hung disk cannot block `/metrics`.
+/// The timeout for collecting the values. On timeout, the previous values are exported, so that a
+/// hung disk cannot block `/metrics`.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Collects the broker's disk and process resource usage.
@@ -28,7 +29,12 @@ pub(super) struct ResourceMetricsCollector {
 
 impl ResourceMetricsCollector {
     pub(super) fn of(partitions: &Partitions) -> Self {
-        let Partitions { disk, replicas, metrics, .. } = partitions;
+        let Partitions {
+            disk,
+            replicas,
+            metrics,
+            ..
+        } = partitions;
         Self {
             disk: Arc::clone(disk),
             replicas: Arc::clone(replicas),
@@ -39,15 +45,22 @@ impl ResourceMetricsCollector {
 
     pub(super) async fn count(&self) {
         let process = timeout(COLLECT_TIMEOUT, tokio::task::spawn_blocking(read_process));
-        if let (Ok(Ok(Some(figures))), _) = tokio::join!(process, timeout(COLLECT_TIMEOUT, self.count_disk())) {
+        if let (Ok(Ok(Some(figures))), _) =
+            tokio::join!(process, timeout(COLLECT_TIMEOUT, self.count_disk()))
+        {
             self.metrics.show_process(figures);
         }
     }
 
     async fn count_disk(&self) {
         let turn = Arc::clone(&self.turn).lock_owned().await;
-        let (disk, replicas, metrics) = (Arc::clone(&self.disk), Arc::clone(&self.replicas), Arc::clone(&self.metrics));
-        // The job publishes its own results, so that values that arrive after the timeout are available to the next scrape.
+        let (disk, replicas, metrics) = (
+            Arc::clone(&self.disk),
+            Arc::clone(&self.replicas),
+            Arc::clone(&self.metrics),
+        );
+        // The job publishes its own results, so that values that arrive after the timeout are
+        // available to the next scrape.
         let count = move || {
             if let Some(figures) = read_disk(&*disk, &replicas) {
                 metrics.show_disk(figures);
@@ -61,11 +74,16 @@ impl ResourceMetricsCollector {
 
 fn read_disk(disk: &dyn Disk, replicas: &ReplicaSet) -> Option<DiskStats> {
     let space = disk.space().ok()?;
-    let mut figures = DiskStats { size_bytes: space.total_bytes, free_bytes: space.free_bytes, ..Default::default() };
+    let mut figures = DiskStats {
+        size_bytes: space.total_bytes,
+        free_bytes: space.free_bytes,
+        ..Default::default()
+    };
     for replica in replicas.open() {
         let log = replica.log();
         figures.log_bytes += log.size_bytes();
-        figures.damaged_ranges += u64::try_from(log.damage().len() + log.cleaned_damage().len()).ok()?;
+        figures.damaged_ranges +=
+            u64::try_from(log.damage().len() + log.cleaned_damage().len()).ok()?;
     }
     Some(figures)
 }
@@ -74,15 +92,26 @@ fn read_disk(disk: &dyn Disk, replicas: &ReplicaSet) -> Option<DiskStats> {
 fn read_process() -> Option<ProcessStats> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let number = |name: &str| -> Option<u64> {
-        status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(name))?
+            .split_whitespace()
+            .next()?
+            .parse()
+            .ok()
     };
     let bytes = |name: &str| number(name).map(|kibibytes| kibibytes * 1024);
     let resident_bytes = bytes("VmRSS:")?;
     // Subtract the descriptor that is used to list the directory.
-    let open_files = fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1);
+    let open_files = fs::read_dir("/proc/self/fd")
+        .ok()?
+        .count()
+        .saturating_sub(1);
     let ticks = cpu_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
     Some(ProcessStats {
-        cpu: Duration::from_millis((ticks * 1000).checked_div(rustix::param::clock_ticks_per_second())?),
+        cpu: Duration::from_millis(
+            (ticks * 1000).checked_div(rustix::param::clock_ticks_per_second())?,
+        ),
         resident_bytes,
         // Some sandbox kernels do not report anonymous pages separately.
         anonymous_bytes: bytes("RssAnon:").unwrap_or(resident_bytes),
@@ -93,9 +122,15 @@ fn read_process() -> Option<ProcessStats> {
     })
 }
 
-/// Returns the sum of `utime` and `stime`, fields 14 and 15 of `/proc/self/stat`. Field 2 is the program name, which may contain spaces and parentheses.
+/// Returns the sum of `utime` and `stime`, fields 14 and 15 of `/proc/self/stat`. Field 2 is the
+/// program name, which may contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).map(|field| field.parse::<u64>().ok());
+    let mut fields = stat
+        .rsplit_once(')')?
+        .1
+        .split_whitespace()
+        .skip(11)
+        .map(|field| field.parse::<u64>().ok());
     Some(fields.next()?? + fields.next()??)
 }
 
@@ -105,7 +140,10 @@ mod tests {
 
     #[test]
     fn the_time_on_cpus_is_found_whatever_the_program_is_called() {
-        assert_eq!(cpu_ticks("7 (a) b (c) S 1 7 7 0 -1 4194304 90 0 0 0 120 34 5 6 20 0"), Some(154));
+        assert_eq!(
+            cpu_ticks("7 (a) b (c) S 1 7 7 0 -1 4194304 90 0 0 0 120 34 5 6 20 0"),
+            Some(154)
+        );
         assert_eq!(cpu_ticks("7 (ottla) S 1 7"), None);
     }
 }

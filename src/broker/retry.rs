@@ -15,10 +15,17 @@ pub(crate) struct RetryBackoff {
 
 impl RetryBackoff {
     /// Returns a backoff that starts at `now` and is twice as long as `last`, clamped to `limits`.
-    pub(crate) fn after(last: Option<Self>, limits: RangeInclusive<Duration>, now: Instant) -> Self {
+    pub(crate) fn after(
+        last: Option<Self>,
+        limits: RangeInclusive<Duration>,
+        now: Instant,
+    ) -> Self {
         let longer = last.map_or(Duration::ZERO, |last| last.length * 2);
         let length = longer.clamp(*limits.start(), *limits.end());
-        Self { length, until: now + length }
+        Self {
+            length,
+            until: now + length,
+        }
     }
 }
 
@@ -37,13 +44,15 @@ impl LoggedReason {
     }
 }
 
-/// How long a background task waits for one partition, which may have lost its quorum or run out of disk space.
+/// How long a background task waits for one partition, which may have lost its quorum or run out of
+/// disk space.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a broker repeats the log message that says what it is waiting for.
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Logs why a starting broker is waiting for the cluster, whenever the reason changes and every few seconds.
+/// Logs why a starting broker is waiting for the cluster, whenever the reason changes and every few
+/// seconds.
 #[derive(Default)]
 pub(super) struct WaitLogger {
     logged: LoggedReason,
@@ -55,13 +64,20 @@ pub(super) struct WaitLogger {
 impl WaitLogger {
     /// Logs why a seed or a known broker is unreachable, when the cause changes.
     pub(super) fn log_unreachable(&mut self, address: &str, cause: &str) {
-        if self.causes.entry(address.to_owned()).or_default().should_log(cause) {
+        if self
+            .causes
+            .entry(address.to_owned())
+            .or_default()
+            .should_log(cause)
+        {
             tracing::info!(address, cause, "a broker is unreachable");
         }
     }
 
     pub(super) fn log_reason(&mut self, why: &str) {
-        if self.logged.should_log(why) || self.at.is_none_or(|at| at.elapsed() > LOG_REPEAT_INTERVAL) {
+        if self.logged.should_log(why)
+            || self.at.is_none_or(|at| at.elapsed() > LOG_REPEAT_INTERVAL)
+        {
             tracing::info!(why, "waiting for the cluster");
             self.at = Some(Instant::now());
         }

@@ -1,9 +1,8 @@
 //! Spawns the broker's background tasks and signals them to stop.
 
+use ottla_base::sync::{Mutex, end_broker_on_panic};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-
-use crate::sync::{Mutex, end_broker_on_panic};
 
 /// The broker's background tasks, which are canceled at shutdown.
 #[derive(Default)]

@@ -1,9 +1,10 @@
 //! Converts the topic defaults in the configuration file to Kafka broker configs.
 
-use crate::config::{Config, Durability};
-use crate::machine::topic_config::Values;
+use ottla_config::{Config, Durability};
+use ottla_state::topic_config::Values;
 
-/// Returns the topic defaults that differ from the built-in ones, keyed by broker config name, such as `log.retention.ms`.
+/// Returns the topic defaults that differ from the built-in ones, keyed by broker config name, such
+/// as `log.retention.ms`.
 #[must_use]
 pub(super) fn file_values(config: &Config) -> Values {
     let default = Config::default();
@@ -19,10 +20,26 @@ pub(super) fn file_values(config: &Config) -> Values {
             values.insert(name.to_owned(), value);
         }
     };
-    set("log.retention.ms", unlimited(topics.retention_ms), unlimited(usual.retention_ms));
-    set("log.retention.bytes", unlimited(topics.retention_bytes), unlimited(usual.retention_bytes));
-    set("log.segment.bytes", topics.segment_bytes.to_string(), usual.segment_bytes.to_string());
-    set("ottla.durability", durability(config).to_owned(), durability(&default).to_owned());
+    set(
+        "log.retention.ms",
+        unlimited(topics.retention_ms),
+        unlimited(usual.retention_ms),
+    );
+    set(
+        "log.retention.bytes",
+        unlimited(topics.retention_bytes),
+        unlimited(usual.retention_bytes),
+    );
+    set(
+        "log.segment.bytes",
+        topics.segment_bytes.to_string(),
+        usual.segment_bytes.to_string(),
+    );
+    set(
+        "ottla.durability",
+        durability(config).to_owned(),
+        durability(&default).to_owned(),
+    );
     values
 }
 

@@ -1,25 +1,30 @@
-//! Implements `ottla cluster unsafe-recover`, which restores the controller from one surviving broker after a majority of the controller voters are permanently lost. The broker must be stopped.
+//! Implements `ottla cluster unsafe-recover`, which restores the controller from one surviving
+//! broker after a majority of the controller voters are permanently lost. The broker must be
+//! stopped.
 //!
-//! The broker's controller replica gets a new incarnation and becomes the only voter, and its entire log is treated as committed. A lost broker that returns with its old data directory is rejected. With an empty directory, it joins as a new broker. Partitions are recovered later, once the brokers are running (`broker/partitions/unclean_recovery`).
+//! The broker's controller replica gets a new incarnation and becomes the only voter, and its
+//! entire log is treated as committed. A lost broker that returns with its old data directory is
+//! rejected. With an empty directory, it joins as a new broker. Partitions are recovered later,
+//! once the brokers are running (`broker/partitions/unclean_recovery`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::identity::{self, Identity, IdentityError};
-use super::repair::replay_controller_log;
-use super::wal;
-use crate::flaws::Flaws;
-use crate::ids::{BrokerId, Incarnation, LogId, PartitionId, RaftIndex, ReplicaId};
-use crate::log::disk::Disk;
-use crate::log::entry::RaftEntryKind;
-use crate::log::journal::{GroupState, Journal, JournalError};
-use crate::log::repair::{ExaminedLog, examine};
-use crate::log::{Log, LogConfig, LogError, PreviousShutdown};
-use crate::machine::StateMachine as _;
-use crate::machine::controller::brokers::BOOTSTRAP_INCARNATION;
-use crate::machine::controller::{ClusterMetadata, record};
-use crate::machine::{CommittedEntry, Payload};
-use crate::raft::unclean_recovery::{logged_voters, recover_as_only_voter, stored_voters};
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::{BrokerId, Incarnation, LogId, PartitionId, RaftIndex, ReplicaId};
+use ottla_log::disk::Disk;
+use ottla_log::entry::RaftEntryKind;
+use ottla_log::journal::{GroupState, Journal, JournalError};
+use ottla_log::repair::{ExaminedLog, examine};
+use ottla_log::{Log, LogConfig, LogError, PreviousShutdown};
+use ottla_raft::unclean_recovery::{logged_voters, recover_as_only_voter, stored_voters};
+use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
+use ottla_state::metadata::{ClusterMetadata, record};
+use ottla_state::{CommittedEntry, Payload, StateMachine as _};
+
+use crate::identity::{Identity, IdentityError};
+use crate::repair::replay_controller_log;
+use crate::{identity, wal};
 
 /// A topic name and partition number.
 pub type NamedPartition = (String, i32);
@@ -39,7 +44,8 @@ pub struct RecoveryPlan {
     pub left: Vec<BrokerId>,
     /// The number of partitions that keep their quorum.
     pub whole: usize,
-    /// The partitions that need unclean recovery, each with the brokers that have a surviving replica.
+    /// The partitions that need unclean recovery, each with the brokers that have a surviving
+    /// replica.
     pub recovered: Vec<(NamedPartition, Vec<BrokerId>)>,
     /// Partitions without a surviving replica.
     pub gone: Vec<NamedPartition>,
@@ -69,16 +75,24 @@ fn refuse<T>(why: impl Into<String>) -> Result<T, RecoverError> {
     Err(RecoverError::Refused(why.into()))
 }
 
-/// Plans a recovery without the `lost` brokers, and carries it out if `apply` is set. Blocks on disk I/O.
+/// Plans a recovery without the `lost` brokers, and carries it out if `apply` is set. Blocks on
+/// disk I/O.
 ///
 /// # Errors
-/// Fails if a broker is running on the directory, the directory is corrupt, no recovery is needed, or a disk operation fails.
-pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> Result<RecoveryPlan, RecoverError> {
+/// Fails if a broker is running on the directory, the directory is corrupt, no recovery is needed,
+/// or a disk operation fails.
+pub fn unsafe_recover(
+    disk: &Arc<dyn Disk>,
+    lost: &[BrokerId],
+    apply: bool,
+) -> Result<RecoveryPlan, RecoverError> {
     let inspected = identity::inspect(disk)?;
     if let Some(problem) = inspected.problems.first() {
         return refuse(problem.clone());
     }
-    let Some(identity) = identity::stored(disk)? else { return refuse("the data directory is empty") };
+    let Some(identity) = identity::stored(disk)? else {
+        return refuse("the data directory is empty");
+    };
     if identity::uses_wal(disk)? {
         wal::replay(disk, &*Journal::open(Arc::clone(disk))?, Flaws::NONE)?;
     }
@@ -89,12 +103,14 @@ pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> R
     let examined = examine(disk.as_ref(), group, PartitionId::CONTROLLER)?;
     if let Some(hole) = examined.first_hole_after_checkpoint() {
         return refuse(format!(
-            "{}: the unreadable entries may have created a topic; use another surviving broker, or restore the data directory from a backup",
+            "{}: the unreadable entries may have created a topic; use another surviving broker, \
+             or restore the data directory from a backup",
             hole.damage
         ));
     }
 
-    let controller = replay_controller_log(&examined, group).map_err(|error| RecoverError::Refused(error.to_string()))?;
+    let controller = replay_controller_log(&examined, group)
+        .map_err(|error| RecoverError::Refused(error.to_string()))?;
     let voters = voters(&examined, group)?;
     let plan = plan(&controller, &identity, examined.last(), (lost, &voters))?;
     if !apply {
@@ -105,10 +121,16 @@ pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> R
     Ok(plan)
 }
 
-/// Returns the controller voters according to this log. There are two sets during a joint-consensus change.
-fn voters(examined: &ExaminedLog, group: &GroupState) -> Result<Vec<BTreeSet<ReplicaId>>, RecoverError> {
+/// Returns the controller voters according to this log. There are two sets during a joint-consensus
+/// change.
+fn voters(
+    examined: &ExaminedLog,
+    group: &GroupState,
+) -> Result<Vec<BTreeSet<ReplicaId>>, RecoverError> {
     let checkpoint = group.checkpoint();
-    let mut newest = checkpoint.map(|checkpoint| stored_voters(&checkpoint.membership)).transpose()?;
+    let mut newest = checkpoint
+        .map(|checkpoint| stored_voters(&checkpoint.membership))
+        .transpose()?;
     let from = checkpoint.map_or(RaftIndex(0), |checkpoint| checkpoint.id.index.next());
     let mut read = Ok(());
     examined.raft_entries(from, |_, kind, body| {
@@ -120,7 +142,10 @@ fn voters(examined: &ExaminedLog, group: &GroupState) -> Result<Vec<BTreeSet<Rep
         }
     })?;
     read?;
-    newest.map_or_else(|| refuse("the controller log in this directory does not list any voters"), Ok)
+    newest.map_or_else(
+        || refuse("the controller log in this directory does not list any voters"),
+        Ok,
+    )
 }
 
 fn plan(
@@ -136,55 +161,102 @@ fn plan(
     }
     let lost: BTreeSet<BrokerId> = lost.iter().copied().collect();
     if lost.contains(&me) {
-        return refuse(format!("broker {me} owns this data directory, so it cannot be declared lost"));
+        return refuse(format!(
+            "broker {me} owns this data directory, so it cannot be declared lost"
+        ));
     }
     if let Some(stranger) = lost.difference(&known).next() {
         let names: Vec<String> = known.iter().map(ToString::to_string).collect();
-        return refuse(format!("there is no broker {stranger}; the cluster has {}", names.join(", ")));
+        return refuse(format!(
+            "there is no broker {stranger}; the cluster has {}",
+            names.join(", ")
+        ));
     }
     if lost.is_empty() {
         return refuse("no lost brokers were specified (--lost)");
     }
 
-    let left: Vec<BrokerId> = known.difference(&lost).copied().filter(|broker| *broker != me).collect();
-    // A voter survives only if its broker still has the same replica. A replacement replica starts empty and does not vote.
+    let left: Vec<BrokerId> = known
+        .difference(&lost)
+        .copied()
+        .filter(|broker| *broker != me)
+        .collect();
+    // A voter survives only if its broker still has the same replica. A replacement replica starts
+    // empty and does not vote.
     let is_whole = |replica: &&ReplicaId| {
-        let now = controller.broker(replica.broker).and_then(|broker| broker.controller);
+        let now = controller
+            .broker(replica.broker)
+            .and_then(|broker| broker.controller);
         // Ignore a replica that an earlier, interrupted recovery wrote to the log.
-        let is_mine = replica.broker != me || replica.incarnation.0 == identity.controller_incarnation;
+        let is_mine =
+            replica.broker != me || replica.incarnation.0 == identity.controller_incarnation;
         !lost.contains(&replica.broker) && is_mine && now.is_none_or(|now| now == **replica)
     };
-    if voters.iter().all(|set| 2 * set.iter().filter(is_whole).count() > set.len()) {
-        let names: BTreeSet<String> = voters.iter().flatten().map(|replica| replica.broker.to_string()).collect();
+    if voters
+        .iter()
+        .all(|set| 2 * set.iter().filter(is_whole).count() > set.len())
+    {
+        let names: BTreeSet<String> = voters
+            .iter()
+            .flatten()
+            .map(|replica| replica.broker.to_string())
+            .collect();
         return refuse(format!(
-            "a majority of the controller voters ({}) survive: start them with their data, and the cluster will recover automatically",
+            "a majority of the controller voters ({}) survive: start them with their data, and \
+             the cluster will recover automatically",
             names.into_iter().collect::<Vec<_>>().join(", ")
         ));
     }
 
     let mut after = controller.clone();
-    let new = ReplicaId { broker: me, incarnation: Incarnation(u64::MAX - 1) };
+    let new = ReplicaId {
+        broker: me,
+        incarnation: Incarnation(u64::MAX - 1),
+    };
     let lost: Vec<BrokerId> = lost.into_iter().collect();
-    apply_entry(&mut after, &record::encode_entry(&controller.decide_lost(&lost, new)))?;
+    apply_entry(
+        &mut after,
+        &record::encode_entry(&controller.decide_lost(&lost, new)),
+    )?;
     let named = |id: PartitionId| {
-        let topic = after.topic_by_id(id.topic).map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
+        let topic = after
+            .topic_by_id(id.topic)
+            .map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
         (topic, id.partition.0)
     };
     let (mut refounded, mut gone) = (Vec::new(), Vec::new());
     for (id, survivors) in after.without_majority() {
         match survivors.is_empty() {
             true => gone.push(named(id)),
-            false => refounded.push((named(id), survivors.iter().map(|replica| replica.broker).collect())),
+            false => refounded.push((
+                named(id),
+                survivors.iter().map(|replica| replica.broker).collect(),
+            )),
         }
     }
     let whole = after.partition_count() - refounded.len() - gone.len();
     let cluster_id = identity.cluster_id.clone();
-    Ok(RecoveryPlan { me, cluster_id, last, lost, left, whole, recovered: refounded, gone })
+    Ok(RecoveryPlan {
+        me,
+        cluster_id,
+        last,
+        lost,
+        left,
+        whole,
+        recovered: refounded,
+        gone,
+    })
 }
 
 fn apply_entry(controller: &mut ClusterMetadata, entry: &[u8]) -> Result<(), RecoverError> {
-    let id = LogId { term: crate::ids::Term(0), index: controller.version().next() };
-    let folded = controller.apply(CommittedEntry { id, payload: Payload::Command(entry) });
+    let id = LogId {
+        term: ottla_base::ids::Term(0),
+        index: controller.version().next(),
+    };
+    let folded = controller.apply(CommittedEntry {
+        id,
+        payload: Payload::Command(entry),
+    });
     folded.map_err(|error| RecoverError::Refused(error.to_string()))
 }
 
@@ -195,19 +267,43 @@ fn recover(
     plan: &RecoveryPlan,
 ) -> Result<(), RecoverError> {
     let journal = Journal::open(Arc::clone(disk))?;
-    let config = LogConfig { segment_bytes: super::partitions::open::CONTROLLER_SEGMENT_BYTES, ..LogConfig::default() };
+    let config = LogConfig {
+        segment_bytes: crate::partitions::open::CONTROLLER_SEGMENT_BYTES,
+        ..LogConfig::default()
+    };
     let how = PreviousShutdown { clean: false };
-    let (log, recovered) = Log::open(Arc::clone(disk), Arc::clone(&journal), PartitionId::CONTROLLER, config, how)?;
+    let (log, recovered) = Log::open(
+        Arc::clone(disk),
+        Arc::clone(&journal),
+        PartitionId::CONTROLLER,
+        config,
+        how,
+    )?;
     if recovered.forgotten || !log.damage().is_empty() {
-        return refuse("the controller log in this directory is corrupt: use another surviving broker");
+        return refuse(
+            "the controller log in this directory is corrupt: use another surviving broker",
+        );
     }
 
-    let next = controller.next_incarnation().max(BOOTSTRAP_INCARNATION.next()).0;
+    let next = controller
+        .next_incarnation()
+        .max(BOOTSTRAP_INCARNATION.next())
+        .0;
     let incarnation = Incarnation(next.max(identity.controller_incarnation + 1));
-    let me = ReplicaId { broker: plan.me, incarnation };
+    let me = ReplicaId {
+        broker: plan.me,
+        incarnation,
+    };
     let records = record::encode_entry(&controller.decide_lost(&plan.lost, me));
     recover_as_only_voter(&log, &journal, me, vec![records])?;
-    // Replace the identity last. If this fails, the identity does not match the only voter, so the next attempt repeats the whole recovery.
-    identity::replace(disk, &Identity { controller_incarnation: incarnation.0, ..identity.clone() })?;
+    // Replace the identity last. If this fails, the identity does not match the only voter, so the
+    // next attempt repeats the whole recovery.
+    identity::replace(
+        disk,
+        &Identity {
+            controller_incarnation: incarnation.0,
+            ..identity.clone()
+        },
+    )?;
     Ok(())
 }

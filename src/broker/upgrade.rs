@@ -1,18 +1,21 @@
-//! Raises the cluster version once every broker supports the new version and has upgraded its data directory format (decision 15).
+//! Raises the cluster version once every broker supports the new version and has upgraded its data
+//! directory format (decision 15).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use futures::future::join_all;
+use ottla_base::ids::BrokerId;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::Lane;
+use ottla_net::BoxFuture;
+use ottla_rpc::{Introduction, calls};
+use ottla_server::Upgrade;
+use ottla_state::metadata::{
+    Broker, ClusterMetadata, ClusterVersion, ControllerError, DirectoryId,
+};
 
-use super::membership::{ClusterHandler, Membership, InterBrokerPort};
-use crate::cluster::{Introduction, calls};
-use crate::ids::BrokerId;
-use crate::log::disk::Lane;
-use crate::machine::controller::{Broker, ClusterMetadata, DirectoryId, ClusterVersion, ControllerError};
-use crate::net::BoxFuture;
-use crate::raft::blocking::on_disk;
-use crate::server::Upgrade;
+use crate::registration::{ClusterHandler, InterBrokerPort, Membership};
 
 /// Handles client requests to raise the cluster version.
 pub(super) struct Upgrader {
@@ -30,32 +33,68 @@ struct RegisteredBroker {
 
 impl Upgrader {
     pub(super) fn new(membership: &Arc<Membership>, port: Option<&InterBrokerPort>) -> Arc<Self> {
-        Arc::new(Self { membership: Arc::downgrade(membership), handler: port.map(|port| Arc::clone(&port.handler)) })
+        Arc::new(Self {
+            membership: Arc::downgrade(membership),
+            handler: port.map(|port| Arc::clone(&port.handler)),
+        })
     }
 
-    async fn raise_cluster_version(&self, membership: &Membership, to: ClusterVersion, only_ask: bool) -> Result<(), String> {
+    async fn raise_cluster_version(
+        &self,
+        membership: &Membership,
+        to: ClusterVersion,
+        only_ask: bool,
+    ) -> Result<(), String> {
         if !membership.controller.catch_up_soon().await {
-            return Err("the controller has no leader, or the leader is not responding: try again".to_owned());
+            return Err(
+                "the controller has no leader, or the leader is not responding: try again"
+                    .to_owned(),
+            );
         }
         let (level, known) = membership.controller.read(|controller| {
             let address = |broker: &Broker| {
-                broker.endpoints.as_ref().map(|endpoints| endpoints.cluster.clone()).unwrap_or_default()
+                broker
+                    .endpoints
+                    .as_ref()
+                    .map(|endpoints| endpoints.cluster.clone())
+                    .unwrap_or_default()
             };
-            let known =
-                |(id, broker): (BrokerId, &Broker)| RegisteredBroker { id, directory: broker.directory, address: address(broker) };
-            (controller.cluster_version(), controller.brokers().map(known).collect::<Vec<_>>())
+            let known = |(id, broker): (BrokerId, &Broker)| RegisteredBroker {
+                id,
+                directory: broker.directory,
+                address: address(broker),
+            };
+            (
+                controller.cluster_version(),
+                controller.brokers().map(known).collect::<Vec<_>>(),
+            )
         });
         if level >= to {
             return Ok(());
         }
-        membership.controller.read(|controller| controller.check_upgrade(to)).map_err(|refusal| refusal.message)?;
+        membership
+            .controller
+            .read(|controller| controller.check_upgrade(to))
+            .map_err(|refusal| refusal.message)?;
 
-        let others: Vec<&RegisteredBroker> = known.iter().filter(|broker| broker.id != membership.broker).collect();
-        // Check that every broker supports the target version first, because older releases do not implement the RPCs below.
+        let others: Vec<&RegisteredBroker> = known
+            .iter()
+            .filter(|broker| broker.id != membership.broker)
+            .collect();
+        // Check that every broker supports the target version first, because older releases do not
+        // implement the RPCs below.
         if !others.is_empty() {
-            let me =
-                self.handler.as_ref().ok_or("cannot contact the other brokers: cluster.seeds is not set")?.me();
-            try_all(others.iter().map(|broker| check_supports_version(membership, &me, broker, to))).await?;
+            let me = self
+                .handler
+                .as_ref()
+                .ok_or("cannot contact the other brokers: cluster.seeds is not set")?
+                .me();
+            try_all(
+                others
+                    .iter()
+                    .map(|broker| check_supports_version(membership, &me, broker, to)),
+            )
+            .await?;
         }
         if only_ask {
             return Ok(());
@@ -66,15 +105,25 @@ impl Upgrader {
         let make_ready = |broker: &&RegisteredBroker| {
             let (id, address, directory) = (broker.id, broker.address.clone(), broker.directory);
             async move {
-                let made = calls::make_ready(&membership.network, &address, cluster, directory, to).await;
-                made.map_err(|error| format!("broker {id} could not upgrade its data directory: {error}"))
+                let made =
+                    calls::make_ready(&membership.network, &address, cluster, directory, to).await;
+                made.map_err(|error| {
+                    format!("broker {id} could not upgrade its data directory: {error}")
+                })
             }
         };
         try_all(others.iter().map(make_ready)).await?;
 
-        let ready: BTreeMap<_, _> = known.iter().map(|broker| (broker.id, broker.directory)).collect();
-        let decide = |controller: &ClusterMetadata| Ok((controller.decide_upgrade(to, &ready)?, ()));
-        let raised = membership.controller.change::<_, ControllerError>(decide).await;
+        let ready: BTreeMap<_, _> = known
+            .iter()
+            .map(|broker| (broker.id, broker.directory))
+            .collect();
+        let decide =
+            |controller: &ClusterMetadata| Ok((controller.decide_upgrade(to, &ready)?, ()));
+        let raised = membership
+            .controller
+            .change::<_, ControllerError>(decide)
+            .await;
         raised.map_err(|error| error.to_string())?;
         tracing::info!(level = to.0, "raised the cluster version");
         Ok(())
@@ -82,21 +131,32 @@ impl Upgrader {
 }
 
 /// Waits for all steps. Returns the error of the first that failed.
-async fn try_all(steps: impl Iterator<Item = impl Future<Output = Result<(), String>>>) -> Result<(), String> {
+async fn try_all(
+    steps: impl Iterator<Item = impl Future<Output = Result<(), String>>>,
+) -> Result<(), String> {
     join_all(steps).await.into_iter().collect()
 }
 
 /// Checks that a broker is reachable and supports the cluster version `to`.
-async fn check_supports_version(membership: &Membership, me: &Introduction, broker: &RegisteredBroker, to: ClusterVersion) -> Result<(), String> {
+async fn check_supports_version(
+    membership: &Membership,
+    me: &Introduction,
+    broker: &RegisteredBroker,
+    to: ClusterVersion,
+) -> Result<(), String> {
     let id = broker.id;
     let away = "start it with this version, or remove it from the cluster";
     match calls::hello(&membership.network, &broker.address, me).await {
         Err(error) => Err(format!("broker {id} is not responding ({error}): {away}")),
         Ok(hello) if (hello.me.broker, hello.me.directory) != (id, broker.directory) => {
-            Err(format!("a broker other than {id} is listening at {}: {away}", broker.address))
+            Err(format!(
+                "a broker other than {id} is listening at {}: {away}",
+                broker.address
+            ))
         }
         Ok(hello) if hello.me.newest < to => Err(format!(
-            "broker {id} runs an older release, which supports cluster versions up to {}: upgrade it first",
+            "broker {id} runs an older release, which supports cluster versions up to {}: upgrade \
+             it first",
             hello.me.newest
         )),
         Ok(_) => Ok(()),
@@ -115,13 +175,19 @@ impl Upgrade for Upgrader {
 }
 
 impl Membership {
-    /// Raises the data directory's format to the cluster version `level`, so that older releases can no longer open it.
+    /// Raises the data directory's format to the cluster version `level`, so that older releases
+    /// can no longer open it.
     pub(super) async fn upgrade_data_dir(&self, level: ClusterVersion) -> Result<(), String> {
         if level > ClusterVersion::NEWEST {
-            return Err(format!("the broker supports cluster versions up to {}", ClusterVersion::NEWEST));
+            return Err(format!(
+                "the broker supports cluster versions up to {}",
+                ClusterVersion::NEWEST
+            ));
         }
         let home = Arc::clone(&self.home);
         let raised = on_disk(&self.disk, Lane::Flush, move || home.raise(level)).await;
-        raised.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        raised
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.to_string())
     }
 }

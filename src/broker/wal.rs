@@ -1,40 +1,53 @@
-//! Replays and opens the write-ahead log (WAL). Both startup and the offline commands must replay it before they read any log.
+//! Replays and opens the write-ahead log (WAL). Both startup and the offline commands must replay
+//! it before they read any log.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::flaws::Flaws;
+use ottla_flush::Flusher;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::{Disk, Lane};
+use ottla_log::journal::Journal;
+use ottla_log::wal;
+use ottla_log::wal::{Wal, WalReplayReport};
 use tokio::sync::watch;
 
-use super::error::BrokerError;
-use super::identity::{self, DataDir, IdentityError};
-use super::tasks::stopped;
-use crate::flaws::Flaws;
-use crate::log::disk::{Disk, Lane};
-use crate::log::journal::Journal;
-use crate::log::wal::{self, WalReplayReport, Wal};
-use crate::raft::Flusher;
-use crate::raft::blocking::on_disk;
+use crate::error::BrokerError;
+use crate::identity;
+use crate::identity::{DataDir, IdentityError};
+use crate::tasks::stopped;
 
 /// Replays the WAL if the last run left records in it, then marks it as empty. Blocks on disk I/O.
-pub(super) fn replay(disk: &Arc<dyn Disk>, journal: &Journal, flaws: Flaws) -> Result<WalReplayReport, IdentityError> {
+pub(super) fn replay(
+    disk: &Arc<dyn Disk>,
+    journal: &Journal,
+    flaws: Flaws,
+) -> Result<WalReplayReport, IdentityError> {
     if !identity::uses_wal(disk)? {
         return Ok(WalReplayReport::default());
     }
     let replayed = wal::replay(disk.as_ref(), journal, flaws);
-    let replayed = replayed.map_err(|source| IdentityError::Io { doing: "replay the write-ahead log", source })?;
-    // Mark the WAL as empty before any log is opened. A log may then be truncated and rewritten, and a second replay would overwrite the new entries.
+    let replayed = replayed.map_err(|source| IdentityError::Io {
+        doing: "replay the write-ahead log",
+        source,
+    })?;
+    // Mark the WAL as empty before any log is opened. A log may then be truncated and rewritten,
+    // and a second replay would overwrite the new entries.
     identity::note_wal(disk, false)?;
     for damage in &replayed.damage {
         tracing::error!(
             damage,
-            "the write-ahead log is corrupt; each partition with missing entries is reported when its log is read"
+            "the write-ahead log is corrupt; each partition with missing entries is reported when \
+             its log is read"
         );
     }
     Ok(replayed)
 }
 
-/// Opens the WAL after [`replay`]. It stays paused until [`activate`] is called. Returns `None` if the disk is full, in which case the broker runs without a WAL. Blocks on disk I/O.
+/// Opens the WAL after [`replay`]. It stays paused until [`activate`] is called. Returns `None` if
+/// the disk is full, in which case the broker runs without a WAL. Blocks on disk I/O.
 pub(super) fn open(
     disk: &Arc<dyn Disk>,
     file_bytes: u64,
@@ -42,13 +55,23 @@ pub(super) fn open(
     flaws: Flaws,
 ) -> Result<Option<Wal>, IdentityError> {
     let opened = Wal::open(Arc::clone(disk), file_bytes, epoch, flaws);
-    let opened = opened.map_err(|source| IdentityError::Io { doing: "open the write-ahead log", source });
+    let opened = opened.map_err(|source| IdentityError::Io {
+        doing: "open the write-ahead log",
+        source,
+    });
     unless_full(opened.inspect(|wal| wal.set_paused(true)))
 }
 
-/// Marks the data directory as using the WAL, and unpauses the WAL. This is the last step of startup, so that after a failed start, releases without a WAL can still open the directory.
-pub(super) async fn activate(disk: &Arc<dyn Disk>, home: &Arc<DataDir>, flusher: &Flusher) -> Result<(), BrokerError> {
-    let Some(wal) = flusher.wal() else { return Ok(()) };
+/// Marks the data directory as using the WAL, and unpauses the WAL. This is the last step of
+/// startup, so that after a failed start, releases without a WAL can still open the directory.
+pub(super) async fn activate(
+    disk: &Arc<dyn Disk>,
+    home: &Arc<DataDir>,
+    flusher: &Flusher,
+) -> Result<(), BrokerError> {
+    let Some(wal) = flusher.wal() else {
+        return Ok(());
+    };
     loop {
         let home = Arc::clone(home);
         match unless_full(on_disk(disk, Lane::Read, move || home.set_wal_in_use(true)).await?) {
@@ -63,7 +86,10 @@ pub(super) async fn activate(disk: &Arc<dyn Disk>, home: &Arc<DataDir>, flusher:
 fn unless_full<T>(outcome: Result<T, IdentityError>) -> Result<Option<T>, IdentityError> {
     match outcome {
         Err(error) if is_full(&error) => {
-            tracing::warn!("not enough disk space for the write-ahead log: small writes will be slower until the broker restarts");
+            tracing::warn!(
+                "not enough disk space for the write-ahead log: small writes will be slower until \
+                 the broker restarts"
+            );
             Ok(None)
         }
         outcome => outcome.map(Some),
@@ -74,9 +100,13 @@ pub(super) fn is_full(error: &IdentityError) -> bool {
     matches!(error, IdentityError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull)
 }
 
-/// Cleans up the WAL once per second. This has its own timer, so that deleted data is erased from the WAL in time even when housekeeping is slow.
+/// Cleans up the WAL once per second. This has its own timer, so that deleted data is erased from
+/// the WAL in time even when housekeeping is slow.
 pub(super) async fn run_cleanup(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
-    while tokio::time::timeout(Duration::from_secs(1), stopped(&mut stop)).await.is_err() {
+    while tokio::time::timeout(Duration::from_secs(1), stopped(&mut stop))
+        .await
+        .is_err()
+    {
         flusher.tidy_wal();
     }
 }

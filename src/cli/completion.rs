@@ -3,12 +3,12 @@
 use std::io::{self, Write};
 
 use clap_complete::Shell;
-
-use super::exit::Exit;
+use ottla_command::exit::Exit;
 
 /// Print a shell completion script.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example:\n  ottla completion bash > ~/.local/share/bash-completion/completions/ottla")]
+#[command(after_help = "Example:\n  ottla completion bash > \
+                        ~/.local/share/bash-completion/completions/ottla")]
 pub struct Args {
     /// The shell to generate the script for.
     shell: Shell,

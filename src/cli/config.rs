@@ -1,20 +1,20 @@
 //! `ottla config check FILE`, and the configuration loading that all commands share.
 
 use std::ffi::OsString;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use clap::Subcommand;
-
-use super::exit::Exit;
-use super::value::normalize_path;
-use crate::broker::check_audit;
-use crate::clock::{Clock, SystemClock};
-use crate::config::{Config, Flag, ValueOrigin, Problem, Problems, Secret, Sources, kafka_hint, lenient};
-use crate::net::{Network, TokioNetwork};
-use crate::security::Security;
+use ottla_base::clock::{Clock, SystemClock};
+use ottla_broker::check_audit;
+use ottla_command::exit::Exit;
+use ottla_command::value::normalize_path;
+use ottla_config::{
+    Config, Flag, Problem, Problems, Secret, Sources, ValueOrigin, kafka_hint, lenient,
+};
+use ottla_net::{Network, TokioNetwork};
+use ottla_security::Security;
 
 /// Check configuration files.
 #[derive(Debug, clap::Args)]
@@ -27,7 +27,9 @@ pub struct Args {
 enum Command {
     /// Validate a configuration file.
     ///
-    /// Loads the configuration as `ottla serve` does: the file, the environment, and the certificates and secrets that they refer to. Reports each error as `file:line: key: message`, and exits with 2 if there are any.
+    /// Loads the configuration as `ottla serve` does: the file, the environment, and the
+    /// certificates and secrets that they refer to. Reports each error as
+    /// `file:line: key: message`, and exits with 2 if there are any.
     #[command(after_help = "Example:\n  ottla config check config/ottla.toml")]
     Check {
         /// The configuration file to check.
@@ -57,17 +59,34 @@ pub enum LoadError {
 /// Loads the configuration from an optional file, the environment and the flags.
 ///
 /// # Errors
-/// Fails if the file cannot be read, or if the file, the environment or the flags contain an invalid setting.
-pub fn load(file: Option<&Path>, env: Vec<(String, String)>, flags: Vec<Flag>) -> Result<Config, LoadError> {
-    let home = env.iter().find(|(name, _)| name == "HOME").map(|(_, home)| PathBuf::from(home));
+/// Fails if the file cannot be read, or if the file, the environment or the flags contain an
+/// invalid setting.
+pub fn load(
+    file: Option<&Path>,
+    env: Vec<(String, String)>,
+    flags: Vec<Flag>,
+) -> Result<Config, LoadError> {
+    let home = env
+        .iter()
+        .find(|(name, _)| name == "HOME")
+        .map(|(_, home)| PathBuf::from(home));
     let text = file.map(read).transpose()?;
-    let name = file.map(|file| file.display().to_string()).unwrap_or_default();
+    let name = file
+        .map(|file| file.display().to_string())
+        .unwrap_or_default();
     let file = text.as_deref().map(|text| (name.as_str(), text));
     let mut config = Config::load(&Sources { file, env, flags })?;
 
     paths(&mut config).for_each(|path| *path = normalize_path(path, home.as_deref()));
-    if let Some(jwks) = config.oauth.jwks.as_mut().filter(|jwks| jwks.starts_with('~')) {
-        *jwks = normalize_path(Path::new(jwks), home.as_deref()).display().to_string();
+    if let Some(jwks) = config
+        .oauth
+        .jwks
+        .as_mut()
+        .filter(|jwks| jwks.starts_with('~'))
+    {
+        *jwks = normalize_path(Path::new(jwks), home.as_deref())
+            .display()
+            .to_string();
     }
     Ok(config)
 }
@@ -75,15 +94,35 @@ pub fn load(file: Option<&Path>, env: Vec<(String, String)>, flags: Vec<Flag>) -
 /// Returns all configuration values that are file or directory paths.
 pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
     let (tls, admin) = (&mut config.tls, &mut config.admin);
-    let secrets = [&mut config.security.admin_password, &mut admin.token, &mut admin.otlp_authorization];
-    let secrets = secrets.into_iter().flatten().filter_map(|secret| match secret {
-        Secret::File(path) => Some(path),
-        Secret::Env(_) => None,
-    });
-    let optional = [&mut tls.dir, &mut tls.cert, &mut tls.key, &mut tls.ca, &mut config.audit.file];
+    let secrets = [
+        &mut config.security.admin_password,
+        &mut admin.token,
+        &mut admin.otlp_authorization,
+    ];
+    let secrets = secrets
+        .into_iter()
+        .flatten()
+        .filter_map(|secret| match secret {
+            Secret::File(path) => Some(path),
+            Secret::Env(_) => None,
+        });
+    let optional = [
+        &mut tls.dir,
+        &mut tls.cert,
+        &mut tls.key,
+        &mut tls.ca,
+        &mut config.audit.file,
+    ];
     let listeners = config.kafka.listener_certificates.values_mut();
-    let ports = [&mut config.kafka.certificate, &mut config.cluster.certificate, &mut admin.certificate];
-    let of_ports = ports.into_iter().chain(listeners).flat_map(|it| [&mut it.cert, &mut it.key, &mut it.ca]);
+    let ports = [
+        &mut config.kafka.certificate,
+        &mut config.cluster.certificate,
+        &mut admin.certificate,
+    ];
+    let of_ports = ports
+        .into_iter()
+        .chain(listeners)
+        .flat_map(|it| [&mut it.cert, &mut it.key, &mut it.ca]);
     optional
         .into_iter()
         .chain(of_ports)
@@ -93,7 +132,8 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         .chain([&mut config.broker.data_dir])
 }
 
-/// Returns the environment variables. Variables that are not valid UTF-8 are skipped, except for `OTTLA_*` values, which are converted lossily so that [`load`] can report them.
+/// Returns the environment variables. Variables that are not valid UTF-8 are skipped, except for
+/// `OTTLA_*` values, which are converted lossily so that [`load`] can report them.
 #[must_use]
 pub fn environment() -> Vec<(String, String)> {
     let text = |(name, value): (OsString, OsString)| {
@@ -108,16 +148,29 @@ pub fn environment() -> Vec<(String, String)> {
 }
 
 fn read(file: &Path) -> Result<String, LoadError> {
-    let bytes = fs::read(file).map_err(|source| LoadError::Read { file: file.into(), source })?;
+    let bytes = fs::read(file).map_err(|source| LoadError::Read {
+        file: file.into(),
+        source,
+    })?;
     lenient::decode(&bytes).map_err(|lenient::TextDecodeError { line, what }| {
-        let origin = ValueOrigin::File { name: file.display().to_string(), line };
-        Problems(vec![Problem { origin, key: String::new(), what, suggestion: None }]).into()
+        let origin = ValueOrigin::File {
+            name: file.display().to_string(),
+            line,
+        };
+        Problems(vec![Problem {
+            origin,
+            key: String::new(),
+            what,
+            suggestion: None,
+        }])
+        .into()
     })
 }
 
 /// Reads the files that the configuration refers to, as broker startup does, but creates no files.
 fn check_files(config: &Config) -> Result<(), String> {
-    let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) = (Arc::new(TokioNetwork), Arc::new(SystemClock));
+    let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) =
+        (Arc::new(TokioNetwork), Arc::new(SystemClock));
     Security::open(config, &network, &clock)?;
     check_audit(config)
 }
@@ -125,15 +178,26 @@ fn check_files(config: &Config) -> Result<(), String> {
 /// Runs `ottla config ...`.
 pub fn run(args: &Args) -> Exit {
     let Command::Check { file, file_only } = &args.command;
-    let env = if *file_only { Vec::new() } else { environment() };
+    let env = if *file_only {
+        Vec::new()
+    } else {
+        environment()
+    };
     if let Some(hint) = kafka_hint(&env) {
         eprintln!("ottla: KAFKA_* environment variables are ignored: {hint}");
     }
 
-    let checked = load(Some(file), env, Vec::new()).map_err(|error| error.to_string()).and_then(|config| {
-        let of_files = if *file_only { Ok(()) } else { check_files(&config) };
-        of_files.map_err(|why| format!("{}: {why} (--file-only skips this check)", file.display()))
-    });
+    let checked = load(Some(file), env, Vec::new())
+        .map_err(|error| error.to_string())
+        .and_then(|config| {
+            let of_files = if *file_only {
+                Ok(())
+            } else {
+                check_files(&config)
+            };
+            of_files
+                .map_err(|why| format!("{}: {why} (--file-only skips this check)", file.display()))
+        });
 
     match checked {
         Ok(()) => {
@@ -156,9 +220,15 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("mine.toml");
         fs::write(&file, "[kafka]\nlisten = 1\n").expect("the file is written");
-        let error = load(Some(&file), Vec::new(), Vec::new()).expect_err("1 is not an address").to_string();
-        assert!(error.starts_with(&format!("{}:2: kafka.listen: ", file.display())), "{error}");
-        let error = load(Some(directory.path()), Vec::new(), Vec::new()).expect_err("a directory is not a file");
+        let error = load(Some(&file), Vec::new(), Vec::new())
+            .expect_err("1 is not an address")
+            .to_string();
+        assert!(
+            error.starts_with(&format!("{}:2: kafka.listen: ", file.display())),
+            "{error}"
+        );
+        let error = load(Some(directory.path()), Vec::new(), Vec::new())
+            .expect_err("a directory is not a file");
         assert!(matches!(error, LoadError::Read { .. }));
     }
     #[test]
@@ -169,10 +239,16 @@ mod tests {
         let env = |data_dir: &str| {
             let home = home.path().to_str().expect("a name in UTF-8");
             let all = [("HOME", home), ("OTTLA_BROKER_DATA_DIR", data_dir)];
-            all.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
+            all.map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .to_vec()
         };
         let file = normalize_path(Path::new("~/mine.toml"), Some(home.path()));
-        let data_dir = |env| load(Some(&file), env, Vec::new()).expect("a valid config").broker.data_dir;
+        let data_dir = |env| {
+            load(Some(&file), env, Vec::new())
+                .expect("a valid config")
+                .broker
+                .data_dir
+        };
         assert_eq!(data_dir(env("x")[..1].to_vec()), home.path().join("data"));
         assert_eq!(data_dir(env("\"/no/such\"\r")), Path::new("/no/such"));
         let odd = home.path().join("data ");
@@ -182,11 +258,20 @@ mod tests {
 
     #[test]
     fn certificates_and_secrets_are_found_below_the_home_directory() {
-        let env = [("HOME", "/h"), ("OTTLA_TLS_DIR", "~/tls"), ("OTTLA_SECURITY_ADMIN_PASSWORD", "file:~/admin")];
-        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
+        let env = [
+            ("HOME", "/h"),
+            ("OTTLA_TLS_DIR", "~/tls"),
+            ("OTTLA_SECURITY_ADMIN_PASSWORD", "file:~/admin"),
+        ];
+        let env = env
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .to_vec();
         let config = load(None, env, Vec::new()).expect("a valid config");
         assert_eq!(config.tls.dir, Some("/h/tls".into()));
-        assert_eq!(config.security.admin_password, Some(Secret::File("/h/admin".into())));
+        assert_eq!(
+            config.security.admin_password,
+            Some(Secret::File("/h/admin".into()))
+        );
     }
 
     #[test]
@@ -194,7 +279,12 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("mine.toml");
         fs::write(&file, b"[cluster]\nname = \"K\xf6ln\"\n").expect("the file is written");
-        let error = load(Some(&file), Vec::new(), Vec::new()).expect_err("the file is Latin-1").to_string();
-        assert!(error.starts_with(&format!("{}:2: byte 0xF6 is not UTF-8", file.display())), "{error}");
+        let error = load(Some(&file), Vec::new(), Vec::new())
+            .expect_err("the file is Latin-1")
+            .to_string();
+        assert!(
+            error.starts_with(&format!("{}:2: byte 0xF6 is not UTF-8", file.display())),
+            "{error}"
+        );
     }
 }

@@ -3,19 +3,30 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::config::{environment, load};
-use super::exit::Exit;
-use crate::config::Flag;
-use crate::log::disk::Disk;
-use crate::log::disk::mmap::{MmapDisk, MmapOptions};
+use ottla_command::exit::Exit;
+use ottla_config::Flag;
+use ottla_log::disk::Disk;
+use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 
-/// Opens the data directory given on the command line, or else the configured one. Never creates the directory.
+use crate::config::{environment, load};
+
+/// Opens the data directory given on the command line, or else the configured one. Never creates
+/// the directory.
 ///
 /// # Errors
 /// Returns the command's exit code, after printing the reason to stderr.
 pub fn open(config: Option<&Path>, data_dir: Option<&str>) -> Result<Arc<dyn Disk>, Exit> {
-    let flag = |value: &str| Flag { name: "--data-dir", key: "broker.data_dir", value: value.to_owned() };
-    let config = load(config, environment(), data_dir.map(flag).into_iter().collect()).map_err(|error| {
+    let flag = |value: &str| Flag {
+        name: "--data-dir",
+        key: "broker.data_dir",
+        value: value.to_owned(),
+    };
+    let config = load(
+        config,
+        environment(),
+        data_dir.map(flag).into_iter().collect(),
+    )
+    .map_err(|error| {
         eprintln!("{error}");
         Exit::Usage
     })?;
@@ -23,7 +34,10 @@ pub fn open(config: Option<&Path>, data_dir: Option<&str>) -> Result<Arc<dyn Dis
     let directory = config.broker.data_dir;
     if !directory.join("topics").is_dir() {
         // `MmapDisk::open` would create the directory.
-        eprintln!("ottla: {} is not a data directory: it has no topics/", directory.display());
+        eprintln!(
+            "ottla: {} is not a data directory: it has no topics/",
+            directory.display()
+        );
         return Err(Exit::Failed);
     }
 

@@ -1,6 +1,8 @@
 //! Decodes a text stream to UTF-8 and tracks the current line and column.
 //!
-//! The encoding is taken from a byte-order mark, or else from the user, and defaults to UTF-8. The reader never guesses an encoding or substitutes characters: it returns the text up to an invalid byte, and then an error.
+//! The encoding is taken from a byte-order mark, or else from the user, and defaults to UTF-8. The
+//! reader never guesses an encoding or substitutes characters: it returns the text up to an invalid
+//! byte, and then an error.
 
 use std::io::{self, Read};
 
@@ -10,12 +12,27 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// The magic bytes of files that users mistake for text, each with advice on converting the file.
 const UNSUPPORTED_FORMATS: [(&[u8], &str); 6] = [
-    (b"PK\x03\x04", "this is a zip file, perhaps a workbook (.xlsx, .ods): unpack it, or save it as CSV"),
-    (b"\xd0\xcf\x11\xe0", "this is a workbook (.xls): save it as CSV"),
+    (
+        b"PK\x03\x04",
+        "this is a zip file, perhaps a workbook (.xlsx, .ods): unpack it, or save it as CSV",
+    ),
+    (
+        b"\xd0\xcf\x11\xe0",
+        "this is a workbook (.xls): save it as CSV",
+    ),
     (b"\x1f\x8b", "this is compressed: unpack it with gzip -d"),
-    (b"\x28\xb5\x2f\xfd", "this is compressed: unpack it with zstd -d"),
-    (b"\xff\xfe\0\0", "this is UTF-32: convert it with iconv -f UTF-32 -t UTF-8"),
-    (b"\0\0\xfe\xff", "this is UTF-32: convert it with iconv -f UTF-32 -t UTF-8"),
+    (
+        b"\x28\xb5\x2f\xfd",
+        "this is compressed: unpack it with zstd -d",
+    ),
+    (
+        b"\xff\xfe\0\0",
+        "this is UTF-32: convert it with iconv -f UTF-32 -t UTF-8",
+    ),
+    (
+        b"\0\0\xfe\xff",
+        "this is UTF-32: convert it with iconv -f UTF-32 -t UTF-8",
+    ),
 ];
 const MAGIC_BYTES: usize = 4;
 
@@ -31,7 +48,8 @@ pub(super) struct DecodingReader<R> {
     raw: Vec<u8>,
     text: Vec<u8>,
     taken: usize,
-    /// Set once no more text follows `text`: `Ok` at the end of the input, or `Err` with the error message.
+    /// Set once no more text follows `text`: `Ok` at the end of the input, or `Err` with the error
+    /// message.
     end: Option<Result<(), String>>,
     line: u64,
     column: u64,
@@ -66,7 +84,8 @@ impl<R: Read> DecodingReader<R> {
         self.column
     }
 
-    /// Returns the buffered text that has not been consumed. The result is empty at the end of the input.
+    /// Returns the buffered text that has not been consumed. The result is empty at the end of the
+    /// input.
     pub(super) fn fill(&mut self) -> Result<&[u8], String> {
         while self.taken == self.text.len() {
             match &self.end {
@@ -87,7 +106,7 @@ impl<R: Read> DecodingReader<R> {
         Ok(self.fill()?.first().copied())
     }
 
-    /// Consumes bytes that [`Decoded::fill`] has returned.
+    /// Consumes bytes that [`DecodingReader::fill`] has returned.
     pub(super) fn consume(&mut self, bytes: usize) {
         for byte in &self.text[self.taken..self.taken + bytes] {
             match byte {
@@ -101,7 +120,8 @@ impl<R: Read> DecodingReader<R> {
         self.taken += bytes;
     }
 
-    /// Appends the next line and its line ending to `out`. Returns false at the end of the input, and an error if `out` would exceed `max` bytes.
+    /// Appends the next line and its line ending to `out`. Returns false at the end of the input,
+    /// and an error if `out` would exceed `max` bytes.
     pub(super) fn read_line(&mut self, out: &mut Vec<u8>, max: usize) -> Result<bool, String> {
         let (before, line) = (out.len(), self.line);
         loop {
@@ -109,7 +129,9 @@ impl<R: Read> DecodingReader<R> {
             let end = text.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
             let length = end.map_or(text.len(), |end| end + 1);
             if out.len() + length > max {
-                return Err(format!("line {line}: the record is longer than {max} bytes"));
+                return Err(format!(
+                    "line {line}: the record is longer than {max} bytes"
+                ));
             }
             out.extend_from_slice(&text[..length]);
             self.consume(length);
@@ -130,40 +152,64 @@ impl<R: Read> DecodingReader<R> {
         let length = self.read_raw().map_err(|error| error.to_string())?;
         let raw = &self.raw[..length];
         if self.decoder.is_none()
-            && let Some((_, what)) = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| raw.starts_with(magic))
+            && let Some((_, what)) = UNSUPPORTED_FORMATS
+                .iter()
+                .find(|(magic, _)| raw.starts_with(magic))
         {
             return Err((*what).to_owned());
         }
 
         let marked = || Encoding::for_bom(raw).map_or(self.named, |(encoding, _)| encoding);
-        let decoder = self.decoder.get_or_insert_with(|| marked().new_decoder_with_bom_removal());
+        let decoder = self
+            .decoder
+            .get_or_insert_with(|| marked().new_decoder_with_bom_removal());
         let encoding = decoder.encoding();
-        // A single-byte encoding accepts almost any input, and would silently turn each multi-byte UTF-8 character into several wrong ones.
+        // A single-byte encoding accepts almost any input, and would silently turn each multi-byte
+        // UTF-8 character into several wrong ones.
         if encoding.is_single_byte() && self.is_ascii_so_far && !raw.is_ascii() {
             self.is_ascii_so_far = false;
             if is_utf_8(raw) {
-                return Err(format!("the text is UTF-8, not {}: leave out --encoding", encoding.name()));
+                return Err(format!(
+                    "the text is UTF-8, not {}: leave out --encoding",
+                    encoding.name()
+                ));
             }
         }
 
-        self.text.resize(decoder.max_utf8_buffer_length_without_replacement(length).expect("a chunk is small"), 0);
-        let (result, read, written) = decoder.decode_to_utf8_without_replacement(raw, &mut self.text, length == 0);
+        self.text.resize(
+            decoder
+                .max_utf8_buffer_length_without_replacement(length)
+                .expect("a chunk is small"),
+            0,
+        );
+        let (result, read, written) =
+            decoder.decode_to_utf8_without_replacement(raw, &mut self.text, length == 0);
         self.text.truncate(written);
         if let Some((at, what)) = first_misdecoded(&self.text, encoding) {
             self.text.truncate(at);
             return Err(format!("{what}: {}", self.advice));
         }
         if let DecoderResult::Malformed(bad, behind) = result {
-            let first = read.checked_sub(usize::from(bad + behind)).and_then(|at| raw.get(at));
-            let what = first.map_or_else(|| "a character".to_owned(), |byte| format!("byte 0x{byte:02X}"));
-            return Err(format!("{what} is not valid in {}: {}", encoding.name(), self.advice));
+            let first = read
+                .checked_sub(usize::from(bad + behind))
+                .and_then(|at| raw.get(at));
+            let what = first.map_or_else(
+                || "a character".to_owned(),
+                |byte| format!("byte 0x{byte:02X}"),
+            );
+            return Err(format!(
+                "{what} is not valid in {}: {}",
+                encoding.name(),
+                self.advice
+            ));
         }
 
         self.end = (length == 0).then_some(Ok(()));
         Ok(())
     }
 
-    /// Reads the available bytes. The first call reads enough to detect a byte-order mark, unless a line ends first.
+    /// Reads the available bytes. The first call reads enough to detect a byte-order mark, unless a
+    /// line ends first.
     fn read_raw(&mut self) -> io::Result<usize> {
         let mut length = 0;
         loop {
@@ -173,14 +219,18 @@ impl<R: Read> DecodingReader<R> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             }
-            if self.decoder.is_some() || length >= MAGIC_BYTES || self.raw[..length].contains(&b'\n') {
+            if self.decoder.is_some()
+                || length >= MAGIC_BYTES
+                || self.raw[..length].contains(&b'\n')
+            {
                 return Ok(length);
             }
         }
     }
 }
 
-/// Returns whether a chunk is valid UTF-8 with at least one non-ASCII character. The chunk may end in the middle of a character.
+/// Returns whether a chunk is valid UTF-8 with at least one non-ASCII character. The chunk may end
+/// in the middle of a character.
 fn is_utf_8(raw: &[u8]) -> bool {
     match std::str::from_utf8(raw) {
         Ok(text) => !text.is_ascii(),
@@ -192,14 +242,26 @@ fn is_utf_8(raw: &[u8]) -> bool {
 fn first_misdecoded(text: &[u8], encoding: &'static Encoding) -> Option<(usize, String)> {
     if text.contains(&0) {
         let at = text.iter().position(|byte| *byte == 0)?;
-        return Some((at, "found a zero byte, as in UTF-16 without a byte-order mark".to_owned()));
+        return Some((
+            at,
+            "found a zero byte, as in UTF-16 without a byte-order mark".to_owned(),
+        ));
     }
     if !encoding.is_single_byte() {
         return None;
     }
     // The decoders map bytes that a code page leaves undefined to C1 control characters.
-    let at = text.windows(2).position(|pair| matches!(pair, [0xc2, 0x80..=0x9f]))?;
-    Some((at, format!("byte 0x{:02X} is not valid in {}", text[at + 1], encoding.name())))
+    let at = text
+        .windows(2)
+        .position(|pair| matches!(pair, [0xc2, 0x80..=0x9f]))?;
+    Some((
+        at,
+        format!(
+            "byte 0x{:02X} is not valid in {}",
+            text[at + 1],
+            encoding.name()
+        ),
+    ))
 }
 
 /// Strips the line ending from a line.

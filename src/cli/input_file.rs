@@ -1,4 +1,5 @@
-//! Input from a regular file, which has a known length and can be validated in full before it is used.
+//! Input from a regular file, which has a known length and can be validated in full before it is
+//! used.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};
@@ -20,14 +21,19 @@ impl InputFile {
             return Ok(None);
         }
         let start = file.stream_position()?;
-        Ok(Some(Self { file: file.try_clone()?, start, bytes: metadata.len().saturating_sub(start) }))
+        Ok(Some(Self {
+            file: file.try_clone()?,
+            start,
+            bytes: metadata.len().saturating_sub(start),
+        }))
     }
 
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Returns a handle positioned at the start of the input. All returned handles share one file position.
+    /// Returns a handle positioned at the start of the input. All returned handles share one file
+    /// position.
     pub(super) fn rewound(&self) -> io::Result<File> {
         let mut file = self.file.try_clone()?;
         file.seek(SeekFrom::Start(self.start))?;

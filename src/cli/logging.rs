@@ -2,25 +2,82 @@
 
 use std::io::{self, IsTerminal};
 
+use ottla_config::{Log, LogFormat};
 use tracing_subscriber::EnvFilter;
 
-use crate::config::{Log, LogFormat};
-
-/// The default log filter for openraft, which allows only errors. At more verbose levels, openraft logs every step and every message to an unreachable broker.
+/// The default log filter for openraft, which allows only errors. At more verbose levels, openraft
+/// logs every step and every message to an unreachable broker.
 ///
-/// Two targets are disabled because they log an error whenever a Raft core stops, which happens on every broker shutdown and topic deletion. Ottla logs its own message, once, for an unreachable broker and for a core that stops for any other reason.
+/// Two targets are disabled because they log an error whenever a Raft core stops, which happens on
+/// every broker shutdown and topic deletion. Ottla logs its own message, once, for an unreachable
+/// broker and for a core that stops for any other reason.
 const QUIET: &str = "openraft=error,openraft::raft=off,openraft::core::heartbeat=off";
 
-/// Initializes logging for the process. Call this before anything is logged. Later calls have no effect.
+/// Initializes logging for the process. Call this before anything is logged. Later calls have no
+/// effect.
 pub fn init(log: &Log) {
     // If `log.level` mentions openraft, the operator wants openraft's logs.
-    let quiet = if log.level.contains("openraft") { "openraft=error" } else { QUIET };
-    let filter = EnvFilter::new(format!("{quiet},{}", log.level));
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    let quiet = if log.level.contains("openraft") {
+        "openraft=error"
+    } else {
+        QUIET
+    };
+    let filter = EnvFilter::new(format!("{quiet},{}", with_crate_targets(&log.level)));
+    let lines = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(io::stderr);
     let set = match log.format {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).try_init(),
         LogFormat::Json => lines.json().flatten_event(true).try_init(),
     };
     // `try_init` fails only if logging is already initialized.
     drop(set);
+}
+
+/// Log targets of the 0.1.0 releases, without `ottla::`, whose code has moved. More specific
+/// targets come first.
+const MOVED_TARGETS: &[(&str, &str)] = &[
+    ("admin", "ottla_http::admin"),
+    ("broker::membership", "ottla_broker::registration"),
+    ("cli::console", "ottla_console"),
+    ("cli::watchdog", "ottla_broker::watchdog"),
+    ("cluster", "ottla_rpc"),
+    ("machine", "ottla_state"),
+    ("raft::flusher", "ottla_flush::flusher"),
+    ("server::sign_in", "ottla_server::authentication"),
+];
+
+/// Translates targets such as `ottla::raft` into crate names, so that an existing `log.level` keeps
+/// working.
+fn with_crate_targets(filter: &str) -> String {
+    let translate = |directive: &str| {
+        let Some(path) = directive.strip_prefix("ottla::") else {
+            return directive.to_owned();
+        };
+        let moved = MOVED_TARGETS
+            .iter()
+            .find_map(|(old, new)| Some(format!("{new}{}", path.strip_prefix(old)?)));
+        moved.unwrap_or_else(|| format!("ottla_{path}"))
+    };
+    filter
+        .split(',')
+        .map(translate)
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn targets_of_the_single_crate_select_the_same_code() {
+        let filter = with_crate_targets(
+            "info,ottla::raft=debug,ottla::cluster::port=off,ottla_log=warn,ottla=info",
+        );
+        assert_eq!(
+            filter,
+            "info,ottla_raft=debug,ottla_rpc::port=off,ottla_log=warn,ottla=info"
+        );
+    }
 }

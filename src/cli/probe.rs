@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::{Request, header};
+use ottla_command::exit::Exit;
+use ottla_config::HostPort;
+use ottla_http::client;
+use ottla_net::{Connection, Network, TokioNetwork};
+use ottla_security::tls;
 
-use super::config::{environment, load};
-use super::exit::Exit;
-use crate::config::HostPort;
-use crate::net::{Connection, Network, TokioNetwork};
-use crate::security::{http, tls};
+use crate::config::{environment, load};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The response size limit. `/readyz` responds with a single sentence.
@@ -19,9 +20,10 @@ const RESPONSE_BYTES_MAX: usize = 4096;
 /// Check whether the local broker is ready.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Reads the admin address from the configuration file and the environment, as `ottla serve` does, and \
-                  requests /readyz. Exits with 0 if the broker is ready, 1 if it is not, and 3 if it does not respond.\n\n\
-Example:\n  ottla probe --config /etc/ottla/ottla.toml"
+    after_help = "Reads the admin address from the configuration file and the environment, as \
+                  `ottla serve` does, and requests /readyz. Exits with 0 if the broker is ready, \
+                  1 if it is not, and 3 if it does not respond.\n\nExample:\n  ottla probe \
+                  --config /etc/ottla/ottla.toml"
 )]
 pub struct Args {
     /// The broker's configuration file.
@@ -41,37 +43,81 @@ pub fn run(args: &Args) -> Exit {
 }
 
 fn probe(args: &Args) -> Result<(), (Exit, String)> {
-    let config =
-        load(args.config.as_deref(), environment(), Vec::new()).map_err(|error| (Exit::Usage, error.to_string()))?;
+    let config = load(args.config.as_deref(), environment(), Vec::new())
+        .map_err(|error| (Exit::Usage, error.to_string()))?;
     let Some(mut address) = config.admin.listen.filter(|listen| listen.port != 0) else {
-        return Err((Exit::Usage, "ottla: admin.listen has no fixed port: set one, like 127.0.0.1:9644".into()));
+        return Err((
+            Exit::Usage,
+            "ottla: admin.listen has no fixed port: set one, like 127.0.0.1:9644".into(),
+        ));
     };
     if address.is_unspecified() {
-        address = HostPort::new(if address.host.contains(':') { "::1" } else { "127.0.0.1" }, address.port);
+        address = HostPort::new(
+            if address.host.contains(':') {
+                "::1"
+            } else {
+                "127.0.0.1"
+            },
+            address.port,
+        );
     }
 
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| (Exit::Failed, format!("ottla: start the runtime: {error}")))?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime =
+        runtime.map_err(|error| (Exit::Failed, format!("ottla: start the runtime: {error}")))?;
     let asked = Box::pin(check_ready(&address, config.admin.tls));
     let answer = runtime.block_on(async { tokio::time::timeout(PROBE_TIMEOUT, asked).await });
     // Do not wait for a hung DNS lookup.
     runtime.shutdown_background();
 
-    let silent = |_| Err((Exit::Unreachable, format!("no response in {} seconds", PROBE_TIMEOUT.as_secs())));
-    answer.unwrap_or_else(silent).map_err(|(exit, why)| (exit, format!("ottla: not ready at {address}: {why}")))
+    let silent = |_| {
+        Err((
+            Exit::Unreachable,
+            format!("no response in {} seconds", PROBE_TIMEOUT.as_secs()),
+        ))
+    };
+    answer
+        .unwrap_or_else(silent)
+        .map_err(|(exit, why)| (exit, format!("ottla: not ready at {address}: {why}")))
 }
 
 async fn check_ready(address: &HostPort, has_tls: bool) -> Result<(), (Exit, String)> {
     let connected = TokioNetwork.connect(&address.to_string()).await;
-    let closed = |error| (Exit::Unreachable, format!("{error}; a broker opens its admin port when it is ready"));
-    exchange(connected.map_err(closed)?, address, has_tls).await.map_err(|error| (Exit::Failed, error.to_string()))
+    let closed = |error| {
+        (
+            Exit::Unreachable,
+            format!("{error}; a broker opens its admin port when it is ready"),
+        )
+    };
+    exchange(connected.map_err(closed)?, address, has_tls)
+        .await
+        .map_err(|error| (Exit::Failed, error.to_string()))
 }
 
-async fn exchange(mut connection: Connection, address: &HostPort, has_tls: bool) -> Result<(), http::HttpError> {
+async fn exchange(
+    mut connection: Connection,
+    address: &HostPort,
+    has_tls: bool,
+) -> Result<(), client::HttpError> {
     if has_tls {
         // Skip verification: a broker's certificate rarely includes the loopback address.
-        connection = tls::connect(tls::unverified_config()?, tls::server_name(&address.host)?, connection).await?;
+        connection = tls::connect(
+            tls::unverified_config()?,
+            tls::server_name(&address.host)?,
+            connection,
+        )
+        .await?;
     }
-    let request = Request::get("/readyz").header(header::HOST, address.to_string()).header(header::CONNECTION, "close");
-    http::exchange(connection, request.body(Full::default())?, RESPONSE_BYTES_MAX).await.map(drop)
+    let request = Request::get("/readyz")
+        .header(header::HOST, address.to_string())
+        .header(header::CONNECTION, "close");
+    client::exchange(
+        connection,
+        request.body(Full::default())?,
+        RESPONSE_BYTES_MAX,
+    )
+    .await
+    .map(drop)
 }

@@ -1,4 +1,5 @@
-//! Progress bars for long-running commands. They are drawn on stderr, and only if stderr is a terminal.
+//! Progress bars for long-running commands. They are drawn on stderr, and only if stderr is a
+//! terminal.
 
 use std::io::Read;
 
@@ -8,14 +9,20 @@ const BYTES: &str = "{prefix} [{wide_bar}] {binary_bytes} of {binary_total_bytes
 const BYTES_SO_FAR: &str = "{prefix} {binary_bytes}, {binary_bytes_per_sec}";
 const COUNT: &str = "{prefix} [{wide_bar}] {human_pos} of {human_len}, {eta} left";
 
-/// A one-line progress bar. It appears on the first update and is erased when the last clone is dropped.
+/// A one-line progress bar. It appears on the first update and is erased when the last clone is
+/// dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Progress(ProgressBar);
 
 impl Progress {
-    /// Creates a progress bar that counts bytes. If the total is unknown, as for a pipe, the bar shows no remaining time.
+    /// Creates a progress bar that counts bytes. If the total is unknown, as for a pipe, the bar
+    /// shows no remaining time.
     pub(super) fn bytes(what: &str, total: Option<u64>) -> Self {
-        Self::new(what, total, if total.is_some() { BYTES } else { BYTES_SO_FAR })
+        Self::new(
+            what,
+            total,
+            if total.is_some() { BYTES } else { BYTES_SO_FAR },
+        )
     }
 
     /// Creates a progress bar that counts steps.
@@ -29,9 +36,15 @@ impl Progress {
     }
 
     fn new(what: &str, total: Option<u64>, template: &str) -> Self {
-        let style = ProgressStyle::with_template(template).expect("a constant template").progress_chars("=> ");
+        let style = ProgressStyle::with_template(template)
+            .expect("a constant template")
+            .progress_chars("=> ");
         let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr());
-        Self(bar.with_style(style).with_prefix(what.to_owned()).with_finish(ProgressFinish::AndClear))
+        Self(
+            bar.with_style(style)
+                .with_prefix(what.to_owned())
+                .with_finish(ProgressFinish::AndClear),
+        )
     }
 
     pub(super) fn advance(&self, steps: u64) {
@@ -48,7 +61,8 @@ impl Progress {
         self.0.wrap_read(reader)
     }
 
-    /// Prints a message to stderr without garbling the progress bar. The message is printed even if stderr is not a terminal.
+    /// Prints a message to stderr without garbling the progress bar. The message is printed even if
+    /// stderr is not a terminal.
     pub(super) fn note(&self, message: &str) {
         self.0.suspend(|| eprintln!("ottla: {message}"));
     }

@@ -1,24 +1,25 @@
 //! `ottla quota ...`: manages client quotas.
 
 use clap::{ArgGroup, Subcommand};
+use ottla_admin::quotas::{alter, describe, quota, rate};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::exit::Exit;
+use ottla_command::{connect, value};
+use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
+use ottla_protocol::messages::describe_client_quotas::{EntityData, EntryData};
+use ottla_state::access::{EntityType, Quota};
 use serde_json::{Value, json};
 
-use super::client::{Client, ClientError};
-use super::connect::{self, Connect, Failure, Format, print_json, print_table};
-use super::exit::Exit;
-use super::value;
-use crate::config::lenient;
-use crate::machine::access::{EntityType, Quota, Rate};
-use crate::protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
-use crate::protocol::messages::describe_client_quotas::{EntityData, EntryData};
-use crate::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
-
-/// The maximum byte rate. The protocol's floating-point values cannot represent larger integers exactly.
+/// The maximum byte rate. The protocol's floating-point values cannot represent larger integers
+/// exactly.
 const BYTES_MAX: u64 = 1 << 53;
 
 /// Manage quotas for users, client ids and IP addresses.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, 4 no such quota.")]
+#[command(
+    after_help = "Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, \
+                  4 no such quota."
+)]
 pub struct Args {
     #[command(subcommand)]
     command: Command,
@@ -29,9 +30,12 @@ enum Command {
     /// Set quotas.
     ///
     /// Quotas that are not given keep their values. Each broker enforces a quota independently.
-    #[command(after_help = "Examples:\n  ottla quota set --principal ann --producer-byte-rate 10_000_000\n  \
-ottla quota set --default-user --consumer-byte-rate 50_000_000 --request-percentage 50\n  \
-ottla quota set --default-ip --connection-creation-rate 100")]
+    #[command(
+        after_help = "Examples:\n  ottla quota set --principal ann --producer-byte-rate \
+                      10_000_000\n  ottla quota set --default-user --consumer-byte-rate \
+                      50_000_000 --request-percentage 50\n  ottla quota set --default-ip \
+                      --connection-creation-rate 100"
+    )]
     Set {
         #[command(flatten)]
         clients: EntityArgs,
@@ -44,8 +48,10 @@ ottla quota set --default-ip --connection-creation-rate 100")]
         connect: Connect,
     },
     /// Delete the quotas of exactly this entity.
-    #[command(after_help = "Examples:\n  ottla quota delete --principal ann\n  \
-ottla quota delete --default-user --only request_percentage")]
+    #[command(
+        after_help = "Examples:\n  ottla quota delete --principal ann\n  ottla quota delete \
+                      --default-user --only request_percentage"
+    )]
     Delete {
         #[command(flatten)]
         clients: EntityArgs,
@@ -56,7 +62,10 @@ ottla quota delete --default-user --only request_percentage")]
         connect: Connect,
     },
     /// List quotas, optionally filtered by entity.
-    #[command(after_help = "Examples:\n  ottla quota list\n  ottla quota list --principal ann --format json")]
+    #[command(
+        after_help = "Examples:\n  ottla quota list\n  ottla quota list --principal ann --format \
+                      json"
+    )]
     List {
         #[command(flatten)]
         clients: EntityArgs,
@@ -96,18 +105,34 @@ impl EntityArgs {
     fn parts(&self) -> Vec<EntityData> {
         let all = [
             (EntityType::User, self.principal.clone(), self.default_user),
-            (EntityType::ClientId, self.client_id.clone(), self.default_client_id),
-            (EntityType::Ip, self.ip.map(|address| address.to_string()), self.default_ip),
+            (
+                EntityType::ClientId,
+                self.client_id.clone(),
+                self.default_client_id,
+            ),
+            (
+                EntityType::Ip,
+                self.ip.map(|address| address.to_string()),
+                self.default_ip,
+            ),
         ];
-        let named = all.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
+        let named = all
+            .into_iter()
+            .filter(|(_, name, is_default)| name.is_some() || *is_default);
         named
-            .map(|(kind, name, _)| EntityData { entity_type: kind.name().into(), entity_name: name.map(Into::into) })
+            .map(|(kind, name, _)| EntityData {
+                entity_type: kind.name().into(),
+                entity_name: name.map(Into::into),
+            })
             .collect()
     }
 
     fn entity(&self) -> Result<Vec<EntityData>, Failure> {
-        let missing = "specify an entity: --principal, --client-id or --ip, or one of the --default flags";
-        Some(self.parts()).filter(|parts| !parts.is_empty()).ok_or_else(|| Failure::Usage(missing.to_owned()))
+        let missing =
+            "specify an entity: --principal, --client-id or --ip, or one of the --default flags";
+        Some(self.parts())
+            .filter(|parts| !parts.is_empty())
+            .ok_or_else(|| Failure::Usage(missing.to_owned()))
     }
 }
 
@@ -134,38 +159,64 @@ struct RateArgs {
 impl RateArgs {
     fn changes(&self) -> Vec<OpData> {
         let all = [
-            (Quota::ProducedBytes, self.producer_byte_rate.map(|bytes| bytes as f64)),
-            (Quota::FetchedBytes, self.consumer_byte_rate.map(|bytes| bytes as f64)),
+            (
+                Quota::ProducedBytes,
+                self.producer_byte_rate.map(|bytes| bytes as f64),
+            ),
+            (
+                Quota::FetchedBytes,
+                self.consumer_byte_rate.map(|bytes| bytes as f64),
+            ),
             (Quota::RequestTime, self.request_percentage),
             (Quota::Mutations, self.controller_mutation_rate),
-            (Quota::Connections, self.connection_creation_rate.map(f64::from)),
+            (
+                Quota::Connections,
+                self.connection_creation_rate.map(f64::from),
+            ),
         ];
         let change = |(quota, rate): (Quota, Option<f64>)| {
-            Some(OpData { key: quota.name().into(), value: rate?, remove: false })
+            Some(OpData {
+                key: quota.name().into(),
+                value: rate?,
+                remove: false,
+            })
         };
         all.into_iter().filter_map(change).collect()
     }
-}
-
-pub(super) fn rate(text: &str) -> Result<f64, String> {
-    let rate = lenient::unquoted(text).parse().ok().and_then(Rate::new);
-    rate.map(Rate::get).ok_or_else(|| "expected a number above 0, without a unit".to_owned())
-}
-
-pub(super) fn quota(text: &str) -> Result<Quota, String> {
-    value::find_word(Quota::ALL.iter().map(|quota| (quota.name(), *quota)), text)
 }
 
 /// Runs `ottla quota ...`.
 pub fn run(args: &Args) -> Exit {
     connect::run(async {
         match &args.command {
-            Command::Set { clients, rates, dry_run, connect } => {
-                let entry = AlterClientQuotasEntry { entity: clients.entity()?, ops: rates.changes() };
-                Ok(alter(&mut connect.client().await?, entry, *dry_run, "setting quotas").await?)
+            Command::Set {
+                clients,
+                rates,
+                dry_run,
+                connect,
+            } => {
+                let entry = AlterClientQuotasEntry {
+                    entity: clients.entity()?,
+                    ops: rates.changes(),
+                };
+                Ok(alter(
+                    &mut connect.client().await?,
+                    entry,
+                    *dry_run,
+                    "setting quotas",
+                )
+                .await?)
             }
-            Command::Delete { clients, only, connect } => delete(clients.entity()?, only, connect).await,
-            Command::List { clients, format, connect } => list(&clients.parts(), *format, connect).await,
+            Command::Delete {
+                clients,
+                only,
+                connect,
+            } => delete(clients.entity()?, only, connect).await,
+            Command::List {
+                clients,
+                format,
+                connect,
+            } => list(&clients.parts(), *format, connect).await,
         }
     })
 }
@@ -173,22 +224,47 @@ pub fn run(args: &Args) -> Exit {
 async fn delete(entity: Vec<EntityData>, only: &[Quota], connect: &Connect) -> Result<(), Failure> {
     let mut client = connect.client().await?;
     let found = describe(&mut client, &entity).await?;
-    let set = found.into_iter().filter(|entry| entry.entity.len() == entity.len()).flat_map(|entry| entry.values);
-    let named = set.filter(|set| only.is_empty() || only.iter().any(|quota| set.key == quota.name()));
-    let ops: Vec<OpData> = named.map(|set| OpData { key: set.key, value: 0.0, remove: true }).collect();
+    let set = found
+        .into_iter()
+        .filter(|entry| entry.entity.len() == entity.len())
+        .flat_map(|entry| entry.values);
+    let named =
+        set.filter(|set| only.is_empty() || only.iter().any(|quota| set.key == quota.name()));
+    let ops: Vec<OpData> = named
+        .map(|set| OpData {
+            key: set.key,
+            value: 0.0,
+            remove: true,
+        })
+        .collect();
     if ops.is_empty() {
-        return Err(Failure::NotFound("no such quota is set for exactly this entity".to_owned()));
+        return Err(Failure::NotFound(
+            "no such quota is set for exactly this entity".to_owned(),
+        ));
     }
-    Ok(alter(&mut client, AlterClientQuotasEntry { entity, ops }, false, "deleting quotas").await?)
+    Ok(alter(
+        &mut client,
+        AlterClientQuotasEntry { entity, ops },
+        false,
+        "deleting quotas",
+    )
+    .await?)
 }
 
 async fn list(parts: &[EntityData], format: Format, connect: &Connect) -> Result<(), Failure> {
     let found = describe(&mut connect.client().await?, parts).await?;
     if format == Format::Json {
         let entry = |entry: &EntryData| {
-            let entity =
-                entry.entity.iter().map(|part| (part.entity_type.to_string(), json!(part.entity_name.as_deref())));
-            let rates = entry.values.iter().map(|set| (set.key.to_string(), json!(set.value)));
+            let entity = entry.entity.iter().map(|part| {
+                (
+                    part.entity_type.to_string(),
+                    json!(part.entity_name.as_deref()),
+                )
+            });
+            let rates = entry
+                .values
+                .iter()
+                .map(|set| (set.key.to_string(), json!(set.value)));
             json!({"entity": Value::Object(entity.collect()), "rates": Value::Object(rates.collect())})
         };
         return print_json(&json!({ "quotas": found.iter().map(entry).collect::<Vec<_>>() }));
@@ -196,8 +272,15 @@ async fn list(parts: &[EntityData], format: Format, connect: &Connect) -> Result
 
     let mut rows = Vec::new();
     for entry in &found {
-        let cell = |kind: EntityType| match entry.entity.iter().find(|part| part.entity_type == kind.name()) {
-            Some(part) => part.entity_name.as_deref().map_or_else(|| "(default)".to_owned(), value::shown),
+        let cell = |kind: EntityType| match entry
+            .entity
+            .iter()
+            .find(|part| part.entity_type == kind.name())
+        {
+            Some(part) => part
+                .entity_name
+                .as_deref()
+                .map_or_else(|| "(default)".to_owned(), value::shown),
             None => "-".to_owned(),
         };
         rows.extend(entry.values.iter().map(|set| {
@@ -212,23 +295,4 @@ async fn list(parts: &[EntityData], format: Format, connect: &Connect) -> Result
     }
     rows.sort();
     print_table(["USER", "CLIENT-ID", "IP", "QUOTA", "RATE"], &rows)
-}
-
-/// Returns the quotas whose entity contains all of `parts`.
-pub(super) async fn describe(client: &mut Client, parts: &[EntityData]) -> Result<Vec<EntryData>, ClientError> {
-    let response = client.call_any(&DescribeClientQuotasRequest { components: Vec::new(), strict: false }).await?;
-    ClientError::check("listing quotas", response.error_code, response.error_message.as_deref())?;
-    let all = response.entries.into_iter().flatten();
-    Ok(all.filter(|entry| parts.iter().all(|part| entry.entity.contains(part))).collect())
-}
-
-pub(super) async fn alter(
-    client: &mut Client,
-    entry: AlterClientQuotasEntry,
-    validate_only: bool,
-    what: &str,
-) -> Result<(), ClientError> {
-    let results =
-        client.call_controller(&AlterClientQuotasRequest { entries: vec![entry], validate_only }).await?.entries;
-    results.iter().try_for_each(|result| ClientError::check(what, result.error_code, result.error_message.as_deref()))
 }

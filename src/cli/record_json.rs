@@ -1,6 +1,8 @@
-//! The JSON representation of a record. `consume --format json` and `topic export` write it, and `produce --json` and `topic import` read it.
+//! The JSON representation of a record. `consume --format json` and `topic export` write it, and
+//! `produce --json` and `topic import` read it.
 //!
-//! Keys and values that are valid UTF-8 go in `key` and `value`. Other bytes are base64-encoded in `key_base64` and `value_base64`.
+//! Keys and values that are valid UTF-8 go in `key` and `value`. Other bytes are base64-encoded in
+//! `key_base64` and `value_base64`.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -8,10 +10,9 @@ use std::io::{self, Write};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_protocol::record::{Header, Record};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use crate::protocol::record::{Header, Record};
 
 /// The topic, partition and leader epoch of a fetched record.
 #[derive(Clone, Copy, Debug)]
@@ -22,10 +23,17 @@ pub(super) struct RecordOrigin<'a> {
 }
 
 /// Prints a record as one line of JSON.
-pub(super) fn print(out: &mut impl Write, place: RecordOrigin<'_>, record: &Record) -> io::Result<()> {
+pub(super) fn print(
+    out: &mut impl Write,
+    place: RecordOrigin<'_>,
+    record: &Record,
+) -> io::Result<()> {
     let mut json = serde_json::Serializer::new(&mut *out);
     let mut object = json.serialize_map(None)?;
-    object.serialize_entry("headers", &record.headers.iter().map(PrintedHeader).collect::<Vec<_>>())?;
+    object.serialize_entry(
+        "headers",
+        &record.headers.iter().map(PrintedHeader).collect::<Vec<_>>(),
+    )?;
     put(&mut object, "key", record.key.as_ref())?;
     object.serialize_entry("leader_epoch", &place.leader_epoch)?;
     object.serialize_entry("offset", &record.offset)?;
@@ -42,7 +50,8 @@ struct PrintedHeader<'a>(&'a Header);
 impl Serialize for PrintedHeader<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = serializer.serialize_map(None)?;
-        // Scripts rely on `name`, so a header name that is not UTF-8 gets both `name` and `name_base64`.
+        // Scripts rely on `name`, so a header name that is not UTF-8 gets both `name` and
+        // `name_base64`.
         let name = String::from_utf8_lossy(&self.0.key);
         object.serialize_entry("name", &name)?;
         if matches!(name, Cow::Owned(_)) {
@@ -54,7 +63,10 @@ impl Serialize for PrintedHeader<'_> {
 }
 
 fn put<M: SerializeMap>(object: &mut M, name: &str, bytes: Option<&Bytes>) -> Result<(), M::Error> {
-    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)).transpose() {
+    match bytes
+        .map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes))
+        .transpose()
+    {
         Ok(text) => object.serialize_entry(name, &text),
         Err(bytes) => object.serialize_entry(&format!("{name}_base64"), &STANDARD.encode(bytes)),
     }
@@ -72,7 +84,8 @@ pub(super) struct ParsedRecord {
     pub(super) headers: Vec<Header>,
 }
 
-/// The fields of a JSON record. Unknown fields are rejected, because their data would otherwise be silently dropped.
+/// The fields of a JSON record. Unknown fields are rejected, because their data would otherwise be
+/// silently dropped.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RecordFields {
@@ -106,14 +119,16 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>
     Option::deserialize(field).map(Some)
 }
 
-/// Parses one JSON record. The error describes the problem, and the caller adds the position in the input.
+/// Parses one JSON record. The error describes the problem, and the caller adds the position in the
+/// input.
 pub(super) fn parse(json: &[u8]) -> Result<ParsedRecord, String> {
     // serde would otherwise accept an array and treat its elements as the fields.
     if !json.starts_with(b"{") {
         return Err("a record must be a JSON object".to_owned());
     }
 
-    let fields: RecordFields = serde_json::from_slice(json).map_err(|error| problem_with_field(json, &error))?;
+    let fields: RecordFields =
+        serde_json::from_slice(json).map_err(|error| problem_with_field(json, &error))?;
     if let Some(partition) = fields.partition.filter(|partition| *partition < 0) {
         return Err(format!("invalid partition {partition}"));
     }
@@ -125,18 +140,36 @@ pub(super) fn parse(json: &[u8]) -> Result<ParsedRecord, String> {
         timestamp: fields.timestamp,
         key: text_or_base64("key", fields.key, fields.key_base64)?.flatten(),
         // A missing value must not become a tombstone, which deletes its key.
-        value: text_or_base64("value", fields.value, fields.value_base64)?.ok_or("`value` is missing (null is a tombstone)")?,
-        headers: fields.headers.unwrap_or_default().into_iter().enumerate().map(in_header).collect::<Result<_, _>>()?,
+        value: text_or_base64("value", fields.value, fields.value_base64)?
+            .ok_or("`value` is missing (null is a tombstone)")?,
+        headers: fields
+            .headers
+            .unwrap_or_default()
+            .into_iter()
+            .enumerate()
+            .map(in_header)
+            .collect::<Result<_, _>>()?,
     })
 }
 
-/// Parses the record again to find the field that caused an error. Tracking the path on the first pass would slow down every record.
+/// Parses the record again to find the field that caused an error. Tracking the path on the first
+/// pass would slow down every record.
 fn problem_with_field(json: &[u8], error: &serde_json::Error) -> String {
-    let tracked = serde_path_to_error::deserialize::<_, RecordFields>(&mut serde_json::Deserializer::from_slice(json));
-    let (path, why) = (tracked.err().map(|error| error.path().to_string()), problem(error));
+    let tracked = serde_path_to_error::deserialize::<_, RecordFields>(
+        &mut serde_json::Deserializer::from_slice(json),
+    );
+    let (path, why) = (
+        tracked.err().map(|error| error.path().to_string()),
+        problem(error),
+    );
     match path.filter(|path| path != "." && !why.contains(&format!("field `{path}`"))) {
-        Some(path) if path == "timestamp" => format!("{why} (milliseconds since the Unix epoch), in `timestamp`"),
-        Some(path) => format!("{why}, in `{}`", super::value::shown(&path.chars().take(100).collect::<String>())),
+        Some(path) if path == "timestamp" => {
+            format!("{why} (milliseconds since the Unix epoch), in `timestamp`")
+        }
+        Some(path) => format!(
+            "{why}, in `{}`",
+            ottla_command::value::shown(&path.chars().take(100).collect::<String>())
+        ),
         None => why,
     }
 }
@@ -150,12 +183,17 @@ fn header(fields: HeaderFields) -> Result<Header, String> {
         Some(text) => decode("name", &text)?,
         None => fields.name.into(),
     };
-    let value = text_or_base64("value", fields.value, fields.value_base64)?.ok_or("a header's `value` is missing")?;
+    let value = text_or_base64("value", fields.value, fields.value_base64)?
+        .ok_or("a header's `value` is missing")?;
     Ok(Header { key, value })
 }
 
 /// Returns the bytes of a field given as either text or base64, or `None` if the field is missing.
-fn text_or_base64(name: &str, text: Option<Option<String>>, base64: Option<String>) -> Result<Option<Option<Bytes>>, String> {
+fn text_or_base64(
+    name: &str,
+    text: Option<Option<String>>,
+    base64: Option<String>,
+) -> Result<Option<Option<Bytes>>, String> {
     match (text, base64) {
         (Some(Some(_)), Some(_)) => Err(format!("both `{name}` and `{name}_base64` are given")),
         (_, Some(base64)) => Ok(Some(Some(decode(name, &base64)?))),
@@ -165,7 +203,10 @@ fn text_or_base64(name: &str, text: Option<Option<String>>, base64: Option<Strin
 
 fn decode(name: &str, base64: &str) -> Result<Bytes, String> {
     let wrong = |error: base64::DecodeError| format!("`{name}_base64` is not base64: {error}");
-    STANDARD.decode(base64).map(Bytes::from).map_err(|error| wrong(error).trim_end_matches('.').to_owned())
+    STANDARD
+        .decode(base64)
+        .map(Bytes::from)
+        .map_err(|error| wrong(error).trim_end_matches('.').to_owned())
 }
 
 /// Phrases in serde's error messages, each with its replacement in JSON terminology.
@@ -175,19 +216,31 @@ const JSON_TERMS: [(&str, &str); 9] = [
     ("expected a sequence", "expected an array"),
     ("expected i64", "expected an integer of at most 64 bits"),
     ("expected i32", "expected an integer of at most 32 bits"),
-    ("key must be a string", "a field name must be in double quotes"),
+    (
+        "key must be a string",
+        "a field name must be in double quotes",
+    ),
     ("unexpected end of hex escape", UNPAIRED_SURROGATE),
     ("lone leading surrogate in hex escape", UNPAIRED_SURROGATE),
     ("invalid unicode code point", "the text is not valid UTF-8"),
 ];
-const UNPAIRED_SURROGATE: &str = "a \\u escape is an unpaired surrogate, which is not valid Unicode";
+const UNPAIRED_SURROGATE: &str =
+    "a \\u escape is an unpaired surrogate, which is not valid Unicode";
 
-/// Returns the parser's message without its line and column, which are relative to the value rather than to the whole input.
+/// Returns the parser's message without its line and column, which are relative to the value rather
+/// than to the whole input.
 pub(super) fn problem(error: &serde_json::Error) -> String {
     /// The length limit of the message, which may quote an arbitrarily long value.
     const CHARACTERS_MAX: usize = 300;
     let message = error.to_string();
     let place = format!(" at line {} column {}", error.line(), error.column());
-    let message: String = message.strip_suffix(&place).unwrap_or(&message).chars().take(CHARACTERS_MAX).collect();
-    super::value::shown(&JSON_TERMS.iter().fold(message, |message, (serde, json)| message.replace(serde, json)))
+    let message: String = message
+        .strip_suffix(&place)
+        .unwrap_or(&message)
+        .chars()
+        .take(CHARACTERS_MAX)
+        .collect();
+    ottla_command::value::shown(&JSON_TERMS.iter().fold(message, |message, (serde, json)| {
+        message.replace(serde, json)
+    }))
 }

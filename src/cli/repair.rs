@@ -2,23 +2,29 @@
 
 use std::path::PathBuf;
 
+use ottla_broker::repair::{CorruptLog, RepairError, RepairOptions, RepairReport, repair};
+use ottla_command::connect::{Failure, Format, finish, print_json, print_table, print_text};
+use ottla_command::exit::Exit;
+use ottla_command::json::with_deprecated_keys;
+use ottla_command::value;
+use ottla_log::Hole;
 use serde_json::json;
 
-use super::connect::{Failure, Format, finish, print_json, print_table, print_text};
-use super::data_dir;
-use super::exit::Exit;
-use super::value;
-use crate::broker::repair::{CorruptLog, RepairError, RepairReport, RepairOptions, repair};
-use crate::log::Hole;
+use crate::data_dir;
 
 /// Find and remove corrupt data in a data directory.
 ///
-/// Reads every byte of every log and reports each corrupt range with its file, bytes and offsets. The records in those ranges are lost. Nothing is changed without --apply. With --apply, the corrupt bytes are saved to a file next to the segment, and consumers skip the lost offsets. No other record changes, and lost offsets are never reused. The broker must be stopped.
+/// Reads every byte of every log and reports each corrupt range with its file, bytes and offsets.
+/// The records in those ranges are lost. Nothing is changed without --apply. With --apply, the
+/// corrupt bytes are saved to a file next to the segment, and consumers skip the lost offsets. No
+/// other record changes, and lost offsets are never reused. The broker must be stopped.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  ottla repair --data-dir /var/lib/ottla\n  ottla repair --config /etc/ottla/ottla.toml --apply\n  \
-ottla repair --data-dir /var/lib/ottla --topic orders --partition 3 --apply\n\n\
-Exit codes: 0 all data is readable or was repaired; 1 some data is unreadable, or a broker is running; 2 invalid arguments; 4 no such topic or partition."
+    after_help = "Examples:\n  ottla repair --data-dir /var/lib/ottla\n  ottla repair --config \
+                  /etc/ottla/ottla.toml --apply\n  ottla repair --data-dir /var/lib/ottla --topic \
+                  orders --partition 3 --apply\n\nExit codes: 0 all data is readable or was \
+                  repaired; 1 some data is unreadable, or a broker is running; 2 invalid \
+                  arguments; 4 no such topic or partition."
 )]
 pub struct Args {
     /// The configuration file to read broker.data_dir from.
@@ -49,7 +55,11 @@ pub fn run(args: &Args) -> Exit {
         Err(exit) => return exit,
     };
 
-    let wanted = RepairOptions { topic: args.topic.clone(), partition: args.partition, apply: args.apply };
+    let wanted = RepairOptions {
+        topic: args.topic.clone(),
+        partition: args.partition,
+        apply: args.apply,
+    };
     match repair(&disk, &wanted) {
         Ok(report) => match print(&report, args.format) {
             Ok(()) => exit(&report),
@@ -57,13 +67,21 @@ pub fn run(args: &Args) -> Exit {
         },
         Err(error) => {
             eprintln!("ottla: {error}");
-            if matches!(error, RepairError::NotFound(_)) { Exit::NotFound } else { Exit::Failed }
+            if matches!(error, RepairError::NotFound(_)) {
+                Exit::NotFound
+            } else {
+                Exit::Failed
+            }
         }
     }
 }
 
 fn exit(report: &RepairReport) -> Exit {
-    if report.problems.is_empty() && !report.untouched { Exit::Done } else { Exit::Failed }
+    if report.problems.is_empty() && !report.untouched {
+        Exit::Done
+    } else {
+        Exit::Failed
+    }
 }
 
 fn print(report: &RepairReport, format: Format) -> Result<(), Failure> {
@@ -71,15 +89,33 @@ fn print(report: &RepairReport, format: Format) -> Result<(), Failure> {
         return print_json(&as_json(report));
     }
     if !report.damaged.is_empty() {
-        let rows: Vec<_> =
-            report.damaged.iter().flat_map(|log| log.holes.iter().map(move |hole| row(log, hole))).collect();
+        let rows: Vec<_> = report
+            .damaged
+            .iter()
+            .flat_map(|log| log.holes.iter().map(move |hole| row(log, hole)))
+            .collect();
         print_table(
-            ["TOPIC", "PARTITION", "LOST OFFSETS", "ENTRIES", "FILE", "BYTES", "PROBLEM", "KEPT AS"],
+            [
+                "TOPIC",
+                "PARTITION",
+                "LOST OFFSETS",
+                "ENTRIES",
+                "FILE",
+                "BYTES",
+                "PROBLEM",
+                "KEPT AS",
+            ],
             &rows,
         )?;
     }
-    report.done.iter().try_for_each(|done| print_text(&format!("{done}\n")))?;
-    report.problems.iter().for_each(|problem| eprintln!("ottla: {problem}"));
+    report
+        .done
+        .iter()
+        .try_for_each(|done| print_text(&format!("{done}\n")))?;
+    report
+        .problems
+        .iter()
+        .for_each(|problem| eprintln!("ottla: {problem}"));
     print_text(&summary(report))
 }
 
@@ -89,7 +125,9 @@ fn row(log: &CorruptLog, (Hole { damage, .. }, kept): &(Hole, Option<String>)) -
         _ => format!("{}..{}", damage.offsets.start, damage.offsets.end),
     };
     [
-        log.topic.clone().unwrap_or_else(|| log.id.topic.to_string()),
+        log.topic
+            .clone()
+            .unwrap_or_else(|| log.id.topic.to_string()),
         log.id.partition.to_string(),
         offsets,
         (damage.indexes.end.0 - damage.indexes.start.0).to_string(),
@@ -119,28 +157,49 @@ fn summary(report: &RepairReport) -> String {
             count(usize::try_from(records).unwrap_or(usize::MAX), "offset")
         ),
     };
-    let next = match (report.untouched, report.damaged.iter().any(|log| log.repaired)) {
+    let next = match (
+        report.untouched,
+        report.damaged.iter().any(|log| log.repaired),
+    ) {
         (true, _) => {
-            "\nNothing was changed. Use --apply to set the corrupt bytes aside so that consumers skip the lost offsets."
+            "\nNothing was changed. Use --apply to set the corrupt bytes aside so that consumers \
+             skip the lost offsets."
         }
         (false, true) => "\nThe corrupt ranges were removed: the broker can be started.",
         (false, false) => "",
     };
-    format!("{} with {bytes} bytes read: {found}.{next}\n", count(logs, "log"))
+    format!(
+        "{} with {bytes} bytes read: {found}.{next}\n",
+        count(logs, "log")
+    )
 }
 
 fn count(number: usize, what: &str) -> String {
-    if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
+    if number == 1 {
+        format!("1 {what}")
+    } else {
+        format!("{number} {what}s")
+    }
 }
 
 fn as_json(report: &RepairReport) -> serde_json::Value {
     let hole = |log: &CorruptLog, (Hole { damage, .. }, kept): &(Hole, Option<String>)| {
-        json!({"topic": log.topic, "topic_id": log.id.topic.to_string(), "partition": log.id.partition.0,
+        with_deprecated_keys(
+            json!({"topic": log.topic, "topic_id": log.id.topic.to_string(), "partition": log.id.partition.0,
                "file": damage.path, "first_byte": damage.position.start, "end_byte": damage.position.end,
                "first_offset": damage.offsets.start.0, "end_offset": damage.offsets.end.0,
                "entries": damage.indexes.end.0 - damage.indexes.start.0, "fault": damage.fault.to_string(),
-               "repaired": log.repaired, "kept_as": kept})
+               "repaired": log.repaired, "saved_as": kept}),
+            &[("saved_as", "kept_as")],
+        )
     };
-    let damage: Vec<_> = report.damaged.iter().flat_map(|log| log.holes.iter().map(move |it| hole(log, it))).collect();
-    json!({"logs": report.logs, "bytes": report.bytes, "damage": damage, "problems": report.problems, "done": report.done})
+    let damage: Vec<_> = report
+        .damaged
+        .iter()
+        .flat_map(|log| log.holes.iter().map(move |it| hole(log, it)))
+        .collect();
+    with_deprecated_keys(
+        json!({"logs": report.logs, "bytes": report.bytes, "corrupt_ranges": damage, "problems": report.problems, "done": report.done}),
+        &[("corrupt_ranges", "damage")],
+    )
 }

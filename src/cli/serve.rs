@@ -4,25 +4,27 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use ottla_base::clock::SystemClock;
+use ottla_base::flaws::Flaws;
+use ottla_broker::{Broker, Env, watchdog};
+use ottla_command::exit::Exit;
+use ottla_command::value;
+use ottla_config::{Config, Flag, kafka_hint};
+use ottla_console as console;
+use ottla_log::disk::mmap::{MmapDisk, MmapOptions, files_max};
+use ottla_net::TokioNetwork;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::config::{LoadError, environment, load};
-use super::exit::Exit;
-use super::{console, logging, watchdog};
-use crate::broker::{Broker, Env};
-use crate::cli::value;
-use crate::clock::SystemClock;
-use crate::config::{Config, Flag, kafka_hint};
-use crate::flaws::Flaws;
-use crate::log::disk::mmap::{MmapDisk, MmapOptions, files_max};
-use crate::net::TokioNetwork;
+use crate::config::{LoadError, environment, load};
+use crate::logging;
 
 /// Run a broker.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Without a file: one node on 127.0.0.1:9092, data in ./ottla-data.\n\n\
-Examples:\n  ottla serve\n  ottla serve --listen 127.0.0.1:0 --data-dir /tmp/ottla\n  ottla serve --config /etc/ottla/ottla.toml\n  \
-OTTLA_BROKER_DURABILITY=page-cache ottla serve")]
+#[command(after_help = "Without a file: one node on 127.0.0.1:9092, data in \
+                        ./ottla-data.\n\nExamples:\n  ottla serve\n  ottla serve --listen \
+                        127.0.0.1:0 --data-dir /tmp/ottla\n  ottla serve --config \
+                        /etc/ottla/ottla.toml\n  OTTLA_BROKER_DURABILITY=page-cache ottla serve")]
 pub struct Args {
     /// The configuration file. config/ottla.toml documents every key.
     #[arg(long, value_name = "FILE")]
@@ -44,9 +46,22 @@ impl Args {
     /// # Errors
     /// See [`load`].
     pub fn load(&self) -> Result<Config, LoadError> {
-        let flags = [("--data-dir", "broker.data_dir", &self.data_dir), ("--listen", "kafka.listen", &self.listen)];
-        let given = |(name, key, value): (_, _, &Option<String>)| Some(Flag { name, key, value: value.clone()? });
-        load(self.config.as_deref(), environment(), flags.into_iter().filter_map(given).collect())
+        let flags = [
+            ("--data-dir", "broker.data_dir", &self.data_dir),
+            ("--listen", "kafka.listen", &self.listen),
+        ];
+        let given = |(name, key, value): (_, _, &Option<String>)| {
+            Some(Flag {
+                name,
+                key,
+                value: value.clone()?,
+            })
+        };
+        load(
+            self.config.as_deref(),
+            environment(),
+            flags.into_iter().filter_map(given).collect(),
+        )
     }
 }
 
@@ -57,11 +72,14 @@ fn exit_with_parent(parent: i32) -> std::io::Result<()> {
     // The parent may have exited before the call above.
     match getppid() {
         Some(now) if now.as_raw_nonzero().get() == parent => Ok(()),
-        _ => Err(std::io::Error::other("that process is not the parent, or has exited")),
+        _ => Err(std::io::Error::other(
+            "that process is not the parent, or has exited",
+        )),
     }
 }
 
-/// The file descriptors reserved for listeners, inter-broker connections and directories. The reserve is capped at a quarter of the limit.
+/// The file descriptors reserved for listeners, inter-broker connections and directories. The
+/// reserve is capped at a quarter of the limit.
 const SPARE_DESCRIPTORS: u64 = 256;
 
 /// Runs `ottla serve`.
@@ -88,7 +106,10 @@ pub fn run(args: &Args) -> Exit {
     }
     watchdog::exit_on_fatal_panic();
 
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name(watchdog::RUNTIME).build()
+    let runtime = match tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_name(watchdog::RUNTIME)
+        .build()
     {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -104,7 +125,8 @@ pub fn run(args: &Args) -> Exit {
 
 async fn serve(mut config: Config) -> Exit {
     let started = Instant::now();
-    config.limits.connections = fit_connections(config.limits.connections, raise_descriptor_limit());
+    config.limits.connections =
+        fit_connections(config.limits.connections, raise_descriptor_limit());
     let disk = match MmapDisk::open(config.broker.data_dir.clone(), MmapOptions::default()) {
         Ok(disk) => Arc::new(disk),
         Err(error) => {
@@ -113,7 +135,8 @@ async fn serve(mut config: Config) -> Exit {
         }
     };
     let env = system_env(disk);
-    // Install the signal handlers before printing the ready line, because its reader may stop the broker immediately.
+    // Install the signal handlers before printing the ready line, because its reader may stop the
+    // broker immediately.
     let stop = match stop_signal() {
         Ok(stop) => stop,
         Err(error) => {
@@ -145,8 +168,9 @@ async fn serve(mut config: Config) -> Exit {
         tracing::warn!(%error, "could not start the console");
     }
     #[cfg(feature = "jemalloc")]
-    let _giving_back =
-        tokio::task::JoinSet::from_iter([super::allocator::release_idle_memory(Arc::clone(&broker.context().metrics))]);
+    let _giving_back = tokio::task::JoinSet::from_iter([crate::allocator::release_idle_memory(
+        Arc::clone(&broker.context().metrics),
+    )]);
     announce(&broker, started);
     let exit = tokio::select! {
         biased;
@@ -177,10 +201,11 @@ fn system_env(disk: Arc<MmapDisk>) -> Env {
         seed: rand::random(),
         boot_id: boot_id(),
         fatal: Arc::new(|fatal| {
-            watchdog::exit_after_grace_period(Exit::DeviceFailed);
+            watchdog::exit_after_grace_period(Exit::DeviceFailed as i32);
             tracing::error!(
                 reason = fatal.reason,
-                "the disk has failed or is gone: the broker exits without acknowledging any more writes"
+                "the disk has failed or is gone: the broker exits without acknowledging any more \
+                 writes"
             );
             std::process::exit(Exit::DeviceFailed as i32);
         }),
@@ -189,13 +214,22 @@ fn system_env(disk: Arc<MmapDisk>) -> Env {
     }
 }
 
-/// Prints the ready line, which signals that clients can connect. It is the broker's only output on stdout.
+/// Prints the ready line, which signals that clients can connect. It is the broker's only output on
+/// stdout.
 fn announce(broker: &Broker, started: Instant) {
-    let admin = broker.admin_address().map(|address| format!(" admin={address}")).unwrap_or_default();
+    let admin = broker
+        .admin_address()
+        .map(|address| format!(" admin={address}"))
+        .unwrap_or_default();
     let kafka = broker.kafka_address();
-    let cluster = broker.cluster_address().map(|address| format!(" cluster={address}")).unwrap_or_default();
+    let cluster = broker
+        .cluster_address()
+        .map(|address| format!(" cluster={address}"))
+        .unwrap_or_default();
     let others = broker.kafka_addresses().iter().skip(1);
-    let others: String = others.map(|(name, address)| format!(" kafka.{name}={address}")).collect();
+    let others: String = others
+        .map(|(name, address)| format!(" kafka.{name}={address}"))
+        .collect();
     println!(
         "ottla {} ready kafka={kafka}{others}{cluster}{admin} in_ms={}",
         env!("CARGO_PKG_VERSION"),
@@ -226,18 +260,26 @@ fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
 fn raise_descriptor_limit() -> u64 {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    let raised = Rlimit {
+        current: limit.maximum,
+        maximum: limit.maximum,
+    };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
         tracing::warn!(%error, "could not raise the limit of open files");
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Returns the configured connection limit, reduced if there are too few file descriptors. The broker rejects connections beyond this limit.
+/// Returns the configured connection limit, reduced if there are too few file descriptors. The
+/// broker rejects connections beyond this limit.
 fn fit_connections(configured: u32, descriptors: u64) -> u32 {
     let fitting = connections_with(descriptors).min(configured);
     if fitting < configured {
-        tracing::warn!(configured, fitting, "limits.connections is more than the limit of open files allows");
+        tracing::warn!(
+            configured,
+            fitting,
+            "limits.connections is more than the limit of open files allows"
+        );
     }
     fitting
 }
@@ -254,7 +296,8 @@ fn log_files(descriptors: u64) -> u64 {
     u64::try_from(files_max(resting)).unwrap_or(u64::MAX)
 }
 
-/// Returns the kernel's boot id. If it cannot be read, returns a random id, so that every start is treated as following a reboot, which is the safe assumption.
+/// Returns the kernel's boot id. If it cannot be read, returns a random id, so that every start is
+/// treated as following a reboot, which is the safe assumption.
 fn boot_id() -> String {
     match std::fs::read_to_string("/proc/sys/kernel/random/boot_id") {
         Ok(id) => id.trim().to_owned(),
@@ -273,9 +316,19 @@ mod tests {
     fn connections_leave_log_files_what_they_may_take() {
         for descriptors in [100, 1024, 4096, 1 << 20] {
             let connections = u64::from(fit_connections(u32::MAX, descriptors));
-            assert!(connections > descriptors / 8, "{connections} of {descriptors}");
-            assert!(connections + log_files(descriptors) < descriptors, "{connections} of {descriptors}");
+            assert!(
+                connections > descriptors / 8,
+                "{connections} of {descriptors}"
+            );
+            assert!(
+                connections + log_files(descriptors) < descriptors,
+                "{connections} of {descriptors}"
+            );
         }
-        assert_eq!(fit_connections(10_000, 20_000), 10_000, "the default connection limit fits");
+        assert_eq!(
+            fit_connections(10_000, 20_000),
+            10_000,
+            "the default connection limit fits"
+        );
     }
 }

@@ -1,16 +1,23 @@
 //! The signals that request a graceful shutdown of a command.
 
+use ottla_command::connect::Failure;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-
-use super::connect::Failure;
 
 /// Listens for Ctrl-C and SIGTERM.
 pub(super) struct StopSignals([Signal; 2]);
 
 impl StopSignals {
     pub(super) fn new() -> Result<Self, Failure> {
-        let catch = |kind| signal(kind).map_err(|source| Failure::Io { what: "signals", source });
-        Ok(Self([catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?]))
+        let catch = |kind| {
+            signal(kind).map_err(|source| Failure::Io {
+                what: "signals",
+                source,
+            })
+        };
+        Ok(Self([
+            catch(SignalKind::interrupt())?,
+            catch(SignalKind::terminate())?,
+        ]))
     }
 
     pub(super) async fn requested(&mut self) {

@@ -1,4 +1,5 @@
-//! Tests that every argument of every command tolerates stray whitespace and quotes around its value.
+//! Tests that every argument of every command tolerates stray whitespace and quotes around its
+//! value.
 
 use clap::{Arg, Command};
 
@@ -23,16 +24,33 @@ const VALUES: &[&str] = &[
     "utf-8",
     "tab",
 ];
-const LISTS: &[&str] = &["3,4", "Empty,Stable", "Empty,Ongoing", "classic,consumer", "ports,seeds"];
+const LISTS: &[&str] = &[
+    "3,4",
+    "Empty,Stable",
+    "Empty,Ongoing",
+    "classic,consumer",
+    "ports,seeds",
+];
 
-/// The `(command, argument)` pairs whose value is taken verbatim, because whitespace and quotes may be part of the value.
-const VERBATIM: &[(&str, &str)] =
-    &[("produce", "key"), ("produce", "key_separator"), ("produce", "header"), ("consume", "format")];
-/// The `(command, argument)` pairs that are parsed by the configuration loader, which has its own test.
-const READ_LATER: &[(&str, &str)] =
-    &[("serve", "listen"), ("serve", "data_dir"), ("repair", "data_dir"), ("cluster unsafe-recover", "data_dir")];
+/// The `(command, argument)` pairs whose value is taken verbatim, because whitespace and quotes may
+/// be part of the value.
+const VERBATIM: &[(&str, &str)] = &[
+    ("produce", "key"),
+    ("produce", "key_separator"),
+    ("produce", "header"),
+    ("consume", "format"),
+];
+/// The `(command, argument)` pairs that are parsed by the configuration loader, which has its own
+/// test.
+const READ_LATER: &[(&str, &str)] = &[
+    ("serve", "listen"),
+    ("serve", "data_dir"),
+    ("repair", "data_dir"),
+    ("cluster unsafe-recover", "data_dir"),
+];
 
-/// Prefixes and suffixes that surround values copied from a web page or written for another program.
+/// Prefixes and suffixes that surround values copied from a web page or written for another
+/// program.
 const STRAY_AFFIXES: [(&str, &str); 8] = [
     (" ", " "),
     ("", "\r"),
@@ -46,7 +64,9 @@ const STRAY_AFFIXES: [(&str, &str); 8] = [
 
 /// Returns every leaf command with its subcommand path.
 fn commands(command: &Command, path: &[String]) -> Vec<(Vec<String>, Command)> {
-    let inner = command.get_subcommands().filter(|inner| inner.get_name() != "help");
+    let inner = command
+        .get_subcommands()
+        .filter(|inner| inner.get_name() != "help");
     let below = |inner: &Command| commands(inner, &[path, &[inner.get_name().to_owned()]].concat());
     match command.has_subcommands() {
         true => inner.flat_map(below).collect(),
@@ -55,16 +75,22 @@ fn commands(command: &Command, path: &[String]) -> Vec<(Vec<String>, Command)> {
 }
 
 fn word(argument: &Arg, value: &str) -> String {
-    argument.get_long().map_or_else(|| value.to_owned(), |long| format!("--{long}={value}"))
+    argument
+        .get_long()
+        .map_or_else(|| value.to_owned(), |long| format!("--{long}={value}"))
 }
 
 fn is_list(argument: &Arg) -> bool {
-    argument.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with(",...")))
+    argument
+        .get_value_names()
+        .is_some_and(|names| names.iter().any(|name| name.ends_with(",...")))
 }
 
 /// Parses a command line and returns the debug representation of the result.
 fn parse(program: &mut Command, words: &[String]) -> Result<String, clap::Error> {
-    let matches = program.try_get_matches_from_mut(std::iter::once("ottla").chain(words.iter().map(String::as_str)))?;
+    let matches = program.try_get_matches_from_mut(
+        std::iter::once("ottla").chain(words.iter().map(String::as_str)),
+    )?;
     Cli::from_arg_matches(&matches).map(|cli| format!("{cli:?}"))
 }
 
@@ -74,16 +100,33 @@ fn value_of(program: &mut Command, words: &[String], argument: &Arg) -> &'static
     let is_taken = |value: &&&str| {
         let parsed = parse(program, &[words, &[word(argument, value)]].concat());
         let kind = parsed.err().map(|error| error.kind());
-        !matches!(kind, Some(clap::error::ErrorKind::ValueValidation | clap::error::ErrorKind::InvalidValue))
+        !matches!(
+            kind,
+            Some(clap::error::ErrorKind::ValueValidation | clap::error::ErrorKind::InvalidValue)
+        )
     };
     let found = some.iter().find(is_taken);
-    found.unwrap_or_else(|| panic!("{words:?} {}: add a value that this argument accepts", argument.get_id()))
+    found.unwrap_or_else(|| {
+        panic!(
+            "{words:?} {}: add a value that this argument accepts",
+            argument.get_id()
+        )
+    })
 }
 
 /// Returns a command line that is complete except for `argument`, and a valid value for `argument`.
-fn line(program: &mut Command, path: &[String], command: &Command, argument: &Arg) -> (Vec<String>, &'static str) {
-    let others = command.get_arguments().filter(|other| other.get_action().takes_values());
-    let others: Vec<&Arg> = others.filter(|other| other.get_id() != argument.get_id()).collect();
+fn line(
+    program: &mut Command,
+    path: &[String],
+    command: &Command,
+    argument: &Arg,
+) -> (Vec<String>, &'static str) {
+    let others = command
+        .get_arguments()
+        .filter(|other| other.get_action().takes_values());
+    let others: Vec<&Arg> = others
+        .filter(|other| other.get_id() != argument.get_id())
+        .collect();
     let mut words = path.to_vec();
     for other in others.iter().filter(|other| other.is_required_set()) {
         let value = value_of(program, &words, other);
@@ -91,7 +134,8 @@ fn line(program: &mut Command, path: &[String], command: &Command, argument: &Ar
     }
 
     let value = value_of(program, &words, argument);
-    let mut is_whole = |words: &[String]| parse(program, &[words, &[word(argument, value)]].concat()).is_ok();
+    let mut is_whole =
+        |words: &[String]| parse(program, &[words, &[word(argument, value)]].concat()).is_ok();
     if is_whole(&words) {
         return (words, value);
     }
@@ -105,7 +149,10 @@ fn line(program: &mut Command, path: &[String], command: &Command, argument: &Ar
             }
         }
     }
-    panic!("{path:?} {}: found no valid command line with this argument", argument.get_id());
+    panic!(
+        "{path:?} {}: found no valid command line with this argument",
+        argument.get_id()
+    );
 }
 
 #[test]
@@ -114,35 +161,69 @@ fn every_argument_is_read_with_what_stands_around_it() {
     program.build();
     let (mut wrong, mut arguments, mut left_out) = (Vec::new(), 0, Vec::new());
     for (path, command) in commands(&program.clone(), &[]) {
-        for argument in command.get_arguments().filter(|argument| argument.get_action().takes_values()) {
+        for argument in command
+            .get_arguments()
+            .filter(|argument| argument.get_action().takes_values())
+        {
             let named = (path.join(" "), argument.get_id().as_str());
-            if let Some(known) =
-                VERBATIM.iter().chain(READ_LATER).find(|known| (known.0, known.1) == (&*named.0, named.1))
+            if let Some(known) = VERBATIM
+                .iter()
+                .chain(READ_LATER)
+                .find(|known| (known.0, known.1) == (&*named.0, named.1))
             {
                 left_out.push(known);
                 continue;
             }
             arguments += 1;
             let (words, value) = line(&mut program, &path, &command, argument);
-            let mut typed: Vec<_> = STRAY_AFFIXES.iter().map(|(before, behind)| format!("{before}{value}{behind}")).collect();
+            let mut typed: Vec<_> = STRAY_AFFIXES
+                .iter()
+                .map(|(before, behind)| format!("{before}{value}{behind}"))
+                .collect();
             if is_list(argument) {
                 typed.extend([value.replace(',', ", "), value.replace(',', "\",\"")]);
             }
-            let mut read = |value: &str| parse(&mut program, &[&words[..], &[word(argument, value)]].concat());
+            let mut read = |value: &str| {
+                parse(
+                    &mut program,
+                    &[&words[..], &[word(argument, value)]].concat(),
+                )
+            };
             let clean = read(value).expect("the value was accepted above");
             for typed in typed {
                 let told = match read(&typed) {
                     Ok(same) if same == clean => continue,
-                    // A group name may really contain these characters, so it is rejected rather than trimmed.
-                    Err(error) if error.to_string().contains("to include such a character") => continue,
+                    // A group name may really contain these characters, so it is rejected rather
+                    // than trimmed.
+                    Err(error) if error.to_string().contains("to include such a character") => {
+                        continue;
+                    }
                     Ok(_) => "silently parsed as a different value".to_owned(),
-                    Err(error) => error.to_string().lines().next().unwrap_or_default().to_owned(),
+                    Err(error) => error
+                        .to_string()
+                        .lines()
+                        .next()
+                        .unwrap_or_default()
+                        .to_owned(),
                 };
-                wrong.push(format!("{} {:?}: {told}", words.join(" "), word(argument, &typed)));
+                wrong.push(format!(
+                    "{} {:?}: {told}",
+                    words.join(" "),
+                    word(argument, &typed)
+                ));
             }
         }
     }
-    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} wrong:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
     assert!(arguments > 200, "{arguments} arguments were found");
-    assert_eq!(left_out.len(), VERBATIM.len() + READ_LATER.len(), "every exception exists: {left_out:?}");
+    assert_eq!(
+        left_out.len(),
+        VERBATIM.len() + READ_LATER.len(),
+        "every exception exists: {left_out:?}"
+    );
 }

@@ -1,6 +1,8 @@
-//! Recognizes environment variables that look like Ottla configuration but are meant for, or set by, other software.
+//! Recognizes environment variables that look like Ottla configuration but are meant for, or set
+//! by, other software.
 
-/// Maps the variables of Kafka's container images, without the `KAFKA_` or `KAFKA_CFG_` prefix, to the equivalent Ottla variables.
+/// Maps the variables of Kafka's container images, without the `KAFKA_` or `KAFKA_CFG_` prefix, to
+/// the equivalent Ottla variables.
 const EQUIVALENTS: [(&str, &str); 16] = [
     ("ADVERTISED_LISTENERS", "OTTLA_KAFKA_ADVERTISE"),
     ("AUTO_CREATE_TOPICS_ENABLE", "OTTLA_TOPICS_AUTO_CREATE"),
@@ -8,8 +10,14 @@ const EQUIVALENTS: [(&str, &str); 16] = [
     ("BROKER_RACK", "OTTLA_BROKER_RACK"),
     ("CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "OTTLA_CLUSTER_SEEDS"),
     ("CONTROLLER_QUORUM_VOTERS", "OTTLA_CLUSTER_SEEDS"),
-    ("DEFAULT_REPLICATION_FACTOR", "OTTLA_TOPICS_REPLICATION_FACTOR"),
-    ("GROUP_INITIAL_REBALANCE_DELAY_MS", "OTTLA_GROUPS_INITIAL_REBALANCE_DELAY_MS"),
+    (
+        "DEFAULT_REPLICATION_FACTOR",
+        "OTTLA_TOPICS_REPLICATION_FACTOR",
+    ),
+    (
+        "GROUP_INITIAL_REBALANCE_DELAY_MS",
+        "OTTLA_GROUPS_INITIAL_REBALANCE_DELAY_MS",
+    ),
     ("LISTENERS", "OTTLA_KAFKA_LISTEN"),
     ("LISTENER_SECURITY_PROTOCOL_MAP", "OTTLA_KAFKA_PROTOCOL"),
     ("LOG_DIRS", "OTTLA_BROKER_DATA_DIR"),
@@ -19,51 +27,83 @@ const EQUIVALENTS: [(&str, &str); 16] = [
     ("NODE_ID", "OTTLA_BROKER_ID"),
     ("NUM_PARTITIONS", "OTTLA_TOPICS_PARTITIONS"),
 ];
-/// The `KAFKA_*` variables used by Kafka's shell scripts. They are not broker settings, so they get no hint.
+/// The `KAFKA_*` variables used by Kafka's shell scripts. They are not broker settings, so they get
+/// no hint.
 const SCRIPT_VARIABLES: [&str; 5] = ["HOME", "CLASSPATH", "OPTS", "HEAP_OPTS", "VERSION"];
 
-/// Returns whether Kubernetes injected this variable for a Service, or Docker injected it for a linked container. For example, a Service named `ottla-admin` produces `OTTLA_ADMIN_PORT`.
+/// Returns whether Kubernetes injected this variable for a Service, or Docker injected it for a
+/// linked container. For example, a Service named `ottla-admin` produces `OTTLA_ADMIN_PORT`.
 pub(super) fn is_injected(name: &str, value: &str) -> bool {
     let words: Vec<&str> = name.split('_').collect();
-    let is_service = words.windows(2).any(|pair| matches!(pair, ["SERVICE", "HOST" | "PORT"]));
-    let is_port =
-        words.windows(3).any(|it| matches!(it, ["PORT", port, "TCP" | "UDP" | "SCTP"] if port.parse::<u16>().is_ok()));
-    let is_url = name.ends_with("_PORT") && ["tcp://", "udp://", "sctp://"].iter().any(|it| value.starts_with(it));
-    // Docker sets `<ALIAS>_NAME` to `/container/alias`. Check the value, because `OTTLA_CLUSTER_NAME` is also a real key.
-    let alias = value.strip_prefix('/').and_then(|path| path.split_once('/')).map(|(_, alias)| alias);
-    let is_link = alias.is_some_and(|alias| name == format!("{}_NAME", alias.to_uppercase().replace('-', "_")));
+    let is_service = words
+        .windows(2)
+        .any(|pair| matches!(pair, ["SERVICE", "HOST" | "PORT"]));
+    let is_port = words.windows(3).any(
+        |it| matches!(it, ["PORT", port, "TCP" | "UDP" | "SCTP"] if port.parse::<u16>().is_ok()),
+    );
+    let is_url = name.ends_with("_PORT")
+        && ["tcp://", "udp://", "sctp://"]
+            .iter()
+            .any(|it| value.starts_with(it));
+    // Docker sets `<ALIAS>_NAME` to `/container/alias`. Check the value, because
+    // `OTTLA_CLUSTER_NAME` is also a real key.
+    let alias = value
+        .strip_prefix('/')
+        .and_then(|path| path.split_once('/'))
+        .map(|(_, alias)| alias);
+    let is_link = alias
+        .is_some_and(|alias| name == format!("{}_NAME", alias.to_uppercase().replace('-', "_")));
     is_service || is_port || is_url || is_link || name.contains("_ENV_")
 }
 
-/// Returns a hint that names the Ottla equivalents of any `KAFKA_*` variables in the environment. The hint never includes their values.
+/// Returns a hint that names the Ottla equivalents of any `KAFKA_*` variables in the environment.
+/// The hint never includes their values.
 #[must_use]
 pub fn kafka_hint(environment: &[(String, String)]) -> Option<String> {
     let (mut hints, mut has_others) = (Vec::new(), false);
-    for (name, _) in environment.iter().filter(|(name, value)| !is_injected(name, value)) {
-        let Some(setting) = name.strip_prefix("KAFKA_CFG_").or_else(|| name.strip_prefix("KAFKA_")) else { continue };
+    for (name, _) in environment
+        .iter()
+        .filter(|(name, value)| !is_injected(name, value))
+    {
+        let Some(setting) = name
+            .strip_prefix("KAFKA_CFG_")
+            .or_else(|| name.strip_prefix("KAFKA_"))
+        else {
+            continue;
+        };
         match EQUIVALENTS.iter().find(|(known, _)| *known == setting) {
             Some((_, ours)) => hints.push(format!("{ours} instead of {name}")),
             None => has_others |= !SCRIPT_VARIABLES.contains(&setting),
         }
     }
     hints.sort_unstable();
-    hints.extend(has_others.then(|| "OTTLA_<SECTION>_<KEY> for any key of the configuration file".to_owned()));
+    hints.extend(
+        has_others
+            .then(|| "OTTLA_<SECTION>_<KEY> for any key of the configuration file".to_owned()),
+    );
     (!hints.is_empty()).then(|| format!("set {}", hints.join(", ")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::read::env_name;
-    use crate::config::{Config, KEYS, Sources};
+    use crate::read::env_name;
+    use crate::{Config, KEYS, Sources};
 
     fn environment(all: &[(&str, &str)]) -> Vec<(String, String)> {
-        all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        all.iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
     }
 
     #[test]
     fn injected_variables_change_nothing_and_typing_mistakes_are_still_refused() {
-        let load = |all| Config::load(&Sources { env: environment(all), ..Sources::default() });
+        let load = |all| {
+            Config::load(&Sources {
+                env: environment(all),
+                ..Sources::default()
+            })
+        };
         let injected = [
             ("OTTLA_ADMIN_PORT", "tcp://10.0.0.1:9644"),
             ("OTTLA_ADMIN_PORT_9644_TCP_ADDR", "10.0.0.1"),
@@ -74,14 +114,30 @@ mod tests {
         ];
         assert_eq!(load(&injected).ok(), Some(Config::default()));
         assert!(load(&[("OTTLA_KAFKA_PORT", "9092")]).is_err());
-        assert!(KEYS.iter().all(|key| !is_injected(&env_name(key), "tcp://a:1")));
+        assert!(
+            KEYS.iter()
+                .all(|key| !is_injected(&env_name(key), "tcp://a:1"))
+        );
     }
 
     #[test]
     fn variables_of_kafka_get_one_hint_with_keys_that_exist() {
-        assert!(EQUIVALENTS.iter().all(|(_, ours)| KEYS.iter().any(|key| env_name(key) == *ours)));
-        assert_eq!(kafka_hint(&environment(&[("KAFKA_HOME", "/k"), ("KAFKA_PORT", "tcp://a:1")])), None);
+        assert!(
+            EQUIVALENTS
+                .iter()
+                .all(|(_, ours)| KEYS.iter().any(|key| env_name(key) == *ours))
+        );
+        assert_eq!(
+            kafka_hint(&environment(&[
+                ("KAFKA_HOME", "/k"),
+                ("KAFKA_PORT", "tcp://a:1")
+            ])),
+            None
+        );
         let hint = kafka_hint(&environment(&[("KAFKA_CFG_NODE_ID", "1")]));
-        assert_eq!(hint.as_deref(), Some("set OTTLA_BROKER_ID instead of KAFKA_CFG_NODE_ID"));
+        assert_eq!(
+            hint.as_deref(),
+            Some("set OTTLA_BROKER_ID instead of KAFKA_CFG_NODE_ID")
+        );
     }
 }

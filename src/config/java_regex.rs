@@ -1,14 +1,16 @@
-//! Translates `java.util.regex` patterns, which Kafka's principal mapping rules use, to `fancy_regex` syntax.
+//! Translates `java.util.regex` patterns, which Kafka's principal mapping rules use, to
+//! `fancy_regex` syntax.
 
 use std::fmt::Write as _;
 use std::str::Chars;
 
 /// Java's POSIX classes, which are ASCII only.
 const POSIX: [&str; 13] = [
-    "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank", "Cntrl", "XDigit",
-    "Space",
+    "Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank",
+    "Cntrl", "XDigit", "Space",
 ];
-const HORIZONTAL_SPACE: &str = r" \t\x{a0}\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}";
+const HORIZONTAL_SPACE: &str =
+    r" \t\x{a0}\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}";
 const VERTICAL_SPACE: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
 
 /// A parsed escape sequence.
@@ -21,10 +23,12 @@ enum Escape {
     Other(String),
 }
 
-/// Translates a Java pattern to `fancy_regex` syntax. The error names any construct that has no equivalent.
+/// Translates a Java pattern to `fancy_regex` syntax. The error names any construct that has no
+/// equivalent.
 pub(super) fn translate(java: &str) -> Result<String, String> {
     let (mut out, mut rest) = (String::new(), java.chars());
-    // `flags` holds the current flags, and `outer` holds the flags to restore when each open group closes.
+    // `flags` holds the current flags, and `outer` holds the flags to restore when each open group
+    // closes.
     let (mut flags, mut outer) = (Flags::default(), Vec::new());
     while let Some(next) = rest.next() {
         let mut atom = String::new();
@@ -33,7 +37,9 @@ pub(super) fn translate(java: &str) -> Result<String, String> {
                 Escape::Literal(c) => flags.literal(c, &mut out),
                 Escape::Quoted(text) => text.chars().for_each(|c| flags.literal(c, &mut out)),
                 Escape::Class(text) => flags.atom(&text, &mut out),
-                Escape::Other(text) if text == r"\k" => out.push_str(&format!(r"\k{}>", until(&mut rest, ">"))),
+                Escape::Other(text) if text == r"\k" => {
+                    out.push_str(&format!(r"\k{}>", until(&mut rest, ">")))
+                }
                 Escape::Other(text) => out.push_str(&text),
             },
             '[' => {
@@ -58,7 +64,8 @@ pub(super) fn translate(java: &str) -> Result<String, String> {
     Ok(out)
 }
 
-/// The flags whose meaning differs in Java, where `(?i)` folds only ASCII letters unless `(?u)` is also set.
+/// The flags whose meaning differs in Java, where `(?i)` folds only ASCII letters unless `(?u)` is
+/// also set.
 #[derive(Clone, Copy, Default)]
 struct Flags {
     ignores_case: bool,
@@ -66,18 +73,25 @@ struct Flags {
 }
 
 impl Flags {
-    /// Translates the name or flags at the start of a group. Returns `true` for a flags-only group such as `(?i)`, which is then already closed.
+    /// Translates the name or flags at the start of a group. Returns `true` for a flags-only group
+    /// such as `(?i)`, which is then already closed.
     fn read_group_start(&mut self, rest: &mut Chars<'_>, out: &mut String) -> Result<bool, String> {
         if !skip(rest, "?") {
             return Ok(false);
         }
         let name = rest.as_str().strip_prefix('P').unwrap_or(rest.as_str());
-        if name.strip_prefix('<').is_some_and(|name| !name.starts_with(['=', '!'])) {
+        if name
+            .strip_prefix('<')
+            .is_some_and(|name| !name.starts_with(['=', '!']))
+        {
             out.push_str(&format!("?{}>", until(rest, ">")));
             return Ok(false);
         }
 
-        let letters: String = rest.clone().take_while(|c| c.is_ascii_alphabetic() || *c == '-').collect();
+        let letters: String = rest
+            .clone()
+            .take_while(|c| c.is_ascii_alphabetic() || *c == '-')
+            .collect();
         skip(rest, &letters);
         let mut is_on = true;
         for letter in letters.chars() {
@@ -109,7 +123,9 @@ impl Flags {
     /// Writes a pattern that matches one character.
     fn atom(self, atom: &str, out: &mut String) {
         match self.ignores_case && !self.has_unicode_case {
-            true => out.push_str(&format!(r"(?:(?=(?-i:[[:ascii:]])){atom}|(?-i:(?![[:ascii:]]){atom}))")),
+            true => out.push_str(&format!(
+                r"(?:(?=(?-i:[[:ascii:]])){atom}|(?-i:(?![[:ascii:]]){atom}))"
+            )),
             false => out.push_str(atom),
         }
     }
@@ -130,7 +146,8 @@ fn class(rest: &mut Chars<'_>, out: &mut String, depth: usize) -> Result<(), Str
         out.push('^');
     }
 
-    // A hyphen forms a range only between two single characters. Anywhere else it is a literal, as in `[\w-.]`.
+    // A hyphen forms a range only between two single characters. Anywhere else it is a literal, as
+    // in `[\w-.]`.
     let (mut is_first, mut may_begin_range, mut is_in_range) = (true, false, false);
     loop {
         let item = match rest.next().ok_or("a character class `[` is not closed")? {
@@ -140,8 +157,11 @@ fn class(rest: &mut Chars<'_>, out: &mut String, depth: usize) -> Result<(), Str
                 (may_begin_range, is_in_range) = (false, true);
                 continue;
             }
-            // Treat `[:alpha:]` as a POSIX class. Java would read it as a set of literal characters, which is never what the user intends.
-            '[' if is_posix_class(rest.as_str()) => Escape::Class(format!("[{}]", until(rest, "]"))),
+            // Treat `[:alpha:]` as a POSIX class. Java would read it as a set of literal
+            // characters, which is never what the user intends.
+            '[' if is_posix_class(rest.as_str()) => {
+                Escape::Class(format!("[{}]", until(rest, "]")))
+            }
             '[' => class(rest, out, depth + 1).map(|()| Escape::Class(String::new()))?,
             '&' if skip(rest, "&") => Escape::Class("&&".to_owned()),
             '\\' => escape(rest)?,
@@ -153,7 +173,9 @@ fn class(rest: &mut Chars<'_>, out: &mut String, depth: usize) -> Result<(), Str
             Escape::Literal(c) => literal(c, out),
             Escape::Quoted(text) => text.chars().for_each(|c| literal(c, out)),
             Escape::Class(text) => out.push_str(&text),
-            Escape::Other(text) => return Err(format!("`{text}` is not allowed in a character class")),
+            Escape::Other(text) => {
+                return Err(format!("`{text}` is not allowed in a character class"));
+            }
         }
     }
     out.push(']');
@@ -161,17 +183,30 @@ fn class(rest: &mut Chars<'_>, out: &mut String, depth: usize) -> Result<(), Str
 }
 
 fn is_posix_class(text: &str) -> bool {
-    let name = text.strip_prefix(':').and_then(|it| it.split_once(":]")).map(|(name, _)| name.trim_start_matches('^'));
-    name.is_some_and(|name| name == "word" || POSIX.iter().any(|known| known.to_lowercase() == name))
+    let name = text
+        .strip_prefix(':')
+        .and_then(|it| it.split_once(":]"))
+        .map(|(name, _)| name.trim_start_matches('^'));
+    name.is_some_and(|name| {
+        name == "word" || POSIX.iter().any(|known| known.to_lowercase() == name)
+    })
 }
 
 fn escape(rest: &mut Chars<'_>) -> Result<Escape, String> {
     let letter = rest.next().ok_or("the pattern ends with a backslash")?;
-    let class =
-        |members: &str| Escape::Class(format!("[{}{members}]", if letter.is_ascii_uppercase() { "^" } else { "" }));
+    let class = |members: &str| {
+        Escape::Class(format!(
+            "[{}{members}]",
+            if letter.is_ascii_uppercase() { "^" } else { "" }
+        ))
+    };
     let unsupported = || format!("`\\{letter}` is not supported here");
     let code = |digits: String, radix| {
-        u32::from_str_radix(&digits, radix).ok().and_then(char::from_u32).map(Escape::Literal).ok_or_else(unsupported)
+        u32::from_str_radix(&digits, radix)
+            .ok()
+            .and_then(char::from_u32)
+            .map(Escape::Literal)
+            .ok_or_else(unsupported)
     };
     Ok(match letter {
         'd' | 'D' => class("0-9"),
@@ -180,7 +215,9 @@ fn escape(rest: &mut Chars<'_>) -> Result<Escape, String> {
         'h' | 'H' => class(HORIZONTAL_SPACE),
         'v' | 'V' => class(VERTICAL_SPACE),
         'p' | 'P' if skip(rest, "{") => class(&property(&until(rest, "}"))?),
-        'p' | 'P' => class(&property(&rest.next().map(String::from).unwrap_or_default())?),
+        'p' | 'P' => class(&property(
+            &rest.next().map(String::from).unwrap_or_default(),
+        )?),
         'Q' => Escape::Quoted(until(rest, r"\E")),
         't' => Escape::Literal('\t'),
         'n' => Escape::Literal('\n'),
@@ -192,12 +229,22 @@ fn escape(rest: &mut Chars<'_>) -> Result<Escape, String> {
         'x' => code(rest.take(2).collect(), 16)?,
         'u' => code(rest.take(4).collect(), 16)?,
         '0' => {
-            let most = if rest.as_str().starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
-            let count = rest.clone().take(most).take_while(|c| c.is_digit(8)).count();
+            let most = if rest.as_str().starts_with(['0', '1', '2', '3']) {
+                3
+            } else {
+                2
+            };
+            let count = rest
+                .clone()
+                .take(most)
+                .take_while(|c| c.is_digit(8))
+                .count();
             code(rest.take(count).collect(), 8)?
         }
         'Z' => Escape::Other("$".to_owned()),
-        'b' if rest.as_str().starts_with("{g") => return Err(r"`\b{g}` is not supported".to_owned()),
+        'b' if rest.as_str().starts_with("{g") => {
+            return Err(r"`\b{g}` is not supported".to_owned());
+        }
         'A' | 'z' | 'b' | 'B' | 'k' | '1'..='9' => Escape::Other(format!("\\{letter}")),
         _ if letter.is_ascii_alphanumeric() => return Err(unsupported()),
         _ => Escape::Literal(letter),
@@ -211,14 +258,22 @@ fn property(name: &str) -> Result<String, String> {
     }
     let unicode = format!("\\p{{{}}}", name.strip_prefix("Is").unwrap_or(name));
     let is_known = !name.starts_with("In") && regex::Regex::new(&unicode).is_ok();
-    if is_known { Ok(unicode) } else { Err(format!("the class `\\p{{{name}}}` is not supported")) }
+    if is_known {
+        Ok(unicode)
+    } else {
+        Err(format!("the class `\\p{{{name}}}` is not supported"))
+    }
 }
 
 fn skip(rest: &mut Chars<'_>, prefix: &str) -> bool {
-    rest.as_str().strip_prefix(prefix).map(|after| *rest = after.chars()).is_some()
+    rest.as_str()
+        .strip_prefix(prefix)
+        .map(|after| *rest = after.chars())
+        .is_some()
 }
 
-/// Consumes input through the next `end`, or to the end of the pattern, and returns the text before `end`.
+/// Consumes input through the next `end`, or to the end of the pattern, and returns the text before
+/// `end`.
 fn until(rest: &mut Chars<'_>, end: &str) -> String {
     let (text, after) = rest.as_str().split_once(end).unwrap_or((rest.as_str(), ""));
     *rest = after.chars();
@@ -247,15 +302,25 @@ mod tests {
             (r"(?i:[a-zü]+)b", "Aüb", "AÜb"),
             (r"(?:(?iu)ü)ü", "Üü", "ÜÜ"),
         ] {
-            let regex = fancy_regex::Regex::new(&format!("^(?:{})$", translate(java).unwrap())).unwrap();
-            assert_eq!([matching, other].map(|it| regex.is_match(it).unwrap()), [true, false], "{java}");
+            let regex =
+                fancy_regex::Regex::new(&format!("^(?:{})$", translate(java).unwrap())).unwrap();
+            assert_eq!(
+                [matching, other].map(|it| regex.is_match(it).unwrap()),
+                [true, false],
+                "{java}"
+            );
         }
     }
 
     #[test]
     fn an_error_names_the_construct() {
         for construct in [r"\p{javaLowerCase}", r"\p{InGreek}", r"\X", "(?U)"] {
-            assert!(translate(&format!("a{construct}b")).unwrap_err().contains(construct), "{construct}");
+            assert!(
+                translate(&format!("a{construct}b"))
+                    .unwrap_err()
+                    .contains(construct),
+                "{construct}"
+            );
         }
     }
 }

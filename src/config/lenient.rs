@@ -1,33 +1,49 @@
-//! Lenient parsing of user input. Tolerates stray quotes, whitespace, URL schemes and UTF-16 encoding.
+//! Lenient parsing of user input. Tolerates stray quotes, whitespace, URL schemes and UTF-16
+//! encoding.
 //!
-//! An unambiguous value is parsed as if it had been written in its canonical form. For any other value, the error names the cause.
+//! An unambiguous value is parsed as if it had been written in its canonical form. For any other
+//! value, the error names the cause.
 
-use super::host_port::HostPort;
+use crate::host_port::HostPort;
 
 /// The URL schemes that Kafka and other programs put in front of a plaintext address.
 const PLAIN_SCHEMES: [&str; 4] = ["PLAINTEXT", "tcp", "kafka", "http"];
-/// The URL schemes that imply TLS or SASL. They are rejected, because an address alone cannot enable either.
+/// The URL schemes that imply TLS or SASL. They are rejected, because an address alone cannot
+/// enable either.
 const SECURE_SCHEMES: [&str; 6] = ["SSL", "SASL_SSL", "SASL_PLAINTEXT", "https", "tls", "ssl"];
 
-const QUOTES: [char; 10] =
-    ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}', '\u{ab}', '\u{bb}'];
+const QUOTES: [char; 10] = [
+    '"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}', '\u{ab}', '\u{bb}',
+];
 
-/// Splits a list on commas, semicolons and whitespace. Brackets around the list and quotes around its items are optional.
+/// Splits a list on commas, semicolons and whitespace. Brackets around the list and quotes around
+/// its items are optional.
 ///
-/// A trailing comma is ignored, and two consecutive commas produce an empty item. Use this only for items that cannot contain the separators.
+/// A trailing comma is ignored, and two consecutive commas produce an empty item. Use this only for
+/// items that cannot contain the separators.
 #[must_use]
 pub fn list(text: &str) -> Vec<&str> {
     let is_comma = |c: char| c == ',' || c == ';';
     let text = unquoted(text);
-    // Strip brackets only around quoted items: `["a", "b"]` is a list, but `[::1]` is an IPv6 address.
+    // Strip brackets only around quoted items: `["a", "b"]` is a list, but `[::1]` is an IPv6
+    // address.
     let is_quoted = |inner: &&str| inner.trim_start().starts_with(['"', '\'']);
-    let inner = text.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).filter(is_quoted);
-    let text = inner.unwrap_or(text).trim_end_matches(|c| is_blank(c) || is_comma(c));
+    let inner = text
+        .strip_prefix('[')
+        .and_then(|inner| inner.strip_suffix(']'))
+        .filter(is_quoted);
+    let text = inner
+        .unwrap_or(text)
+        .trim_end_matches(|c| is_blank(c) || is_comma(c));
 
     let mut parts = Vec::new();
     for part in text.split(is_comma).filter(|_| !text.is_empty()) {
         let some = parts.len();
-        parts.extend(part.split(char::is_whitespace).map(unquoted).filter(|part| !part.is_empty()));
+        parts.extend(
+            part.split(char::is_whitespace)
+                .map(unquoted)
+                .filter(|part| !part.is_empty()),
+        );
         if parts.len() == some {
             parts.push("");
         }
@@ -45,7 +61,8 @@ fn is_blank(c: char) -> bool {
     c.is_whitespace() || is_invisible(c)
 }
 
-/// Returns whether `c` is an invisible character that often appears in pasted text, such as a zero-width joiner or a direction mark.
+/// Returns whether `c` is an invisible character that often appears in pasted text, such as a
+/// zero-width joiner or a direction mark.
 fn is_invisible(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
@@ -65,7 +82,8 @@ pub fn normalize_dashes(text: &str) -> String {
 /// Parses an integer from `min` to `max`, inclusive. As in TOML, digits may be separated by `_`.
 ///
 /// # Errors
-/// Returns a description of the valid range, and a hint if the text mixes digits with other characters.
+/// Returns a description of the valid range, and a hint if the text mixes digits with other
+/// characters.
 pub fn number<T>(text: &str, min: T, max: T) -> Result<T, (String, Option<&'static str>)>
 where
     T: Copy + TryFrom<i128> + TryInto<i128>,
@@ -89,7 +107,9 @@ where
     let wide = |limit: T| limit.try_into().unwrap_or(i128::MAX);
     let (low, high) = (wide(min), wide(max));
     let number = number.filter(|number| (low..=high).contains(number));
-    number.and_then(|number| T::try_from(number).ok()).ok_or_else(|| format!("an integer from {low} to {high}"))
+    number
+        .and_then(|number| T::try_from(number).ok())
+        .ok_or_else(|| format!("an integer from {low} to {high}"))
 }
 
 /// Strips a URL scheme such as `PLAINTEXT://` and any trailing slashes from an address.
@@ -98,18 +118,24 @@ where
 /// Fails if the scheme is unknown, or implies TLS or SASL.
 pub fn strip_scheme(text: &str) -> Result<&str, String> {
     let text = unquoted(text);
-    let Some((scheme, rest)) = text.split_once("://") else { return Ok(text.trim_end_matches('/')) };
+    let Some((scheme, rest)) = text.split_once("://") else {
+        return Ok(text.trim_end_matches('/'));
+    };
     let is = |name: &str| name.eq_ignore_ascii_case(scheme);
     if PLAIN_SCHEMES.iter().any(|name| is(name)) {
         return Ok(rest.trim_end_matches('/'));
     }
     Err(match SECURE_SCHEMES.iter().any(|name| is(name)) {
-        true => format!("{scheme}:// implies TLS or SASL, which are configured separately from the address: write {rest}"),
+        true => format!(
+            "{scheme}:// implies TLS or SASL, which are configured separately from the address: \
+             write {rest}"
+        ),
         false => format!("{scheme}:// is not a supported scheme: write {rest}"),
     })
 }
 
-/// Parses a `host:port` address, ignoring surrounding quotes, whitespace and a plaintext URL scheme.
+/// Parses a `host:port` address, ignoring surrounding quotes, whitespace and a plaintext URL
+/// scheme.
 ///
 /// # Errors
 /// Fails if the text is not an address. The error contains a specific cause when one is known.
@@ -117,8 +143,13 @@ pub fn address(text: &str) -> Result<HostPort, Option<String>> {
     let bare = strip_scheme(text).map_err(Some)?;
     HostPort::parse(bare).ok_or_else(|| match bare {
         list if list.contains([',', ';']) => Some("expected one address, not a list".to_owned()),
-        port if port.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok()) => {
-            Some(format!("the host is missing; use 0.0.0.0{port} for all interfaces"))
+        port if port
+            .strip_prefix(':')
+            .is_some_and(|port| port.parse::<u16>().is_ok()) =>
+        {
+            Some(format!(
+                "the host is missing; use 0.0.0.0{port} for all interfaces"
+            ))
         }
         bare if bare.matches(':').count() > 1 && !bare.starts_with('[') => {
             Some("an IPv6 address must be in brackets, like [::1]:9092".to_owned())
@@ -137,16 +168,22 @@ pub struct TextDecodeError {
     pub what: String,
 }
 
-/// Decodes a text file in UTF-8, or in UTF-16 with a byte order mark. Accepts LF, CRLF and CR line endings.
+/// Decodes a text file in UTF-8, or in UTF-16 with a byte order mark. Accepts LF, CRLF and CR line
+/// endings.
 ///
 /// # Errors
 /// Fails for any other encoding, because it cannot be identified reliably from the bytes.
 pub fn decode(bytes: &[u8]) -> Result<String, TextDecodeError> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (units, rest) = bytes.as_chunks::<2>();
-        let text: Option<String> = char::decode_utf16(units.iter().map(|two| unit(*two))).map(Result::ok).collect();
+        let text: Option<String> = char::decode_utf16(units.iter().map(|two| unit(*two)))
+            .map(Result::ok)
+            .collect();
         text.filter(|_| rest.is_empty())
-            .ok_or_else(|| TextDecodeError { line: 1, what: "invalid UTF-16: save it as UTF-8".into() })
+            .ok_or_else(|| TextDecodeError {
+                line: 1,
+                what: "invalid UTF-16: save it as UTF-8".into(),
+            })
     };
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes)?,
@@ -155,20 +192,35 @@ pub fn decode(bytes: &[u8]) -> Result<String, TextDecodeError> {
         _ => match bytes.iter().position(|byte| *byte == 0) {
             None => utf_8(bytes)?.to_owned(),
             Some(at) => {
-                let what = "found a NUL byte, which suggests UTF-16 without a byte order mark: save it as UTF-8".into();
-                return Err(TextDecodeError { line: line_of(bytes, at), what });
+                let what = "found a NUL byte, which suggests UTF-16 without a byte order mark: \
+                            save it as UTF-8"
+                    .into();
+                return Err(TextDecodeError {
+                    line: line_of(bytes, at),
+                    what,
+                });
             }
         },
     };
     // Some editors end lines with CR alone.
-    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+    Ok(if text.contains('\n') {
+        text
+    } else {
+        text.replace('\r', "\n")
+    })
 }
 
 fn utf_8(bytes: &[u8]) -> Result<&str, TextDecodeError> {
     std::str::from_utf8(bytes).map_err(|error| {
         let at = error.valid_up_to();
-        let what = format!("byte 0x{:02X} is not UTF-8, but perhaps Latin-1: save it as UTF-8", bytes[at]);
-        TextDecodeError { line: line_of(bytes, at), what }
+        let what = format!(
+            "byte 0x{:02X} is not UTF-8, but perhaps Latin-1: save it as UTF-8",
+            bytes[at]
+        );
+        TextDecodeError {
+            line: line_of(bytes, at),
+            what,
+        }
     })
 }
 
@@ -176,7 +228,8 @@ fn line_of(bytes: &[u8], at: usize) -> usize {
     bytes[..at].iter().filter(|byte| **byte == b'\n').count() + 1
 }
 
-/// Describes the first character in `line` that is easily mistaken for ASCII, giving its column, its name and the character to type instead.
+/// Describes the first character in `line` that is easily mistaken for ASCII, giving its column,
+/// its name and the character to type instead.
 #[must_use]
 pub fn describe_confusable(line: &str) -> Option<String> {
     let names = |c: char| match c {
@@ -184,7 +237,9 @@ pub fn describe_confusable(line: &str) -> Option<String> {
         '\u{2000}'..='\u{2006}' | '\u{2008}'..='\u{200a}' | '\u{3000}' => {
             Some(("a non-standard space", "a space".to_owned()))
         }
-        '\u{201c}' | '\u{201d}' | '\u{201e}' | '\u{ab}' | '\u{bb}' => Some(("a typographic quote", "\"".to_owned())),
+        '\u{201c}' | '\u{201d}' | '\u{201e}' | '\u{ab}' | '\u{bb}' => {
+            Some(("a typographic quote", "\"".to_owned()))
+        }
         '\u{2018}' | '\u{2019}' => Some(("a typographic apostrophe", "'".to_owned())),
         '\u{ff01}'..='\u{ff5e}' => {
             let usual = char::from_u32(u32::from(c) - 0xfee0)?;
@@ -194,7 +249,10 @@ pub fn describe_confusable(line: &str) -> Option<String> {
         c if is_dash(c) => Some(("a dash", "-".to_owned())),
         _ => None,
     };
-    let found = line.chars().enumerate().find_map(|(at, c)| Some((at + 1, names(c)?)));
+    let found = line
+        .chars()
+        .enumerate()
+        .find_map(|(at, c)| Some((at + 1, names(c)?)));
     found.map(|(column, (name, meant))| format!("column {column} is {name}: type {meant}"))
 }
 
@@ -219,7 +277,11 @@ mod tests {
         }
         assert_eq!(list("[::1]"), ["[::1]"]);
         assert_eq!(list("[::1]:1,[::2]"), ["[::1]:1", "[::2]"]);
-        assert_eq!(list("a:1, ,b:2"), ["a:1", "", "b:2"], "a missing item is empty");
+        assert_eq!(
+            list("a:1, ,b:2"),
+            ["a:1", "", "b:2"],
+            "a missing item is empty"
+        );
         assert!(list(" ,").is_empty());
     }
 
@@ -248,8 +310,14 @@ mod tests {
     #[test]
     fn a_file_is_read_as_editors_save_it() {
         let clean = "a = \"\u{fc}\"\nb = 1\n";
-        let little: Vec<u8> = format!("\u{feff}{clean}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let big: Vec<u8> = format!("\u{feff}{clean}").encode_utf16().flat_map(u16::to_be_bytes).collect();
+        let little: Vec<u8> = format!("\u{feff}{clean}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        let big: Vec<u8> = format!("\u{feff}{clean}")
+            .encode_utf16()
+            .flat_map(u16::to_be_bytes)
+            .collect();
         for bytes in [
             clean.as_bytes(),
             format!("\u{feff}{clean}").as_bytes(),
@@ -260,8 +328,21 @@ mod tests {
             assert_eq!(decode(bytes).unwrap(), clean);
         }
         let latin = decode(b"a = 1\n# f\xfcr\n").unwrap_err().to_string();
-        assert_eq!(latin, "line 2: byte 0xFC is not UTF-8, but perhaps Latin-1: save it as UTF-8");
-        assert!(decode(&little[2..]).unwrap_err().what.contains("UTF-16 without a byte order mark"));
-        assert!(decode(&little[..little.len() - 1]).unwrap_err().what.contains("invalid UTF-16"));
+        assert_eq!(
+            latin,
+            "line 2: byte 0xFC is not UTF-8, but perhaps Latin-1: save it as UTF-8"
+        );
+        assert!(
+            decode(&little[2..])
+                .unwrap_err()
+                .what
+                .contains("UTF-16 without a byte order mark")
+        );
+        assert!(
+            decode(&little[..little.len() - 1])
+                .unwrap_err()
+                .what
+                .contains("invalid UTF-16")
+        );
     }
 }

@@ -1,18 +1,27 @@
 //! The configuration of one client listener (`[[kafka.listener]]`).
 
-use super::host_port::HostPort;
-use super::security::CertificateFiles;
-use super::value::RawValue;
+use crate::host_port::HostPort;
+use crate::security::CertificateFiles;
+use crate::value::RawValue;
 
 /// The full name of the TOML array of listener tables.
 pub(super) const KEY: &str = "kafka.listener";
-pub(super) const KEYS: [&str; 8] =
-    ["name", "listen", "advertise", "protocol", "client_certificates", "cert", "key", "ca"];
+pub(super) const KEYS: [&str; 8] = [
+    "name",
+    "listen",
+    "advertise",
+    "protocol",
+    "client_certificates",
+    "cert",
+    "key",
+    "ca",
+];
 
 /// A listener for Kafka clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// The listener name. Clients of this listener receive the addresses of the listeners with the same name on other brokers.
+    /// The listener name. Clients of this listener receive the addresses of the listeners with the
+    /// same name on other brokers.
     pub name: String,
     /// The address to listen on. Port 0 picks a free port.
     pub listen: HostPort,
@@ -78,8 +87,12 @@ pub enum ClientCertificates {
 
 impl ClientCertificates {
     /// The accepted configuration values. `requested` is Kafka's name for `wanted`.
-    pub const WORDS: &'static [(&'static str, Self)] =
-        &[("none", Self::None), ("wanted", Self::Wanted), ("requested", Self::Wanted), ("required", Self::Required)];
+    pub const WORDS: &'static [(&'static str, Self)] = &[
+        ("none", Self::None),
+        ("wanted", Self::Wanted),
+        ("requested", Self::Wanted),
+        ("required", Self::Required),
+    ];
 }
 
 impl Listener {
@@ -97,16 +110,29 @@ impl Listener {
 
     pub(super) fn blank() -> Self {
         let (protocol, client_certificates) = (Protocol::Plaintext, ClientCertificates::None);
-        Self { name: String::new(), listen: HostPort::new("", 0), advertise: None, protocol, client_certificates }
+        Self {
+            name: String::new(),
+            listen: HostPort::new("", 0),
+            advertise: None,
+            protocol,
+            client_certificates,
+        }
     }
 
-    pub(super) fn set(&mut self, files: &mut CertificateFiles, key: &str, value: &RawValue<'_>) -> Result<(), String> {
+    pub(super) fn set(
+        &mut self,
+        files: &mut CertificateFiles,
+        key: &str,
+        value: &RawValue<'_>,
+    ) -> Result<(), String> {
         match key {
             "name" => self.name = value.text()?.to_uppercase(),
             "listen" => self.listen = value.address()?,
             "advertise" => self.advertise = value.address_or_empty()?,
             "protocol" => self.protocol = value.word(Protocol::WORDS)?,
-            "client_certificates" => self.client_certificates = value.word(ClientCertificates::WORDS)?,
+            "client_certificates" => {
+                self.client_certificates = value.word(ClientCertificates::WORDS)?
+            }
             "cert" => files.cert = value.path_or_empty()?,
             "key" => files.key = value.path_or_empty()?,
             "ca" => files.ca = value.path_or_empty()?,

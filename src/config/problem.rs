@@ -72,20 +72,32 @@ impl fmt::Display for Problems {
     }
 }
 
-/// Returns the candidate closest to `given`. The edit distance must be at most 3, and at most a third of the candidate's length, rounded up.
-pub(super) fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // A longer name cannot be a misspelled key. The limit also bounds the cost of computing the distance.
+/// Returns the candidate closest to `given`. The edit distance must be at most 3, and at most a
+/// third of the candidate's length, rounded up.
+pub(super) fn nearest<'a>(
+    given: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> Option<&'a str> {
+    // A longer name cannot be a misspelled key. The limit also bounds the cost of computing the
+    // distance.
     const NAME_BYTES_MAX: usize = 64;
     if given.len() > NAME_BYTES_MAX {
         return None;
     }
     let near = |candidate: &&str| distance(given, candidate) <= candidate.len().div_ceil(3).min(3);
-    candidates.into_iter().filter(near).min_by_key(|candidate| distance(given, candidate))
+    candidates
+        .into_iter()
+        .filter(near)
+        .min_by_key(|candidate| distance(given, candidate))
 }
 
-/// Returns the case-insensitive edit distance, counting insertions, deletions, substitutions and swaps of adjacent characters.
+/// Returns the case-insensitive edit distance, counting insertions, deletions, substitutions and
+/// swaps of adjacent characters.
 fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.to_lowercase().chars().collect(), b.to_lowercase().chars().collect());
+    let (a, b): (Vec<char>, Vec<char>) = (
+        a.to_lowercase().chars().collect(),
+        b.to_lowercase().chars().collect(),
+    );
     let mut rows = vec![vec![0; b.len() + 1]; a.len() + 1];
     for i in 0..=a.len() {
         for j in 0..=b.len() {
@@ -94,8 +106,15 @@ fn distance(a: &str, b: &str) -> usize {
                 _ => {
                     let changed = rows[i - 1][j - 1] + usize::from(a[i - 1] != b[j - 1]);
                     let swapped = i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1];
-                    let swap = if swapped { rows[i - 2][j - 2] + 1 } else { usize::MAX };
-                    changed.min(swap).min(rows[i - 1][j] + 1).min(rows[i][j - 1] + 1)
+                    let swap = if swapped {
+                        rows[i - 2][j - 2] + 1
+                    } else {
+                        usize::MAX
+                    };
+                    changed
+                        .min(swap)
+                        .min(rows[i - 1][j] + 1)
+                        .min(rows[i][j - 1] + 1)
                 }
             };
         }

@@ -1,17 +1,19 @@
-//! Parses the configuration sources using the table of keys: first the file, then the environment, then the flags.
+//! Parses the configuration sources using the table of keys: first the file, then the environment,
+//! then the flags.
 
 use std::collections::BTreeMap;
 
 use toml::de::{DeTable, DeValue};
 
-use super::environment::is_injected;
-use super::lenient::describe_confusable;
-use super::listener::{self, Listener};
-use super::problem::{ValueOrigin, Problem, nearest};
-use super::value::RawValue;
-use super::{CertificateFiles, Config, KEYS, Key};
+use crate::environment::is_injected;
+use crate::lenient::describe_confusable;
+use crate::listener::Listener;
+use crate::problem::{Problem, ValueOrigin, nearest};
+use crate::value::RawValue;
+use crate::{CertificateFiles, Config, KEYS, Key, listener};
 
-/// The prefix of the environment variables that set keys, which have the form `OTTLA_<SECTION>_<KEY>`.
+/// The prefix of the environment variables that set keys, which have the form
+/// `OTTLA_<SECTION>_<KEY>`.
 const ENV_PREFIX: &str = "OTTLA_";
 
 /// A command-line flag that overrides a configuration key.
@@ -30,7 +32,8 @@ pub struct Flag {
 pub struct Sources<'a> {
     /// The file name, used in error messages, and the file contents.
     pub file: Option<(&'a str, &'a str)>,
-    /// All environment variables. Names that do not start with `OTTLA_<SECTION>_` are ignored. Invalid UTF-8 is represented by U+FFFD.
+    /// All environment variables. Names that do not start with `OTTLA_<SECTION>_` are ignored.
+    /// Invalid UTF-8 is represented by U+FFFD.
     pub env: Vec<(String, String)>,
     /// The command-line flags.
     pub flags: Vec<Flag>,
@@ -45,18 +48,34 @@ struct Reader<'a> {
     problems: Vec<Problem>,
 }
 
-/// Applies the sources to `config`. Returns the source of each key that was set, and the problems found.
+/// Applies the sources to `config`. Returns the source of each key that was set, and the problems
+/// found.
 pub(super) fn read(sources: &Sources<'_>, config: &mut Config) -> (Origins, Vec<Problem>) {
-    let mut reader = Reader { config, origins: Origins::new(), problems: Vec::new() };
+    let mut reader = Reader {
+        config,
+        origins: Origins::new(),
+        problems: Vec::new(),
+    };
     if let Some((name, text)) = sources.file {
         reader.file(name, text);
     }
-    for (name, value) in sources.env.iter().filter(|(name, value)| !is_injected(name, value)) {
+    for (name, value) in sources
+        .env
+        .iter()
+        .filter(|(name, value)| !is_injected(name, value))
+    {
         reader.env(name, value);
     }
     for flag in &sources.flags {
-        let key = KEYS.iter().find(|key| full_name(key) == flag.key).expect("every flag refers to a key in KEYS");
-        reader.set(key, &RawValue::Text(&flag.value), ValueOrigin::Flag(flag.name));
+        let key = KEYS
+            .iter()
+            .find(|key| full_name(key) == flag.key)
+            .expect("every flag refers to a key in KEYS");
+        reader.set(
+            key,
+            &RawValue::Text(&flag.value),
+            ValueOrigin::Flag(flag.name),
+        );
     }
     (reader.origins, reader.problems)
 }
@@ -83,18 +102,37 @@ impl Reader<'_> {
         }
     }
 
-    fn problem(&mut self, origin: ValueOrigin, key: impl Into<String>, what: impl Into<String>, near: Option<String>) {
-        self.problems.push(Problem { origin, key: key.into(), what: what.into(), suggestion: near });
+    fn problem(
+        &mut self,
+        origin: ValueOrigin,
+        key: impl Into<String>,
+        what: impl Into<String>,
+        near: Option<String>,
+    ) {
+        self.problems.push(Problem {
+            origin,
+            key: key.into(),
+            what: what.into(),
+            suggestion: near,
+        });
     }
 
     fn file(&mut self, name: &str, text: &str) {
-        let line_of = |position: usize| text.get(..position).map_or(1, |before| before.matches('\n').count() + 1);
-        let origin = |position: usize| ValueOrigin::File { name: name.into(), line: line_of(position) };
+        let line_of = |position: usize| {
+            text.get(..position)
+                .map_or(1, |before| before.matches('\n').count() + 1)
+        };
+        let origin = |position: usize| ValueOrigin::File {
+            name: name.into(),
+            line: line_of(position),
+        };
         let (table, errors) = DeTable::parse_recoverable(text);
         for error in &errors {
             let at = error.span().map_or(0, |span| span.start);
             let line = text.lines().nth(line_of(at) - 1).unwrap_or_default();
-            let cause = describe_confusable(line).map(|cause| format!(" ({cause})")).unwrap_or_default();
+            let cause = describe_confusable(line)
+                .map(|cause| format!(" ({cause})"))
+                .unwrap_or_default();
             self.problem(origin(at), "", format!("{}{cause}", error.message()), None);
         }
         if !errors.is_empty() {
@@ -107,27 +145,52 @@ impl Reader<'_> {
                 DeValue::Table(entries) if is_section(section) => entries,
                 DeValue::Table(_) => {
                     let near = nearest(section, KEYS.iter().map(|key| key.section));
-                    self.problem(origin(at), &**section, "unknown section", near.map(|near| format!("[{near}]")));
+                    self.problem(
+                        origin(at),
+                        &**section,
+                        "unknown section",
+                        near.map(|near| format!("[{near}]")),
+                    );
                     continue;
                 }
                 _ if is_section(section) => {
-                    self.problem(origin(at), &**section, format!("is a section: write [{section}]"), None);
+                    self.problem(
+                        origin(at),
+                        &**section,
+                        format!("is a section: write [{section}]"),
+                        None,
+                    );
                     continue;
                 }
                 _ => {
                     let near = find_in_any_section(section);
-                    self.problem(origin(at), &**section, "unknown key outside of any section", near);
+                    self.problem(
+                        origin(at),
+                        &**section,
+                        "unknown key outside of any section",
+                        near,
+                    );
                     continue;
                 }
             };
             for (name, value) in entries {
                 let (name, at) = (name.get_ref(), name.span().start);
-                match KEYS.iter().find(|key| key.section == section && key.name == name) {
+                match KEYS
+                    .iter()
+                    .find(|key| key.section == section && key.name == name)
+                {
                     Some(key) => self.set(key, &RawValue::Toml(value.get_ref()), origin(at)),
-                    None if section == "kafka" && name == "listener" => self.listeners(value.get_ref(), at, &origin),
+                    None if section == "kafka" && name == "listener" => {
+                        self.listeners(value.get_ref(), at, &origin)
+                    }
                     None => {
-                        let here = KEYS.iter().filter(|key| key.section == section).map(|key| key.name);
-                        let near = nearest(name, here).map(Into::into).or_else(|| find_in_any_section(name));
+                        let here = KEYS
+                            .iter()
+                            .filter(|key| key.section == section)
+                            .map(|key| key.name);
+                        let near = nearest(name, here)
+                            .map(Into::into)
+                            .or_else(|| find_in_any_section(name));
                         self.problem(origin(at), format!("{section}.{name}"), "unknown key", near);
                     }
                 }
@@ -144,7 +207,9 @@ impl Reader<'_> {
     /// Parses all `[[kafka.listener]]` tables. `at` is the byte position of the first one.
     fn listeners(&mut self, value: &DeValue<'_>, at: usize, origin: &dyn Fn(usize) -> ValueOrigin) {
         const NO_TABLES: &str = "is a list of tables: write [[kafka.listener]] above each";
-        let DeValue::Array(tables) = value else { return self.problem(origin(at), listener::KEY, NO_TABLES, None) };
+        let DeValue::Array(tables) = value else {
+            return self.problem(origin(at), listener::KEY, NO_TABLES, None);
+        };
         self.origins.insert(listener::KEY.to_owned(), origin(at));
         for table in tables.iter() {
             let DeValue::Table(entries) = table.get_ref() else {
@@ -155,18 +220,29 @@ impl Reader<'_> {
             for (name, value) in entries {
                 let (name, at) = (name.get_ref(), name.span().start);
                 left.retain(|needed| needed != name);
-                if let Err(what) = listener.set(&mut files, name, &RawValue::Toml(value.get_ref())) {
-                    let near = nearest(name, listener::KEYS).filter(|near| near != name).map(Into::into);
+                if let Err(what) = listener.set(&mut files, name, &RawValue::Toml(value.get_ref()))
+                {
+                    let near = nearest(name, listener::KEYS)
+                        .filter(|near| near != name)
+                        .map(Into::into);
                     self.problem(origin(at), format!("{}.{name}", listener::KEY), what, near);
                 }
             }
             for name in left {
-                self.problem(origin(table.span().start), format!("{}.{name}", listener::KEY), "must be set", None);
+                self.problem(
+                    origin(table.span().start),
+                    format!("{}.{name}", listener::KEY),
+                    "must be set",
+                    None,
+                );
             }
 
             let listener = listener.named();
             if files != CertificateFiles::default() {
-                self.config.kafka.listener_certificates.insert(listener.name.clone(), files);
+                self.config
+                    .kafka
+                    .listener_certificates
+                    .insert(listener.name.clone(), files);
             }
             self.config.kafka.listeners.push(listener);
         }
@@ -181,8 +257,11 @@ impl Reader<'_> {
                 false => self.set(key, &RawValue::Text(value), origin),
             };
         }
-        let Some(rest) = name.strip_prefix(ENV_PREFIX) else { return };
-        // Other programs may also use the `OTTLA_` prefix, so report an unknown variable only if it names a known section.
+        let Some(rest) = name.strip_prefix(ENV_PREFIX) else {
+            return;
+        };
+        // Other programs may also use the `OTTLA_` prefix, so report an unknown variable only if it
+        // names a known section.
         let section = rest.split('_').next().unwrap_or_default().to_lowercase();
         if is_section(&section) {
             let names: Vec<String> = KEYS.iter().map(env_name).collect();
@@ -194,5 +273,7 @@ impl Reader<'_> {
 
 /// Returns the full name of a key with this name, in any section.
 fn find_in_any_section(name: &str) -> Option<String> {
-    KEYS.iter().find(|key| key.name == name || full_name(key) == name).map(full_name)
+    KEYS.iter()
+        .find(|key| key.name == name || full_name(key) == name)
+        .map(full_name)
 }

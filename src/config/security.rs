@@ -2,17 +2,19 @@
 
 use std::path::PathBuf;
 
-use super::lenient;
-use super::principal_rules::PrincipalRules;
-use super::value::RawValue;
+use crate::lenient;
+use crate::principal_rules::PrincipalRules;
+use crate::value::RawValue;
 
-/// The DNS name that `ottla cluster certs` puts in broker certificates, and never in client certificates.
+/// The DNS name that `ottla cluster certs` puts in broker certificates, and never in client
+/// certificates.
 pub const BROKER_NAME: &str = "broker.ottla.internal";
 
 /// The `[tls]` section: the certificates shared by all ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// A directory containing `tls.crt`, `tls.key` and `ca.crt`. It supplies the defaults for `cert`, `key` and `ca`.
+    /// A directory containing `tls.crt`, `tls.key` and `ca.crt`. It supplies the defaults for
+    /// `cert`, `key` and `ca`.
     pub dir: Option<PathBuf>,
     /// The PEM file with this broker's certificate chain.
     pub cert: Option<PathBuf>,
@@ -39,11 +41,14 @@ impl Tls {
     /// The file names of the certificate, the key and the CA in `tls.dir`.
     pub const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
 
-    /// Resolves the certificate files of a port. Files set in `own` take precedence over the ones in this section.
+    /// Resolves the certificate files of a port. Files set in `own` take precedence over the ones
+    /// in this section.
     #[must_use]
     pub fn files_of(&self, own: &CertificateFiles) -> CertificateFiles {
         let file = |own: &Option<PathBuf>, shared: &Option<PathBuf>, name| {
-            own.clone().or_else(|| shared.clone()).or_else(|| Some(self.dir.as_ref()?.join(name)))
+            own.clone()
+                .or_else(|| shared.clone())
+                .or_else(|| Some(self.dir.as_ref()?.join(name)))
         };
         let [cert, key, ca] = Self::FILES;
         CertificateFiles {
@@ -65,7 +70,8 @@ impl Tls {
 pub enum PeerTls {
     /// Brokers do not use TLS.
     Off,
-    /// Brokers use TLS with peers that support it. The port still accepts unauthenticated connections.
+    /// Brokers use TLS with peers that support it. The port still accepts unauthenticated
+    /// connections.
     Optional,
     /// Every peer must use TLS and present a broker certificate.
     Required,
@@ -91,7 +97,8 @@ pub struct Security {
     pub super_users: Vec<String>,
     /// The enabled SASL mechanisms.
     pub mechanisms: Vec<Mechanism>,
-    /// The number of seconds after which a client must reauthenticate. 0 disables this limit. Kafka's `connections.max.reauth.ms`.
+    /// The number of seconds after which a client must reauthenticate. 0 disables this limit.
+    /// Kafka's `connections.max.reauth.ms`.
     pub session_seconds: u32,
 }
 
@@ -105,8 +112,17 @@ impl Security {
 
 impl Default for Security {
     fn default() -> Self {
-        let mechanisms = Mechanism::WORDS.iter().map(|(_, mechanism)| *mechanism).collect();
-        Self { open: false, admin_password: None, super_users: Vec::new(), mechanisms, session_seconds: 0 }
+        let mechanisms = Mechanism::WORDS
+            .iter()
+            .map(|(_, mechanism)| *mechanism)
+            .collect();
+        Self {
+            open: false,
+            admin_password: None,
+            super_users: Vec::new(),
+            mechanisms,
+            session_seconds: 0,
+        }
     }
 }
 
@@ -139,7 +155,8 @@ impl Mechanism {
     }
 }
 
-/// A reference to a secret. The configuration never contains the secret itself, so it is safe to display and store.
+/// A reference to a secret. The configuration never contains the secret itself, so it is safe to
+/// display and store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Secret {
     /// The secret is in the file at this path.
@@ -149,11 +166,13 @@ pub enum Secret {
 }
 
 impl Secret {
-    /// The error message for a missing variable. It omits the variable name, in case the user wrote the secret there.
-    pub(crate) const NOT_SET: &str =
-        "the variable named after \"env:\" is not set, or is not UTF-8; give the name of a variable there, not the secret";
+    /// The error message for a missing variable. It omits the variable name, in case the user wrote
+    /// the secret there.
+    pub const NOT_SET: &str = "the variable named after \"env:\" is not set, or is not UTF-8; \
+                               give the name of a variable there, not the secret";
 
-    /// Parses `file:PATH` or `env:VARIABLE`. The error omits the value, because it may be the secret itself.
+    /// Parses `file:PATH` or `env:VARIABLE`. The error omits the value, because it may be the
+    /// secret itself.
     pub(super) fn read(value: &RawValue<'_>) -> Result<Option<Self>, String> {
         let text = value.as_text().map(lenient::unquoted);
         match text.and_then(|text| text.split_once(':')) {
@@ -208,20 +227,36 @@ pub struct Audit {
 
 impl Default for Audit {
     fn default() -> Self {
-        Self { file: None, topic: None, sample: 1000 }
+        Self {
+            file: None,
+            topic: None,
+            sample: 1000,
+        }
     }
 }
 
-/// Parses a list of principals. As in Kafka, the separator is a semicolon, because certificate subjects contain commas.
+/// Parses a list of principals. As in Kafka, the separator is a semicolon, because certificate
+/// subjects contain commas.
 pub(super) fn principals(value: &RawValue<'_>) -> Result<Vec<String>, String> {
-    let texts = value.texts("a list of principals, like [\"User:ann\"]")?.join(";").replace(",User:", ";User:");
-    let names = texts.split(';').map(lenient::unquoted).filter(|name| !name.is_empty());
-    Ok(names.map(|name| format!("User:{}", name.strip_prefix("User:").unwrap_or(name))).collect())
+    let texts = value
+        .texts("a list of principals, like [\"User:ann\"]")?
+        .join(";")
+        .replace(",User:", ";User:");
+    let names = texts
+        .split(';')
+        .map(lenient::unquoted)
+        .filter(|name| !name.is_empty());
+    Ok(names
+        .map(|name| format!("User:{}", name.strip_prefix("User:").unwrap_or(name)))
+        .collect())
 }
 
 pub(super) fn mechanisms(value: &RawValue<'_>) -> Result<Vec<Mechanism>, String> {
     match value.list()? {
         names if names.is_empty() => Err("must name at least one mechanism".to_owned()),
-        names => names.iter().map(|name| RawValue::Text(name).word(Mechanism::WORDS)).collect(),
+        names => names
+            .iter()
+            .map(|name| RawValue::Text(name).word(Mechanism::WORDS))
+            .collect(),
     }
 }

@@ -2,11 +2,12 @@
 
 use toml::Value;
 
-use super::read::{env_name, full_name};
-use super::tests::EVERY_KEY;
 use super::*;
+use crate::read::{env_name, full_name};
+use crate::tests::EVERY_KEY;
 
-/// Prefixes and suffixes that often surround values pasted from a web page or written for another program.
+/// Prefixes and suffixes that often surround values pasted from a web page or written for another
+/// program.
 const SURROUNDING_TEXT: [(&str, &str); 11] = [
     (" ", ""),
     ("\t", "  "),
@@ -21,7 +22,8 @@ const SURROUNDING_TEXT: [(&str, &str); 11] = [
     ("\u{201e}", "\u{201c}"),
 ];
 
-/// For each numeric key, whether 0 and -1 are valid. This follows Kafka's documentation where Kafka has an equivalent config.
+/// For each numeric key, whether 0 and -1 are valid. This follows Kafka's documentation where Kafka
+/// has an equivalent config.
 const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("broker.id", true, false),
     ("broker.set_aside_seconds", false, false),
@@ -29,7 +31,8 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("cluster.transaction_version", false, false),
     ("topics.partitions", false, false),
     ("topics.replication_factor", true, true),
-    // As with Kafka's `log.retention.ms`, -1 means forever, and 0 is rejected because it would delete all records immediately.
+    // As with Kafka's `log.retention.ms`, -1 means forever, and 0 is rejected because it would
+    // delete all records immediately.
     ("topics.retention_ms", false, true),
     ("topics.retention_bytes", true, true),
     ("topics.segment_bytes", false, false),
@@ -65,12 +68,18 @@ enum ValueSource {
     Flag,
 }
 
-const EVERYWHERE: [ValueSource; 3] = [ValueSource::File, ValueSource::Environment, ValueSource::Flag];
+const EVERYWHERE: [ValueSource; 3] = [
+    ValueSource::File,
+    ValueSource::Environment,
+    ValueSource::Flag,
+];
 
 /// Returns every key with a non-default value.
 fn every_key() -> Vec<(&'static Key, Value)> {
     let table: toml::Table = EVERY_KEY.parse().expect("EVERY_KEY is valid TOML");
-    KEYS.iter().map(|key| (key, table[key.section][key.name].clone())).collect()
+    KEYS.iter()
+        .map(|key| (key, table[key.section][key.name].clone()))
+        .collect()
 }
 
 /// Formats a TOML value as plain text, for use in an environment variable or a flag.
@@ -82,21 +91,36 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Loads a configuration in which `from` sets `key` to `value`, and all other keys have their values from `EVERY_KEY`.
+/// Loads a configuration in which `from` sets `key` to `value`, and all other keys have their
+/// values from `EVERY_KEY`.
 fn load_with(key: &Key, value: &str, from: ValueSource) -> Result<Config, String> {
-    let others = every_key().into_iter().filter(|(other, _)| full_name(other) != full_name(key));
-    let mut env: Vec<_> = others.map(|(other, value)| (env_name(other), text(&value))).collect();
-    let escaped = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\r', "\\r").replace('\n', "\\n");
+    let others = every_key()
+        .into_iter()
+        .filter(|(other, _)| full_name(other) != full_name(key));
+    let mut env: Vec<_> = others
+        .map(|(other, value)| (env_name(other), text(&value)))
+        .collect();
+    let escaped = value
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('\r', "\\r")
+        .replace('\n', "\\n");
     let file = format!("[{}]\n{} = \"{escaped}\"\n", key.section, key.name);
     let mut flags = Vec::new();
     match from {
         ValueSource::File => {}
         ValueSource::Environment => env.push((env_name(key), value.to_owned())),
-        ValueSource::Flag => flags.push(Flag { name: "--flag", key: full_name(key).leak(), value: value.to_owned() }),
+        ValueSource::Flag => flags.push(Flag {
+            name: "--flag",
+            key: full_name(key).leak(),
+            value: value.to_owned(),
+        }),
     }
     let file = (from == ValueSource::File).then_some(("ottla.toml", &*file));
-    let mut config = Config::load(&Sources { file, env, flags }).map_err(|problems| problems.to_string())?;
-    // The parser keeps whitespace in `data_dir`, because it may be part of the name. Strip it here, as the code that opens the directory would.
+    let mut config =
+        Config::load(&Sources { file, env, flags }).map_err(|problems| problems.to_string())?;
+    // The parser keeps whitespace in `data_dir`, because it may be part of the name. Strip it here,
+    // as the code that opens the directory would.
     let data_dir = config.broker.data_dir.to_str().expect("the path is UTF-8");
     config.broker.data_dir = lenient::unquoted(data_dir).into();
     Ok(config)
@@ -104,23 +128,35 @@ fn load_with(key: &Key, value: &str, from: ValueSource) -> Result<Config, String
 
 #[test]
 fn every_value_is_read_with_what_stands_around_it() {
-    let clean = Config::load(&Sources { file: Some(("ottla.toml", EVERY_KEY)), ..Sources::default() });
+    let clean = Config::load(&Sources {
+        file: Some(("ottla.toml", EVERY_KEY)),
+        ..Sources::default()
+    });
     let clean = clean.map_err(|problems| problems.to_string());
     let mut wrong = Vec::new();
     for (key, value) in every_key() {
         let value = text(&value);
-        let around = SURROUNDING_TEXT.iter().map(|(before, behind)| format!("{before}{value}{behind}"));
+        let around = SURROUNDING_TEXT
+            .iter()
+            .map(|(before, behind)| format!("{before}{value}{behind}"));
         for typed in std::iter::once(value.clone()).chain(around) {
             for from in EVERYWHERE {
                 let read = load_with(key, &typed, from);
                 if read != clean {
-                    let told = read.err().unwrap_or_else(|| "parsed as a different value without an error".to_owned());
+                    let told = read.err().unwrap_or_else(|| {
+                        "parsed as a different value without an error".to_owned()
+                    });
                     wrong.push(format!("{} = {typed:?} ({from:?}): {told}", full_name(key)));
                 }
             }
         }
     }
-    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} wrong:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 #[test]
@@ -138,39 +174,82 @@ fn what_is_no_number_is_named_with_its_cause() {
         ] {
             for from in EVERYWHERE {
                 let told = load_with(key, typed, from).err().unwrap_or_default();
-                if ![&*full_name(key), typed, cause].iter().all(|part| told.contains(part)) {
+                if ![&*full_name(key), typed, cause]
+                    .iter()
+                    .all(|part| told.contains(part))
+                {
                     wrong.push(format!("{} = {typed:?} ({from:?}): {told}", full_name(key)));
                 }
             }
         }
     }
-    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} wrong:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 #[test]
 fn zero_and_minus_one_mean_what_they_do_in_kafka() {
-    let numbers: Vec<_> = every_key().into_iter().filter(|(_, value)| value.is_integer()).collect();
+    let numbers: Vec<_> = every_key()
+        .into_iter()
+        .filter(|(_, value)| value.is_integer())
+        .collect();
     let keys: Vec<String> = numbers.iter().map(|(key, _)| full_name(key)).collect();
-    assert_eq!(ZERO_AND_MINUS_ONE.iter().map(|(key, ..)| *key).collect::<Vec<_>>(), keys, "ZERO_AND_MINUS_ONE must list every numeric key");
+    assert_eq!(
+        ZERO_AND_MINUS_ONE
+            .iter()
+            .map(|(key, ..)| *key)
+            .collect::<Vec<_>>(),
+        keys,
+        "ZERO_AND_MINUS_ONE must list every numeric key"
+    );
     for ((key, _), (name, zero, minus_one)) in numbers.iter().zip(ZERO_AND_MINUS_ONE) {
         for from in EVERYWHERE {
             for (typed, is_value) in [("0", *zero), ("-1", *minus_one), ("\u{2212}1", *minus_one)] {
                 let read = load_with(key, typed, from);
-                assert_eq!(read.is_ok(), is_value, "{name} = {typed} ({from:?}): {read:?}");
+                assert_eq!(
+                    read.is_ok(),
+                    is_value,
+                    "{name} = {typed} ({from:?}): {read:?}"
+                );
             }
         }
     }
     let topics = |key: &str, typed: &str| {
-        let key = KEYS.iter().find(|known| full_name(known) == key).expect("the key exists");
-        load_with(key, typed, ValueSource::Environment).expect("the value is valid").topics
+        let key = KEYS
+            .iter()
+            .find(|known| full_name(known) == key)
+            .expect("the key exists");
+        load_with(key, typed, ValueSource::Environment)
+            .expect("the value is valid")
+            .topics
     };
-    assert_eq!(topics("topics.retention_ms", "-1").retention_ms, None, "-1 retains records forever");
-    assert_eq!(topics("topics.retention_bytes", "-1").retention_bytes, None, "-1 means no size limit");
-    assert_eq!(topics("topics.retention_bytes", "0").retention_bytes, Some(0), "0 retains nothing");
-    assert_eq!(topics("topics.replication_factor", "-1").replication_factor, None);
+    assert_eq!(
+        topics("topics.retention_ms", "-1").retention_ms,
+        None,
+        "-1 retains records forever"
+    );
+    assert_eq!(
+        topics("topics.retention_bytes", "-1").retention_bytes,
+        None,
+        "-1 means no size limit"
+    );
+    assert_eq!(
+        topics("topics.retention_bytes", "0").retention_bytes,
+        Some(0),
+        "0 retains nothing"
+    );
+    assert_eq!(
+        topics("topics.replication_factor", "-1").replication_factor,
+        None
+    );
 }
 
-/// Covers mistakes that are specific to one value type, and so cannot be generated from the table of keys.
+/// Covers mistakes that are specific to one value type, and so cannot be generated from the table
+/// of keys.
 #[test]
 fn a_cause_is_named_where_there_is_one() {
     let listen = "kafka.listen";
@@ -180,15 +259,29 @@ fn a_cause_is_named_where_there_is_one() {
         (listen, "::1:9092", "brackets"),
         (listen, "SASL_SSL://a:1", "TLS or SASL"),
         (listen, "a\u{2011}1:9092", "column 2 is a dash"),
-        (listen, "a\u{ff1a}9092", "column 2 is a full-width character: type :"),
-        ("cluster.seeds", "a:1,b\u{200b}c:2", "an invisible character"),
+        (
+            listen,
+            "a\u{ff1a}9092",
+            "column 2 is a full-width character: type :",
+        ),
+        (
+            "cluster.seeds",
+            "a:1,b\u{200b}c:2",
+            "an invisible character",
+        ),
         ("broker.durability", "fsync!", "did you mean `fsync`"),
         ("topics.auto_create", "yes", "true or false"),
     ] {
-        let key = KEYS.iter().find(|known| full_name(known) == key).expect("the key exists");
+        let key = KEYS
+            .iter()
+            .find(|known| full_name(known) == key)
+            .expect("the key exists");
         for from in EVERYWHERE {
             let told = load_with(key, typed, from).expect_err(typed);
-            assert!(told.contains(&full_name(key)) && told.contains(cause), "{told}");
+            assert!(
+                told.contains(&full_name(key)) && told.contains(cause),
+                "{told}"
+            );
         }
     }
 }
@@ -196,6 +289,14 @@ fn a_cause_is_named_where_there_is_one() {
 #[test]
 fn a_variable_that_is_not_utf_8_is_named() {
     let env = vec![("OTTLA_CLUSTER_NAME".to_owned(), "K\u{fffd}ln".to_owned())];
-    let told = Config::load(&Sources { env, ..Sources::default() }).expect_err("the value is not UTF-8").to_string();
-    assert!(told.starts_with("environment OTTLA_CLUSTER_NAME: cluster.name: is not UTF-8"), "{told}");
+    let told = Config::load(&Sources {
+        env,
+        ..Sources::default()
+    })
+    .expect_err("the value is not UTF-8")
+    .to_string();
+    assert!(
+        told.starts_with("environment OTTLA_CLUSTER_NAME: cluster.name: is not UTF-8"),
+        "{told}"
+    );
 }

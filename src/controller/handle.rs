@@ -1,38 +1,45 @@
 //! This broker's handle to the controller, for reading and changing cluster metadata.
 //!
-//! Every broker has a copy of the controller state and computes changes locally. The controller leader proposes a change only if the state is unchanged since the change was computed (`decided-on-newest`). Otherwise the broker recomputes it. The leader commits one change at a time and responds once it is applied, so no change depends on uncommitted state. The originating broker also applies the change before it responds. A broker catches up with the leader before computing a change, so that it never rejects a request based on stale state.
+//! Every broker has a copy of the controller state and computes changes locally. The controller
+//! leader proposes a change only if the state is unchanged since the change was computed
+//! (`decided-on-newest`). Otherwise the broker recomputes it. The leader commits one change at a
+//! time and responds once it is applied, so no change depends on uncommitted state. The originating
+//! broker also applies the change before it responds. A broker catches up with the leader before
+//! computing a change, so that it never rejects a request based on stale state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_base::ids::{
+    BrokerId, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, Term, TopicId,
+};
+use ottla_base::sync::{Mutex as StateMutex, order};
+use ottla_log::Log;
+use ottla_protocol::batch::HEADER_BYTES;
+use ottla_protocol::value::Text;
+use ottla_raft::group::Proposed;
+use ottla_raft::liveness::SUSPECT_AFTER;
+use ottla_raft::reserve::{Purpose, reserve};
+use ottla_raft::transport::link::Link;
+use ottla_raft::{AppliedState, Command, Group, Node, Observer, ProposeError};
+use ottla_replica::watermarks::Watermarks;
+use ottla_rpc::{ChangeOutcome, calls};
+use ottla_state::access::{Client, Operation, ResourceType};
+use ottla_state::groups::{AclIdentity, TopicInfo, Topics};
+use ottla_state::metadata::{ClusterMetadata, Record, record};
+use ottla_state::topic_config::{BrokerValues, TopicConfig, Values};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
-
-use crate::cluster::{ChangeOutcome, calls};
-use crate::ids::{BrokerId, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, Term, TopicId};
-use crate::log::Log;
-use crate::machine::access::{Client, Operation, ResourceType};
-use crate::machine::controller::{ClusterMetadata, Record, record};
-use crate::machine::groups::{TopicInfo, Topics, AclIdentity};
-use crate::machine::topic_config::{BrokerValues, TopicConfig, Values};
-use crate::protocol::batch::HEADER_BYTES;
-use crate::protocol::value::Text;
-use crate::raft::group::Proposed;
-use crate::raft::liveness::SUSPECT_AFTER;
-use crate::raft::reserve::{Purpose, reserve};
-use crate::raft::transport::link::Link;
-use crate::raft::{AppliedState, Command, Group, Node, Observer, ProposeError};
-use crate::replica::watermarks::Watermarks;
-use crate::sync::{Mutex as StateMutex, order};
 
 /// Notifies this broker's tasks when the controller applies entries.
 #[derive(Debug)]
 pub struct ControllerObserver {
     changed: Notify,
     applied: watch::Sender<u64>,
-    /// The partitions to reconcile with the controller state even though their metadata has not changed.
+    /// The partitions to reconcile with the controller state even though their metadata has not
+    /// changed.
     again: StateMutex<BTreeSet<PartitionId>>,
     term: StateMutex<Option<Term>>,
     node: Arc<Node>,
@@ -43,7 +50,13 @@ impl ControllerObserver {
     #[must_use]
     pub fn new(node: Arc<Node>) -> Arc<Self> {
         let (again, term) = (StateMutex::default(), StateMutex::default());
-        Arc::new(Self { changed: Notify::new(), applied: watch::Sender::new(0), again, term, node })
+        Arc::new(Self {
+            changed: Notify::new(),
+            applied: watch::Sender::new(0),
+            again,
+            term,
+            node,
+        })
     }
 
     /// Records that the state machine was restored from a checkpoint at `index`.
@@ -81,7 +94,8 @@ impl Observer for ControllerObserver {
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff before a change is retried.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// How often [`ControllerHandle::wait_served`] polls for partitions that other brokers have started serving.
+/// How often [`ControllerHandle::wait_served`] polls for partitions that other brokers have started
+/// serving.
 const SERVED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a caller waits for a change to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,7 +113,8 @@ pub enum ChangeError<E> {
     /// The caller's `decide` function rejected the change.
     #[error("{0}")]
     Refused(E),
-    /// The controller is unavailable. If the change was already proposed, it may or may not have been applied.
+    /// The controller is unavailable. If the change was already proposed, it may or may not have
+    /// been applied.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
 }
@@ -124,7 +139,8 @@ pub struct ControllerHandle {
 }
 
 impl ControllerHandle {
-    /// Creates a handle for the controller group. `fixed` holds the values from this broker's config file, keyed by broker config name.
+    /// Creates a handle for the controller group. `fixed` holds the values from this broker's
+    /// config file, keyed by broker config name.
     #[must_use]
     pub fn new(
         group: Group,
@@ -135,7 +151,16 @@ impl ControllerHandle {
         fixed: Values,
     ) -> Self {
         let (order, producer_ids, served) = (Arc::default(), Mutex::default(), Notify::new());
-        Self { group: Arc::new(group), machine, wake, order, producer_ids, served, broker, fixed }
+        Self {
+            group: Arc::new(group),
+            machine,
+            wake,
+            order,
+            producer_ids,
+            served,
+            broker,
+            fixed,
+        }
     }
 
     /// Returns the controller's Raft group.
@@ -157,7 +182,10 @@ impl ControllerHandle {
     /// Returns the controller leader, as far as this broker knows.
     #[must_use]
     pub fn leader(&self) -> Option<BrokerId> {
-        let leader = self.node().leader(PartitionId::CONTROLLER).map(|(broker, _)| broker);
+        let leader = self
+            .node()
+            .leader(PartitionId::CONTROLLER)
+            .map(|(broker, _)| broker);
         leader.filter(|leader| *leader != self.broker || self.leads())
     }
 
@@ -189,7 +217,8 @@ impl ControllerHandle {
         self.group.log()
     }
 
-    /// Calls `read` with the committed state. `read` runs under the controller lock and must be fast.
+    /// Calls `read` with the committed state. `read` runs under the controller lock and must be
+    /// fast.
     pub fn read<T>(&self, read: impl FnOnce(&ClusterMetadata) -> T) -> T {
         read(&self.machine.lock())
     }
@@ -203,13 +232,20 @@ impl ControllerHandle {
     /// Looks up a topic's name by id.
     #[must_use]
     pub fn topic_name(&self, id: TopicId) -> Option<Text> {
-        self.read(|controller| controller.topic_by_id(id).map(|topic| topic.name.as_str().into()))
+        self.read(|controller| {
+            controller
+                .topic_by_id(id)
+                .map(|topic| topic.name.as_str().into())
+        })
     }
 
     /// Looks up a partition by topic name and partition index.
     #[must_use]
     pub fn partition(&self, topic: &str, index: i32) -> Option<PartitionId> {
-        let id = PartitionId { topic: self.topic_id(topic)?, partition: PartitionIndex(index) };
+        let id = PartitionId {
+            topic: self.topic_id(topic)?,
+            partition: PartitionIndex(index),
+        };
         self.has_partition(id).then_some(id)
     }
 
@@ -219,7 +255,9 @@ impl ControllerHandle {
         self.read(|controller| controller.replicas(id).is_some())
     }
 
-    /// Computes a change from the committed state with `decide`, and commits it. Returns the value from `decide` once the records are applied on both the leader and this broker. If the state changes concurrently, `decide` is called again.
+    /// Computes a change from the committed state with `decide`, and commits it. Returns the value
+    /// from `decide` once the records are applied on both the leader and this broker. If the state
+    /// changes concurrently, `decide` is called again.
     ///
     /// # Errors
     /// Fails if `decide` rejects the change or the controller is unavailable.
@@ -237,26 +275,36 @@ impl ControllerHandle {
         }
     }
 
-    /// Makes one attempt at a change. Returns `None` if there is currently no leader or the state changed concurrently.
+    /// Makes one attempt at a change. Returns `None` if there is currently no leader or the state
+    /// changed concurrently.
     async fn try_change<T, E>(
         &self,
         decide: &impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), E>,
     ) -> Result<Option<T>, ChangeError<E>> {
         if self.leads() {
-            let Some((order, term)) = self.begin().await else { return Ok(None) };
+            let Some((order, term)) = self.begin().await else {
+                return Ok(None);
+            };
             let (records, value) = self.read(decide).map_err(ChangeError::Refused)?;
             if records.is_empty() {
                 return Ok(self.leads().then_some(value));
             }
-            return match self.commit(order, term, record::encode_entry(&records)).await {
+            return match self
+                .commit(order, term, record::encode_entry(&records))
+                .await
+            {
                 ChangeOutcome::Applied(_) => Ok(Some(value)),
                 ChangeOutcome::NotLeader => Ok(None),
                 _ => Err(Unavailable.into()),
             };
         }
 
-        let Some(link) = self.leader_link() else { return Ok(None) };
-        let Ok(Some(newest)) = calls::barrier(&link).await else { return Ok(None) };
+        let Some(link) = self.leader_link() else {
+            return Ok(None);
+        };
+        let Ok(Some(newest)) = calls::barrier(&link).await else {
+            return Ok(None);
+        };
         if !self.wait_applied(newest).await {
             return Err(Unavailable.into());
         }
@@ -269,7 +317,8 @@ impl ControllerHandle {
         match calls::change(&link, version, record::encode_entry(&records)).await {
             Ok(ChangeOutcome::Applied(index)) if self.wait_applied(index).await => Ok(Some(value)),
             Ok(ChangeOutcome::Conflict(_) | ChangeOutcome::NotLeader) => Ok(None),
-            Ok(ChangeOutcome::Applied(_) | ChangeOutcome::Unknown | ChangeOutcome::Full) | Err(_) => Err(Unavailable.into()),
+            Ok(ChangeOutcome::Applied(_) | ChangeOutcome::Unknown | ChangeOutcome::Full)
+            | Err(_) => Err(Unavailable.into()),
         }
     }
 
@@ -279,29 +328,47 @@ impl ControllerHandle {
         self.node().peers().link(leader)
     }
 
-    /// Commits a change that another broker computed from the state at `version`, if that version is still current.
+    /// Commits a change that another broker computed from the state at `version`, if that version
+    /// is still current.
     pub async fn propose(&self, version: RaftIndex, entry: Bytes) -> ChangeOutcome {
         if record::decode_entry(&entry).is_err() {
             // Never propose an undecodable entry, because no replica could apply it.
             return ChangeOutcome::Unknown;
         }
-        let Some((order, term)) = self.begin().await else { return ChangeOutcome::NotLeader };
+        let Some((order, term)) = self.begin().await else {
+            return ChangeOutcome::NotLeader;
+        };
         let newest = self.read(ClusterMetadata::version);
-        if newest == version { self.commit(order, term, entry).await } else { ChangeOutcome::Conflict(newest) }
+        if newest == version {
+            self.commit(order, term, entry).await
+        } else {
+            ChangeOutcome::Conflict(newest)
+        }
     }
 
-    /// Acquires the lock that serializes changes on the leader, and returns it with the current term. All earlier changes are applied by then. Returns `None` if this broker is not the leader or the earlier changes take too long.
+    /// Acquires the lock that serializes changes on the leader, and returns it with the current
+    /// term. All earlier changes are applied by then. Returns `None` if this broker is not the
+    /// leader or the earlier changes take too long.
     async fn begin(&self) -> Option<(OwnedMutexGuard<()>, Term)> {
-        let order = tokio::time::timeout(LEADER_TIMEOUT, Arc::clone(&self.order).lock_owned()).await.ok()?;
-        // Require the term's first entry to be applied, so that the state includes everything committed in earlier terms. If this broker is deposed later, its proposal in this term cannot commit.
-        let term = self.group.term().filter(|term| self.wake.term() == Some(*term))?;
+        let order = tokio::time::timeout(LEADER_TIMEOUT, Arc::clone(&self.order).lock_owned())
+            .await
+            .ok()?;
+        // Require the term's first entry to be applied, so that the state includes everything
+        // committed in earlier terms. If this broker is deposed later, its proposal in this term
+        // cannot commit.
+        let term = self
+            .group
+            .term()
+            .filter(|term| self.wake.term() == Some(*term))?;
         self.leads().then_some((order, term))
     }
 
-    /// Returns the applied index if this broker is the controller leader. The index covers all acknowledged changes.
+    /// Returns the applied index if this broker is the controller leader. The index covers all
+    /// acknowledged changes.
     #[must_use]
     pub fn barrier(&self) -> Option<RaftIndex> {
-        // Read the index before checking the lease, so that the check proves the lease was valid at the time of the read.
+        // Read the index before checking the lease, so that the check proves the lease was valid at
+        // the time of the read.
         let applied = self.applied();
         self.leads().then_some(applied)
     }
@@ -310,7 +377,10 @@ impl ControllerHandle {
     pub async fn wait_applied(&self, index: RaftIndex) -> bool {
         let mut applied = self.wake.applied.subscribe();
         let wait = applied.wait_for(|applied| *applied >= index.0);
-        matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, wait).await, Ok(Ok(_)))
+        matches!(
+            tokio::time::timeout(CATCH_UP_TIMEOUT, wait).await,
+            Ok(Ok(_))
+        )
     }
 
     /// Waits for this broker to apply all committed metadata changes. Returns whether it caught up.
@@ -318,7 +388,9 @@ impl ControllerHandle {
         if self.leads() {
             return true;
         }
-        let Some(link) = self.leader_link() else { return false };
+        let Some(link) = self.leader_link() else {
+            return false;
+        };
         match calls::barrier(&link).await {
             Ok(Some(newest)) => self.wait_applied(newest).await,
             Ok(None) | Err(_) => false,
@@ -330,21 +402,31 @@ impl ControllerHandle {
     /// # Errors
     /// Returns the id of a reachable broker that did not catch up in time.
     pub async fn await_everywhere(&self) -> Result<(), BrokerId> {
-        let (node, index, deadline) = (self.node(), self.applied(), Instant::now() + COMMIT_TIMEOUT);
-        let waits = node.peers().addresses().into_iter().map(|(broker, _)| async move {
-            while let Some(link) = node.peers().link(broker).filter(|_| !node.is_silent_for(broker, SUSPECT_AFTER)) {
-                match calls::await_applied(&link, index).await {
-                    Ok(true) => break,
-                    _ if Instant::now() >= deadline => return Err(broker),
-                    _ => tokio::time::sleep(RETRY_BACKOFF).await,
+        let (node, index, deadline) =
+            (self.node(), self.applied(), Instant::now() + COMMIT_TIMEOUT);
+        let waits = node
+            .peers()
+            .addresses()
+            .into_iter()
+            .map(|(broker, _)| async move {
+                while let Some(link) = node
+                    .peers()
+                    .link(broker)
+                    .filter(|_| !node.is_silent_for(broker, SUSPECT_AFTER))
+                {
+                    match calls::await_applied(&link, index).await {
+                        Ok(true) => break,
+                        _ if Instant::now() >= deadline => return Err(broker),
+                        _ => tokio::time::sleep(RETRY_BACKOFF).await,
+                    }
                 }
-            }
-            Ok(())
-        });
+                Ok(())
+            });
         futures::future::join_all(waits).await.into_iter().collect()
     }
 
-    /// Like [`Self::catch_up`], but retries for as long as a change would, in case a controller election is in progress.
+    /// Like [`Self::catch_up`], but retries for as long as a change would, in case a controller
+    /// election is in progress.
     pub async fn catch_up_soon(&self) -> bool {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
@@ -358,7 +440,8 @@ impl ControllerHandle {
         }
     }
 
-    /// Proposes a change and waits for the outcome. The proposal runs in a separate task, so that it blocks the next change even if the caller is canceled.
+    /// Proposes a change and waits for the outcome. The proposal runs in a separate task, so that
+    /// it blocks the next change even if the caller is canceled.
     async fn commit(&self, order: OwnedMutexGuard<()>, term: Term, entry: Bytes) -> ChangeOutcome {
         let group = Arc::clone(&self.group);
         let commit = tokio::spawn(async move {
@@ -366,7 +449,8 @@ impl ControllerHandle {
             drop(order);
             outcome
         });
-        // A leader that is partitioned from its followers does not learn the outcome until it reconnects, so use a timeout.
+        // A leader that is partitioned from its followers does not learn the outcome until it
+        // reconnects, so use a timeout.
         match tokio::time::timeout(COMMIT_TIMEOUT, commit).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) | Err(_) => ChangeOutcome::Unknown,
@@ -380,13 +464,19 @@ impl ControllerHandle {
     pub async fn producer_id(&self) -> Result<ProducerId, Unavailable> {
         let mut ids = self.producer_ids.lock().await;
         if ids.next == ids.end {
-            let reserve =
-                |controller: &ClusterMetadata| controller.decide_producer_ids().map(|(record, block)| (vec![record], block));
+            let reserve = |controller: &ClusterMetadata| {
+                controller
+                    .decide_producer_ids()
+                    .map(|(record, block)| (vec![record], block))
+            };
             let block = self.change(reserve).await.map_err(|error| {
                 tracing::warn!(%error, "failed to reserve a block of producer ids");
                 Unavailable
             })?;
-            *ids = ProducerIds { next: block.start, end: block.end };
+            *ids = ProducerIds {
+                next: block.start,
+                end: block.end,
+            };
         }
 
         let id = ProducerId(ids.next);
@@ -405,19 +495,21 @@ impl ControllerHandle {
         self.wake.changed.notified().await;
     }
 
-    /// Schedules a partition to be reconciled with the controller state, as if its metadata had changed.
+    /// Schedules a partition to be reconciled with the controller state, as if its metadata had
+    /// changed.
     pub fn request_reconcile(&self, id: PartitionId) {
         self.wake.again.lock().insert(id);
         self.wake.changed.notify_one();
     }
 
-    /// Returns and clears the partitions passed to [`Self::look_again`] since the last call.
+    /// Returns and clears the partitions passed to [`Self::request_reconcile`] since the last call.
     #[must_use]
     pub fn take_reconcile_requests(&self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut *self.wake.again.lock())
     }
 
-    /// Wakes the callers of [`Self::wait_served`], because the set of partitions that this broker serves may have changed.
+    /// Wakes the callers of [`Self::wait_served`], because the set of partitions that this broker
+    /// serves may have changed.
     pub fn served(&self) {
         self.served.notify_waiters();
     }
@@ -430,7 +522,8 @@ impl ControllerHandle {
                 if is_served() {
                     return;
                 }
-                // Also poll, because leadership on other brokers is learned from heartbeats, which do not trigger a notification.
+                // Also poll, because leadership on other brokers is learned from heartbeats, which
+                // do not trigger a notification.
                 drop(tokio::time::timeout(SERVED_POLL_INTERVAL, served).await);
             }
         };
@@ -469,7 +562,9 @@ impl ControllerHandle {
 }
 
 async fn commit(group: &Group, term: Term, entry: Bytes) -> ChangeOutcome {
-    // Reserve disk space before Raft sees the entry, because a failed append would stop the group. Metadata changes may use the reserve on a full disk, since deleting a topic or shortening its retention is how space gets freed.
+    // Reserve disk space before Raft sees the entry, because a failed append would stop the group.
+    // Metadata changes may use the reserve on a full disk, since deleting a topic or shortening its
+    // retention is how space gets freed.
     let room = u64::try_from(entry.len() + HEADER_BYTES).expect("a length fits");
     if reserve(group.log(), room, Purpose::Commands).await.is_err() {
         return ChangeOutcome::Full;
@@ -497,30 +592,55 @@ impl Topics for ControllerHandle {
     fn find(&self, name: &str) -> Option<TopicInfo> {
         self.read(|controller| {
             let topic = controller.topic(name)?;
-            let partitions = i32::try_from(topic.partitions.len()).expect("partitions are numbered in 32 bits");
-            Some(TopicInfo { id: topic.id, partitions })
+            let partitions =
+                i32::try_from(topic.partitions.len()).expect("partitions are numbered in 32 bits");
+            Some(TopicInfo {
+                id: topic.id,
+                partitions,
+            })
         })
     }
 
     fn name(&self, id: TopicId) -> Option<Text> {
-        self.read(|controller| controller.topic_by_id(id).map(|topic| topic.name.as_str().into()))
+        self.read(|controller| {
+            controller
+                .topic_by_id(id)
+                .map(|topic| topic.name.as_str().into())
+        })
     }
 
     fn names(&self) -> Vec<Text> {
-        self.read(|controller| controller.topics().map(|topic| Text::from(&*topic.name)).collect())
+        self.read(|controller| {
+            controller
+                .topics()
+                .map(|topic| Text::from(&*topic.name))
+                .collect()
+        })
     }
 
     fn is_hidden(&self, name: &str, from: &AclIdentity) -> bool {
-        let client = Client { principal: &from.principal, address: from.address };
+        let client = Client {
+            principal: &from.principal,
+            address: from.address,
+        };
         self.read(|controller| {
             let access = controller.access();
-            access.is_enforced && !access.acls.allows(client, Operation::Describe, ResourceType::Topic, name)
+            access.is_enforced
+                && !access
+                    .acls
+                    .allows(client, Operation::Describe, ResourceType::Topic, name)
         })
     }
 
     fn names_since(&self, version: u64) -> Option<Vec<Text>> {
         self.read(|controller| {
-            Some(controller.topics_changed_since(RaftIndex(version))?.into_iter().map(Text::from).collect())
+            Some(
+                controller
+                    .topics_changed_since(RaftIndex(version))?
+                    .into_iter()
+                    .map(Text::from)
+                    .collect(),
+            )
         })
     }
 }

@@ -4,31 +4,38 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use ottla_base::ids::{BrokerId, PartitionId, ReplicaId};
+use ottla_raft::{Group, Node};
+use ottla_replica::{Replica, ReplicaSet};
+pub use ottla_rpc::ElectionOutcome;
+use ottla_rpc::calls;
 use tokio::time::Instant;
 
-pub use crate::cluster::ElectionOutcome;
-use crate::cluster::calls;
-use crate::controller::handle::ControllerHandle;
-use crate::ids::{BrokerId, PartitionId, ReplicaId};
-use crate::raft::{Group, Node};
-use crate::replica::{Replica, ReplicaSet};
+use crate::handle::ControllerHandle;
 
-/// The maximum lag, in entries, at which a replica may still take over leadership or become a voter.
+/// The maximum lag, in entries, at which a replica may still take over leadership or become a
+/// voter.
 pub const BEHIND_MAX: u64 = 64;
 /// The maximum number of groups that are processed concurrently.
 pub const AT_ONCE: usize = 64;
-/// How long to wait for the transfer target to catch up, and then again for it to become the leader.
+/// How long to wait for the transfer target to catch up, and then again for it to become the
+/// leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a transfer is retried while the target catches up.
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Starts a leadership transfer to `to`, or to any eligible voter if `to` is `None`. Returns whether a transfer was started, in which case this broker stops serving the group.
+/// Starts a leadership transfer to `to`, or to any eligible voter if `to` is `None`. Returns
+/// whether a transfer was started, in which case this broker stops serving the group.
 pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> bool {
     let members = group.members();
-    let [voters] = members.voters.as_slice() else { return false };
+    let [voters] = members.voters.as_slice() else {
+        return false;
+    };
     let fits = |replica: &ReplicaId| {
-        *replica != group.me() && node.is_alive(replica.broker) && members.is_caught_up(*replica, BEHIND_MAX)
+        *replica != group.me()
+            && node.is_alive(replica.broker)
+            && members.is_caught_up(*replica, BEHIND_MAX)
     };
     let mut able: Vec<ReplicaId> = voters.iter().copied().filter(fits).collect();
     let has_space = |replica: &ReplicaId| !node.full_disks.is_full(replica.broker);
@@ -43,13 +50,15 @@ pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> boo
     };
     let Some(to) = to else { return false };
 
-    // Withdraw the claim first, because the other brokers do not elect a leader while this broker claims the group.
+    // Withdraw the claim first, because the other brokers do not elect a leader while this broker
+    // claims the group.
     node.withdraw(group.id());
     group.transfer(to).await;
     true
 }
 
-/// Transfers leadership of the given partitions from this broker to their preferred replicas. Returns the outcomes in the order of `partitions`.
+/// Transfers leadership of the given partitions from this broker to their preferred replicas.
+/// Returns the outcomes in the order of `partitions`.
 pub async fn elect_preferred(
     node: &Node,
     controller: &ControllerHandle,
@@ -63,7 +72,9 @@ pub async fn elect_preferred(
         let preferred = controller.read(|controller| controller.replicas(id)?.first().copied());
         match preferred {
             Some(preferred) if preferred == replica.group().me() => ElectionOutcome::NotNeeded,
-            Some(preferred) if node.full_disks.is_full(preferred.broker) => ElectionOutcome::Unavailable,
+            Some(preferred) if node.full_disks.is_full(preferred.broker) => {
+                ElectionOutcome::Unavailable
+            }
             Some(preferred) => elect_one(node, &replica, preferred).await,
             None => ElectionOutcome::NotNeeded,
         }
@@ -71,18 +82,29 @@ pub async fn elect_preferred(
 
     let distinct: BTreeSet<PartitionId> = partitions.iter().copied().collect();
     let outcomes = futures::stream::iter(distinct).map(|id| async move { (id, elect(id).await) });
-    let outcomes: std::collections::BTreeMap<PartitionId, ElectionOutcome> = outcomes.buffer_unordered(AT_ONCE).collect().await;
+    let outcomes: std::collections::BTreeMap<PartitionId, ElectionOutcome> =
+        outcomes.buffer_unordered(AT_ONCE).collect().await;
     partitions.iter().map(|id| outcomes[id]).collect()
 }
 
 /// Like [`elect_preferred`], for partitions that another broker leads.
-pub async fn elect_elsewhere(node: &Node, leader: BrokerId, partitions: &[PartitionId]) -> Vec<ElectionOutcome> {
+pub async fn elect_elsewhere(
+    node: &Node,
+    leader: BrokerId,
+    partitions: &[PartitionId],
+) -> Vec<ElectionOutcome> {
     let asked = match node.peers().link(leader) {
-        Some(link) => calls::elect(&link, partitions).await.map_err(|error| error.to_string()),
+        Some(link) => calls::elect(&link, partitions)
+            .await
+            .map_err(|error| error.to_string()),
         None => Err("the broker's address is unknown".to_owned()),
     };
     asked.unwrap_or_else(|error| {
-        tracing::warn!(leader = leader.0, error, "failed to request leadership transfers from a broker");
+        tracing::warn!(
+            leader = leader.0,
+            error,
+            "failed to request leadership transfers from a broker"
+        );
         vec![ElectionOutcome::Unavailable; partitions.len()]
     })
 }
@@ -91,7 +113,10 @@ async fn elect_one(node: &Node, replica: &Replica, preferred: ReplicaId) -> Elec
     let id = replica.id();
     let deadline = Instant::now() + TRANSFER_TIMEOUT;
     while !hand_over(node, replica.group(), Some(preferred)).await {
-        if !node.is_alive(preferred.broker) || replica.term().is_none() || Instant::now() >= deadline {
+        if !node.is_alive(preferred.broker)
+            || replica.term().is_none()
+            || Instant::now() >= deadline
+        {
             return ElectionOutcome::Unavailable;
         }
         // A Raft heartbeat makes a replica that has just come back start catching up.
@@ -101,7 +126,10 @@ async fn elect_one(node: &Node, replica: &Replica, preferred: ReplicaId) -> Elec
 
     let deadline = Instant::now() + TRANSFER_TIMEOUT;
     while Instant::now() < deadline {
-        if node.leader(id).is_some_and(|(leader, _)| leader == preferred.broker) {
+        if node
+            .leader(id)
+            .is_some_and(|(leader, _)| leader == preferred.broker)
+        {
             return ElectionOutcome::Done;
         }
         tokio::time::sleep(LEADER_POLL_INTERVAL).await;

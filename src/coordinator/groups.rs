@@ -1,12 +1,13 @@
 //! The consumer group coordinators and the expiration of their committed offsets.
 
-use super::runtime::Coordinators;
-use super::turn::{CoordinatorRound, Work};
-use crate::ids::{PartitionId, Term, TopicId};
-use crate::machine::groups::GroupResponse;
-use crate::machine::groups::offsets::ExpiryCursor;
-use crate::machine::groups::shard::GroupShard;
-use crate::protocol::value::Text;
+use ottla_base::ids::{PartitionId, Term, TopicId};
+use ottla_protocol::value::Text;
+use ottla_state::groups::GroupResponse;
+use ottla_state::groups::offsets::ExpiryCursor;
+use ottla_state::groups::shard::GroupShard;
+
+use crate::round::{CoordinatorRound, Work};
+use crate::runtime::Coordinators;
 
 /// The group coordinators on this broker.
 pub type GroupCoordinators = Coordinators<GroupShard>;
@@ -15,9 +16,12 @@ pub type GroupCoordinators = Coordinators<GroupShard>;
 pub type GroupRound<'a> = CoordinatorRound<'a, GroupShard>;
 
 impl GroupCoordinators {
-    /// Expires obsolete offsets on every coordinator. If `deleted` is set, only removes the offsets of those topics.
+    /// Expires obsolete offsets on every coordinator. If `deleted` is set, only removes the offsets
+    /// of those topics.
     ///
-    /// `catch_up` must wait until `topics` knows all existing topics, and return whether it succeeded. If it fails, no offsets are removed, because a topic that is unknown to this broker may have just been created.
+    /// `catch_up` must wait until `topics` knows all existing topics, and return whether it
+    /// succeeded. If it fails, no offsets are removed, because a topic that is unknown to this
+    /// broker may have just been created.
     pub async fn expire_offsets(
         &self,
         deleted: Option<Vec<Text>>,
@@ -26,7 +30,12 @@ impl GroupCoordinators {
     ) -> bool {
         let mut terms = Vec::new();
         for id in self.ids() {
-            terms.extend(self.inspect(id, |turn| turn.term).await.ok().map(|term| (id, term)));
+            terms.extend(
+                self.inspect(id, |turn| turn.term)
+                    .await
+                    .ok()
+                    .map(|term| (id, term)),
+            );
         }
         if !catch_up.await {
             return false;
@@ -36,7 +45,10 @@ impl GroupCoordinators {
             for topic in deleted.iter().flatten() {
                 let forget = || {
                     let (topic, topics) = (topic.clone(), topics.clone());
-                    move |turn: &mut GroupRound<'_>| turn.shard.forget_topic(&topic, turn.committed, topics, turn.out)
+                    move |turn: &mut GroupRound<'_>| {
+                        turn.shard
+                            .forget_topic(&topic, turn.committed, topics, turn.out)
+                    }
                 };
                 while self.forget(id, term, forget()).await.is_some() {}
             }
@@ -44,7 +56,8 @@ impl GroupCoordinators {
             while goes_on {
                 let topics = topics.clone();
                 let forget = move |turn: &mut GroupRound<'_>| {
-                    turn.shard.expire_offsets(turn.now, &after, turn.committed, topics, turn.out)
+                    turn.shard
+                        .expire_offsets(turn.now, &after, turn.committed, topics, turn.out)
                 };
                 after = self.forget(id, term, forget).await;
                 goes_on = after.is_some();
@@ -53,7 +66,8 @@ impl GroupCoordinators {
         true
     }
 
-    /// Runs one offset expiration step on a coordinator, unless its shard was reloaded in a different term. Returns the cursor to resume from if the step stopped early.
+    /// Runs one offset expiration step on a coordinator, unless its shard was reloaded in a
+    /// different term. Returns the cursor to resume from if the step stopped early.
     async fn forget(
         &self,
         id: PartitionId,
@@ -61,8 +75,14 @@ impl GroupCoordinators {
         forget: impl FnOnce(&mut GroupRound<'_>) -> ExpiryCursor + Send + 'static,
     ) -> ExpiryCursor {
         let work: Work<GroupShard> = Box::new(move |turn, ticket| {
-            // Within this term, `topics` knows the topic of every offset: older offsets were committed before the catch-up, and newer ones were validated by this broker. After a term change, another broker may have accepted offsets for newer topics.
-            let rest = if turn.term == term { forget(turn) } else { None };
+            // Within this term, `topics` knows the topic of every offset: older offsets were
+            // committed before the catch-up, and newer ones were validated by this broker. After a
+            // term change, another broker may have accepted offsets for newer topics.
+            let rest = if turn.term == term {
+                forget(turn)
+            } else {
+                None
+            };
             turn.out.respond(ticket, GroupResponse::Expired(rest));
         });
         match self.call(id, true, work).await {

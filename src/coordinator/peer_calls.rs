@@ -1,18 +1,28 @@
 //! Handles transaction RPCs from other brokers. A request is forwarded at most once.
 
-use super::transactions::Transactions;
-use crate::cluster::transaction_calls::{JoinTransactionResult, TransactionHandler};
-use crate::ids::{PartitionId, ProducerId};
-use crate::machine::transactions::AddPartitions;
-use crate::net::BoxFuture;
-use crate::protocol::marker::Marker;
-use crate::protocol::value::Text;
+use ottla_base::ids::{PartitionId, ProducerId};
+use ottla_net::BoxFuture;
+use ottla_protocol::marker::Marker;
+use ottla_protocol::value::Text;
+use ottla_rpc::transaction_calls::{JoinTransactionResult, TransactionHandler};
+use ottla_state::transactions::AddPartitions;
+
+use crate::transactions::Transactions;
 
 impl TransactionHandler for Transactions {
-    fn join(&self, id: Text, join: AddPartitions, relays: bool) -> BoxFuture<'_, JoinTransactionResult> {
-        Box::pin(
-            async move { if relays { self.join_by(&id, join, false).await } else { self.join_here(&id, join).await } },
-        )
+    fn join(
+        &self,
+        id: Text,
+        join: AddPartitions,
+        relays: bool,
+    ) -> BoxFuture<'_, JoinTransactionResult> {
+        Box::pin(async move {
+            if relays {
+                self.join_by(&id, join, false).await
+            } else {
+                self.join_here(&id, join).await
+            }
+        })
     }
 
     fn write_markers(

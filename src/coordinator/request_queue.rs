@@ -1,21 +1,25 @@
 //! The queue of requests waiting for a coordinator's next round.
 //!
-//! Request handlers hold the [`RequestQueue`], and the coordinator's task holds the [`RequestReceiver`]. No matter how or when the task ends, every accepted request either gets a response or is dropped, which makes the client retry. The queue accepts no requests after the task has ended.
+//! Request handlers hold the [`RequestQueue`], and the coordinator's task holds the
+//! [`RequestReceiver`]. No matter how or when the task ends, every accepted request either gets a
+//! response or is dropped, which makes the client retry. The queue accepts no requests after the
+//! task has ended.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ottla_base::sync::Mutex;
+use ottla_state::shard::Shard;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::turn::Work;
-use crate::machine::shard::Shard;
-use crate::sync::Mutex;
+use crate::round::Work;
 
 /// A queued request. Dropping it returns a retriable error to the client.
 pub(super) struct Request<S: Shard> {
     pub(super) work: Work<S>,
-    /// Whether the request reads committed state, and therefore must not run after uncommitted changes in the same round.
+    /// Whether the request reads committed state, and therefore must not run after uncommitted
+    /// changes in the same round.
     pub(super) alone: bool,
     pub(super) tell: oneshot::Sender<S::Answer>,
     came: Instant,
@@ -28,7 +32,9 @@ struct QueueState<S: Shard> {
     is_closed: bool,
 }
 
-/// The sending side of a coordinator's request queue. The queue is unbounded, because requests blocked on a full queue would use just as much memory and their arrival times would be unknown to the coordinator.
+/// The sending side of a coordinator's request queue. The queue is unbounded, because requests
+/// blocked on a full queue would use just as much memory and their arrival times would be unknown
+/// to the coordinator.
 pub(super) struct RequestQueue<S: Shard> {
     waiting: Mutex<QueueState<S>>,
     came: Notify,
@@ -36,21 +42,37 @@ pub(super) struct RequestQueue<S: Shard> {
 
 impl<S: Shard> RequestQueue<S> {
     pub(super) fn new() -> Arc<Self> {
-        let waiting = QueueState { requests: VecDeque::new(), is_closed: false };
-        Arc::new(Self { waiting: Mutex::new(waiting), came: Notify::new() })
+        let waiting = QueueState {
+            requests: VecDeque::new(),
+            is_closed: false,
+        };
+        Arc::new(Self {
+            waiting: Mutex::new(waiting),
+            came: Notify::new(),
+        })
     }
 
     /// Enqueues a request. Returns `None` if the coordinator has stopped.
-    pub(super) fn enqueue(&self, work: Work<S>, alone: bool) -> Option<oneshot::Receiver<S::Answer>> {
+    pub(super) fn enqueue(
+        &self,
+        work: Work<S>,
+        alone: bool,
+    ) -> Option<oneshot::Receiver<S::Answer>> {
         self.push(work, alone, false)
     }
 
-    /// Enqueues an internal report. Unlike client requests, reports are kept while the lease is uncertain, because the shard may stay loaded and still needs them.
+    /// Enqueues an internal report. Unlike client requests, reports are kept while the lease is
+    /// uncertain, because the shard may stay loaded and still needs them.
     pub(super) fn report(&self, work: Work<S>) {
         self.push(work, false, true);
     }
 
-    fn push(&self, work: Work<S>, alone: bool, is_report: bool) -> Option<oneshot::Receiver<S::Answer>> {
+    fn push(
+        &self,
+        work: Work<S>,
+        alone: bool,
+        is_report: bool,
+    ) -> Option<oneshot::Receiver<S::Answer>> {
         let (tell, answer) = oneshot::channel();
         {
             let mut waiting = self.waiting.lock();
@@ -58,7 +80,13 @@ impl<S: Shard> RequestQueue<S> {
                 return None;
             }
             // Take the timestamp under the lock, so that the queue is ordered by arrival time.
-            waiting.requests.push_back(Request { work, alone, tell, came: Instant::now(), is_report });
+            waiting.requests.push_back(Request {
+                work,
+                alone,
+                tell,
+                came: Instant::now(),
+                is_report,
+            });
         }
         self.came.notify_one();
         Some(answer)
@@ -78,7 +106,10 @@ impl<S: Shard> RequestQueue<S> {
 
     fn reject_client_requests(&self) {
         let mut waiting = self.waiting.lock();
-        let (reports, of_clients) = waiting.requests.drain(..).partition(|request| request.is_report);
+        let (reports, of_clients) = waiting
+            .requests
+            .drain(..)
+            .partition(|request| request.is_report);
         waiting.requests = reports;
         drop(waiting);
         drop(of_clients);
@@ -100,12 +131,21 @@ impl<S: Shard> RequestReceiver<S> {
 
     /// Removes and returns the oldest request if it satisfies `is_due`.
     pub(super) fn next_if(&self, is_due: impl FnOnce(&Request<S>) -> bool) -> Option<Request<S>> {
-        self.0.waiting.lock().requests.pop_front_if(|next| is_due(next))
+        self.0
+            .waiting
+            .lock()
+            .requests
+            .pop_front_if(|next| is_due(next))
     }
 
     /// Returns the arrival time of the oldest pending request, if any.
     pub(super) fn oldest(&self) -> Option<Instant> {
-        self.0.waiting.lock().requests.front().map(|request| request.came)
+        self.0
+            .waiting
+            .lock()
+            .requests
+            .front()
+            .map(|request| request.came)
     }
 
     /// Waits until a request is pending or the queue is closed.
@@ -120,12 +160,14 @@ impl<S: Shard> RequestReceiver<S> {
         Arc::clone(&self.0)
     }
 
-    /// Like [`Self::send_away`], but keeps the internal reports. Use this when the shard stays loaded.
+    /// Like [`Self::send_away`], but keeps the internal reports. Use this when the shard stays
+    /// loaded.
     pub(super) fn reject_client_requests(&self) {
         self.0.reject_client_requests();
     }
 
-    /// Drops all pending requests, so that clients retry on this or another broker. Internal reports are dropped too, because the shard is about to be reloaded.
+    /// Drops all pending requests, so that clients retry on this or another broker. Internal
+    /// reports are dropped too, because the shard is about to be reloaded.
     pub(super) fn reject_all(&self) {
         self.0.reject_all();
     }
@@ -143,5 +185,4 @@ impl<S: Shard> Drop for RequestReceiver<S> {
 }
 
 #[cfg(test)]
-#[path = "request_queue_interleavings.rs"]
 mod interleavings;

@@ -1,31 +1,36 @@
-//! Runs one coordinator task for each coordinator partition that this broker leads, and routes requests to these tasks.
+//! Runs one coordinator task for each coordinator partition that this broker leads, and routes
+//! requests to these tasks.
 //!
-//! A task works in rounds (see [`Turn`]). In each round it processes the pending requests, commits the resulting records as one batch, and responds once they are applied. New requests accumulate in the meantime, so a round costs one sync regardless of how many requests it has. If the batch fails to commit, the whole round is discarded: the shard is reloaded from the committed records, and the clients get a retriable error.
+//! A task works in rounds (see [`CoordinatorRound`]). In each round it processes the pending
+//! requests, commits the resulting records as one batch, and responds once they are applied. New
+//! requests accumulate in the meantime, so a round costs one sync regardless of how many requests
+//! it has. If the batch fails to commit, the whole round is discarded: the shard is reloaded from
+//! the committed records, and the clients get a retriable error.
 
 use std::collections::{BTreeMap, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 
+use ottla_base::clock::Clock;
+use ottla_base::ids::{PartitionId, Term};
+use ottla_base::sync::{Mutex, RwLock, end_broker_on_panic};
+use ottla_log::disk::{Disk, Lane};
+use ottla_net::BoxFuture;
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::record::{BatchBuilder, NewRecord};
+use ottla_raft::reserve::Purpose;
+use ottla_replica::{AppendWaitResult, Replica};
+use ottla_state::last_values::LastValues;
+use ottla_state::shard::{Effects, Loading, Moment, Now, Record, Shard, Ticket};
+use ottla_state::transaction_state::Admission;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-use super::request_queue::{Request, RequestQueue, RequestReceiver};
-pub use super::turn::{CoordinatorRound, Work};
-use crate::clock::Clock;
-use crate::ids::{PartitionId, Term};
-use crate::log::disk::{Disk, Lane};
-use crate::machine::last_values::LastValues;
-use crate::machine::shard::{Effects, Loading, Moment, Now, Record, Shard, Ticket};
-use crate::machine::transaction_state::Admission;
-use crate::net::BoxFuture;
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::record::{BatchBuilder, NewRecord};
-use crate::raft::reserve::Purpose;
-use crate::replica::{Replica, AppendWaitResult};
-use crate::sync::{Mutex, RwLock, end_broker_on_panic};
+use crate::request_queue::{Request, RequestQueue, RequestReceiver};
+pub use crate::round::{CoordinatorRound, Work};
 
 /// The number of records loaded per step. No entry can be applied while a step is running.
 const RECORDS_PER_STEP: usize = 2_000;
@@ -38,7 +43,8 @@ const FAILURE_BACKOFF_MAX: Duration = Duration::from_secs(60);
 const LEASE_PAUSE: Duration = Duration::from_millis(20);
 /// A round accepts no more requests once its records reach this size.
 const ROUND_BYTES_MAX: usize = 4 << 20;
-/// The maximum size of a batch, so that it fits in a segment. A single record may exceed this limit.
+/// The maximum size of a batch, so that it fits in a segment. A single record may exceed this
+/// limit.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// The reason why a coordinator did not respond to a request.
@@ -61,14 +67,17 @@ impl From<CoordinatorError> for ErrorCode {
     }
 }
 
-/// A hook that lets the simulation inject failures and planted bugs into a coordinator's loads and commits. Not used in production.
+/// A hook that lets the simulation inject failures and planted bugs into a coordinator's loads and
+/// commits. Not used in production.
 pub trait CoordinatorFaultHook<S: Shard>: Send + Sync + 'static {
-    /// Returns the records to load a partition's shard from, or `None` to use the committed records.
+    /// Returns the records to load a partition's shard from, or `None` to use the committed
+    /// records.
     fn loads(&self, _id: PartitionId, _committed: &LastValues) -> Option<LastValues> {
         None
     }
 
-    /// Modifies a round's records and responses. The returned responses are sent before anything is committed.
+    /// Modifies a round's records and responses. The returned responses are sent before anything is
+    /// committed.
     fn decided(&self, _out: &mut Effects<S::Answer>) -> Vec<(Ticket, S::Answer)> {
         Vec::new()
     }
@@ -79,13 +88,18 @@ pub trait CoordinatorFaultHook<S: Shard>: Send + Sync + 'static {
     }
 }
 
-/// Returns one future for each new delivery that a shard must make to other partitions. Called only when all of the shard's changes are committed. The futures run concurrently with the coordinator's rounds, and each resolves to the work that reports its completion to the shard. They are dropped along with the shard.
-pub type DeliverySource<S> = Box<dyn Fn(&mut S, Term) -> Vec<BoxFuture<'static, Work<S>>> + Send + Sync>;
+/// Returns one future for each new delivery that a shard must make to other partitions. Called only
+/// when all of the shard's changes are committed. The futures run concurrently with the
+/// coordinator's rounds, and each resolves to the work that reports its completion to the shard.
+/// They are dropped along with the shard.
+pub type DeliverySource<S> =
+    Box<dyn Fn(&mut S, Term) -> Vec<BoxFuture<'static, Work<S>>> + Send + Sync>;
 
 /// The coordinators of one kind on this broker, by partition.
 pub struct Coordinators<S: Shard> {
     queues: RwLock<BTreeMap<PartitionId, Arc<RequestQueue<S>>>>,
-    /// A lock per partition, held by its coordinator task. A new task only loads the shard after the previous task and its proposals have finished.
+    /// A lock per partition, held by its coordinator task. A new task only loads the shard after
+    /// the previous task and its proposals have finished.
     turns: Mutex<HashMap<PartitionId, Arc<tokio::sync::Mutex<()>>>>,
     tamper: Option<Arc<dyn CoordinatorFaultHook<S>>>,
 }
@@ -94,20 +108,33 @@ impl<S: Shard> Coordinators<S> {
     /// Creates an empty set of coordinators. `tamper` is only set in simulations.
     #[must_use]
     pub fn new(tamper: Option<Arc<dyn CoordinatorFaultHook<S>>>) -> Self {
-        Self { queues: RwLock::default(), turns: Mutex::default(), tamper }
+        Self {
+            queues: RwLock::default(),
+            turns: Mutex::default(),
+            tamper,
+        }
     }
 
-    /// Runs `work` on a partition's coordinator and waits for the response. If `alone` is set, all earlier changes are committed before `work` runs.
+    /// Runs `work` on a partition's coordinator and waits for the response. If `alone` is set, all
+    /// earlier changes are committed before `work` runs.
     ///
     /// # Errors
     /// Fails if the coordinator is not on this broker, stops, or cannot commit.
-    pub async fn call(&self, id: PartitionId, alone: bool, work: Work<S>) -> Result<S::Answer, CoordinatorError> {
+    pub async fn call(
+        &self,
+        id: PartitionId,
+        alone: bool,
+        work: Work<S>,
+    ) -> Result<S::Answer, CoordinatorError> {
         let queue = self.queues.read().get(&id).cloned();
-        let answer = queue.and_then(|queue| queue.enqueue(work, alone)).ok_or(CoordinatorError::NotHere)?;
+        let answer = queue
+            .and_then(|queue| queue.enqueue(work, alone))
+            .ok_or(CoordinatorError::NotHere)?;
         answer.await.map_err(|_| CoordinatorError::NotCommitted)
     }
 
-    /// Runs `look` on a partition's coordinator, and returns its result once the state that it observed is committed.
+    /// Runs `look` on a partition's coordinator, and returns its result once the state that it
+    /// observed is committed.
     ///
     /// # Errors
     /// Fails if the coordinator is not on this broker, stops, or cannot commit.
@@ -171,7 +198,8 @@ impl<S: Shard> Coordinators<S> {
         self.queues.read().keys().copied().collect()
     }
 
-    /// Stops all coordinators. Pending requests fail with an error that makes clients look up the coordinator again.
+    /// Stops all coordinators. Pending requests fail with an error that makes clients look up the
+    /// coordinator again.
     pub fn stop_all(&self) {
         let queues = std::mem::take(&mut *self.queues.write());
         queues.values().for_each(|queue| queue.close());
@@ -226,16 +254,21 @@ impl<S: Shard> Task<S> {
             if receiver.is_closed() {
                 return;
             }
-            let Some(replica) = self.replica.upgrade() else { return };
+            let Some(replica) = self.replica.upgrade() else {
+                return;
+            };
             let Some(term) = replica.term() else {
-                // Make clients retry while the lease is uncertain. The queue is closed if another broker takes over.
+                // Make clients retry while the lease is uncertain. The queue is closed if another
+                // broker takes over.
                 drop(replica);
                 receiver.reject_all();
                 tokio::time::sleep(LEASE_PAUSE).await;
                 continue;
             };
             drop(replica);
-            let Some(mut shard) = self.load(&receiver).await else { return };
+            let Some(mut shard) = self.load(&receiver).await else {
+                return;
+            };
             self.term = term;
             if !self.is_still_leader(&receiver).await {
                 continue;
@@ -247,9 +280,12 @@ impl<S: Shard> Task<S> {
                     return;
                 }
                 // If the lease was lost, another broker may have changed the state since.
-                let Some(replica) = self.replica.upgrade() else { return };
+                let Some(replica) = self.replica.upgrade() else {
+                    return;
+                };
                 if replica.term() != Some(term) {
-                    // The lease may return without a notification. The queue is closed if another broker takes over.
+                    // The lease may return without a notification. The queue is closed if another
+                    // broker takes over.
                     receiver.reject_all();
                     break;
                 }
@@ -261,24 +297,35 @@ impl<S: Shard> Task<S> {
                     }
                 };
                 if catch_unwind(AssertUnwindSafe(decide)).is_err() {
-                    // Catch the panic so that one request cannot crash every broker in turn. Discarding the round is safe because no client has seen its results.
+                    // Catch the panic so that one request cannot crash every broker in turn.
+                    // Discarding the round is safe because no client has seen its results.
                     tracing::error!(partition = %replica.id(), "a coordinator panicked while handling a request (see the panic above); discarding uncommitted changes and reloading its state");
                     tokio::time::sleep(FAILURE_BACKOFF).await;
                     break;
                 }
                 let records = std::mem::take(&mut out.records);
                 if records.is_empty() && replica.term() != Some(term) {
-                    // Another broker may have committed changes since the round began, so the responses may be stale.
+                    // Another broker may have committed changes since the round began, so the
+                    // responses may be stale.
                     break;
                 }
-                let purpose = if out.may_use_reserve { Purpose::Commands } else { Purpose::Records };
-                if !records.is_empty() && !self.commit(&replica, records, purpose, &mut waiting, &receiver).await {
+                let purpose = if out.may_use_reserve {
+                    Purpose::Commands
+                } else {
+                    Purpose::Records
+                };
+                if !records.is_empty()
+                    && !self
+                        .commit(&replica, records, purpose, &mut waiting, &receiver)
+                        .await
+                {
                     // Back off, because causes such as a full disk do not clear immediately.
                     tokio::time::sleep(FAILURE_BACKOFF).await;
                     break;
                 }
                 send_responses(&mut waiting, out.answers);
-                // A closed queue receives no heartbeats, so exit before sessions are wrongly expired.
+                // A closed queue receives no heartbeats, so exit before sessions are wrongly
+                // expired.
                 if receiver.is_closed() {
                     return;
                 }
@@ -292,42 +339,56 @@ impl<S: Shard> Task<S> {
         while deliveries.try_join_next().is_some() {}
         for delivery in debts(shard, self.term) {
             let queue = receiver.queue();
-            deliveries
-                .spawn(end_broker_on_panic("a coordinator's delivery task", async move { queue.report(delivery.await) }));
+            deliveries.spawn(end_broker_on_panic(
+                "a coordinator's delivery task",
+                async move { queue.report(delivery.await) },
+            ));
         }
     }
 
-    /// Returns whether this replica is still the leader in the term in which the shard was loaded. While the lease is uncertain, this waits instead of reloading, because a reload could take longer than a lease lasts.
+    /// Returns whether this replica is still the leader in the term in which the shard was loaded.
+    /// While the lease is uncertain, this waits instead of reloading, because a reload could take
+    /// longer than a lease lasts.
     async fn is_still_leader(&mut self, receiver: &RequestReceiver<S>) -> bool {
         while !receiver.is_closed() {
-            let Some(replica) = self.replica.upgrade() else { break };
+            let Some(replica) = self.replica.upgrade() else {
+                break;
+            };
             if let Some(term) = replica.term() {
                 return term == self.term;
             }
             drop(replica);
             receiver.reject_all();
             tokio::time::sleep(LEASE_PAUSE).await;
-            // Restart all timeouts, because clients could not reach the coordinator while the lease was uncertain.
+            // Restart all timeouts, because clients could not reach the coordinator while the lease
+            // was uncertain.
             self.began = Instant::now();
         }
         false
     }
 
     fn now(&self) -> Now {
-        Now { moment: self.moment(Instant::now()), wall: self.clock.now() }
+        Now {
+            moment: self.moment(Instant::now()),
+            wall: self.clock.now(),
+        }
     }
 
     fn moment(&self, at: Instant) -> Moment {
         Moment(u64::try_from(at.duration_since(self.began).as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Returns the time up to which all requests have been processed. Sessions are only expired up to that time, because a later heartbeat may still be in the queue.
+    /// Returns the time up to which all requests have been processed. Sessions are only expired up
+    /// to that time, because a later heartbeat may still be in the queue.
     fn processed_until(&self, receiver: &RequestReceiver<S>, now: Now) -> Moment {
         let before = |at| Moment(self.moment(at).0.saturating_sub(1));
-        receiver.oldest().map_or(now.moment, |at| before(at).min(now.moment))
+        receiver
+            .oldest()
+            .map_or(now.moment, |at| before(at).min(now.moment))
     }
 
-    /// Loads the shard, retrying with exponential backoff after a panic so that the bug does not crash every broker in turn. The partition has no coordinator until the load succeeds.
+    /// Loads the shard, retrying with exponential backoff after a panic so that the bug does not
+    /// crash every broker in turn. The partition has no coordinator until the load succeeds.
     async fn load(&mut self, receiver: &RequestReceiver<S>) -> Option<S> {
         let mut rest = FAILURE_BACKOFF;
         loop {
@@ -350,27 +411,40 @@ impl<S: Shard> Task<S> {
         }
     }
 
-    /// Makes one attempt to load the shard, in steps on the disk's thread pool. There may be millions of records, so loading them in one go would block the runtime or the applier for too long. Timeouts start once loading is complete.
+    /// Makes one attempt to load the shard, in steps on the disk's thread pool. There may be
+    /// millions of records, so loading them in one go would block the runtime or the applier for
+    /// too long. Timeouts start once loading is complete.
     async fn read(&mut self, receiver: &RequestReceiver<S>) -> Result<S, ShardLoadError> {
         let (id, instead) = {
             let replica = self.replica.upgrade().ok_or(ShardLoadError::Over)?;
             let loads = |tamper: &Arc<dyn CoordinatorFaultHook<S>>| {
-                tamper.loads(replica.id(), replica.machine().lock().values()?).map(Arc::new)
+                tamper
+                    .loads(replica.id(), replica.machine().lock().values()?)
+                    .map(Arc::new)
             };
             (replica.id(), self.tamper.as_ref().and_then(loads))
         };
 
-        let mut loading = S::Loading::new(Now { moment: Moment(0), wall: self.clock.now() });
+        let mut loading = S::Loading::new(Now {
+            moment: Moment(0),
+            wall: self.clock.now(),
+        });
         let mut is_done = false;
         while !is_done {
             if receiver.is_closed() {
                 return Err(ShardLoadError::Over);
             }
-            let (replica, instead) = (self.replica.upgrade().ok_or(ShardLoadError::Over)?, instead.clone());
+            let (replica, instead) = (
+                self.replica.upgrade().ok_or(ShardLoadError::Over)?,
+                instead.clone(),
+            );
             (loading, is_done) = self
                 .on_disk(move || {
                     let machine = replica.machine().lock();
-                    let values = instead.as_deref().or(machine.values()).expect("the replica was opened as a coordinator partition");
+                    let values = instead
+                        .as_deref()
+                        .or(machine.values())
+                        .expect("the replica was opened as a coordinator partition");
                     let goes_on = loading.go_on(values, RECORDS_PER_STEP);
                     drop(machine);
                     (loading, !goes_on)
@@ -387,13 +461,22 @@ impl<S: Shard> Task<S> {
         Ok(shard)
     }
 
-    async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ShardLoadError> {
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ShardLoadError> {
         let (tell, done) = oneshot::channel();
-        self.disk.offload(Lane::Read, Box::new(move || drop(tell.send(catch_unwind(AssertUnwindSafe(work))))));
-        done.await.map_err(|_| ShardLoadError::Over)?.map_err(|_| ShardLoadError::Bug)
+        self.disk.offload(
+            Lane::Read,
+            Box::new(move || drop(tell.send(catch_unwind(AssertUnwindSafe(work))))),
+        );
+        done.await
+            .map_err(|_| ShardLoadError::Over)?
+            .map_err(|_| ShardLoadError::Bug)
     }
 
-    /// Waits for requests, or for the next deadline. Returns `false` if the coordinator was stopped.
+    /// Waits for requests, or for the next deadline. Returns `false` if the coordinator was
+    /// stopped.
     async fn wait(&self, receiver: &RequestReceiver<S>, deadline: Option<Moment>) -> bool {
         // Yield periodically, so that a constant stream of requests cannot starve other tasks.
         tokio::task::coop::consume_budget().await;
@@ -412,7 +495,8 @@ impl<S: Shard> Task<S> {
         !receiver.is_closed()
     }
 
-    /// Processes one round of pending requests. The round ends early at a request that must run `alone`.
+    /// Processes one round of pending requests. The round ends early at a request that must run
+    /// `alone`.
     fn decide(
         &mut self,
         replica: &Replica,
@@ -422,7 +506,9 @@ impl<S: Shard> Task<S> {
         out: &mut Effects<S::Answer>,
     ) {
         let machine = replica.machine().lock();
-        let committed = machine.values().expect("the shard was loaded from these values");
+        let committed = machine
+            .values()
+            .expect("the shard was loaded from these values");
         self.run_round(committed, shard, receiver, waiting, out);
     }
 
@@ -437,23 +523,42 @@ impl<S: Shard> Task<S> {
         let now = self.now();
         let mut bytes = 0;
         let takes_more = |next: &Request<S>, out: &Effects<S::Answer>, bytes: usize| {
-            if next.alone { out.is_read_only() } else { bytes + out.changed_bytes() < ROUND_BYTES_MAX }
+            if next.alone {
+                out.is_read_only()
+            } else {
+                bytes + out.changed_bytes() < ROUND_BYTES_MAX
+            }
         };
         for _ in 0..REQUESTS_PER_ROUND {
-            let Some(request) = receiver.next_if(|next| takes_more(next, out, bytes)) else { break };
+            let Some(request) = receiver.next_if(|next| takes_more(next, out, bytes)) else {
+                break;
+            };
             let before = out.records.len();
             self.next_ticket += 1;
             let ticket = Ticket(self.next_ticket);
             waiting.insert(ticket, request.tell);
-            (request.work)(&mut CoordinatorRound { shard, committed, now, term: self.term, out }, ticket);
-            bytes += out.records[before..].iter().map(Record::bytes).sum::<usize>();
+            (request.work)(
+                &mut CoordinatorRound {
+                    shard,
+                    committed,
+                    now,
+                    term: self.term,
+                    out,
+                },
+                ticket,
+            );
+            bytes += out.records[before..]
+                .iter()
+                .map(Record::bytes)
+                .sum::<usize>();
         }
 
         shard.expire(now, self.processed_until(receiver, now), out);
         shard.end_turn(out);
     }
 
-    /// Commits a round's records as one batch, or as several if they are too large, which can happen when a large group is deleted.
+    /// Commits a round's records as one batch, or as several if they are too large, which can
+    /// happen when a large group is deleted.
     async fn commit(
         &self,
         replica: &Arc<Replica>,
@@ -473,7 +578,10 @@ impl<S: Shard> Task<S> {
                 bytes <= BATCH_BYTES_MAX
             });
             let (now, later) = records.split_at(fitting.count().max(1));
-            if !self.commit_batch(replica, now, purpose, waiting, receiver).await {
+            if !self
+                .commit_batch(replica, now, purpose, waiting, receiver)
+                .await
+            {
                 return false;
             }
             records = later;
@@ -492,16 +600,25 @@ impl<S: Shard> Task<S> {
         let timestamp = self.clock.now().0;
         let mut builder = BatchBuilder::new(Compression::None);
         for Record { key, value } in records {
-            builder.push(&NewRecord { timestamp, key: Some(key), value: value.as_deref(), headers: &[] });
+            builder.push(&NewRecord {
+                timestamp,
+                key: Some(key),
+                value: value.as_deref(),
+                headers: &[],
+            });
         }
         let batch = builder.build();
         let header = BatchHeader::parse(&batch).expect("a newly built batch has a valid header");
 
-        let mut appended = replica.append_for(batch, header, Admission::Unverified, purpose).await;
+        let mut appended = replica
+            .append_for(batch, header, Admission::Unverified, purpose)
+            .await;
         let outcome = loop {
             match appended.outcome(None).await {
                 AppendWaitResult::Outcome(outcome) => break outcome,
-                // No further request is processed until the outcome is known, which can take long on a partitioned leader. Fail the pending requests so that clients look up the coordinator again.
+                // No further request is processed until the outcome is known, which can take long
+                // on a partitioned leader. Fail the pending requests so that clients look up the
+                // coordinator again.
                 AppendWaitResult::CutOff | AppendWaitResult::TimeUp => {
                     waiting.clear();
                     receiver.reject_client_requests();
@@ -517,5 +634,4 @@ impl<S: Shard> Task<S> {
 }
 
 #[cfg(test)]
-#[path = "runtime_tests.rs"]
 mod tests;

@@ -1,33 +1,39 @@
-//! The transaction coordinators on this broker, and the routing of requests to a transactional id's coordinator on any broker.
+//! The transaction coordinators on this broker, and the routing of requests to a transactional id's
+//! coordinator on any broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ottla_base::clock::Clock;
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{BrokerId, PartitionId, ProducerId};
+use ottla_base::sync::Mutex;
+use ottla_controller::ControllerHandle;
+use ottla_log::LogError;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
+use ottla_raft::Node;
+use ottla_raft::reserve::{Purpose, reserve};
+use ottla_raft::transport::link::Link;
+use ottla_replica::ReplicaSet;
+use ottla_rpc::transaction_calls;
+use ottla_rpc::transaction_calls::JoinTransactionResult;
+use ottla_state::metadata::CoordinatorKind;
+use ottla_state::transactions::{
+    AddPartitions, Request, Setup, Transaction, TransactionShard, TxnResponse,
+};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::groups::GroupCoordinators;
-use super::runtime::{Coordinators, CoordinatorError};
-use super::turn::Work;
-use crate::clock::Clock;
-use crate::cluster::transaction_calls::{self, JoinTransactionResult};
-use crate::controller::ControllerHandle;
-use crate::flaws::Flaw;
-use crate::ids::{BrokerId, PartitionId, ProducerId};
-use crate::log::LogError;
-use crate::machine::controller::names::TRANSACTIONS_TOPIC;
-use crate::machine::transactions::{TxnResponse, AddPartitions, Request, Setup, Transaction, TransactionShard};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::raft::Node;
-use crate::raft::reserve::{Purpose, reserve};
-use crate::raft::transport::link::Link;
-use crate::replica::ReplicaSet;
-use crate::sync::Mutex;
+use crate::groups::GroupCoordinators;
+use crate::round::Work;
+use crate::runtime::{CoordinatorError, Coordinators};
 
-/// The maximum number of transactions whose markers are in flight at once. A hundred thousand transactions may time out together.
+/// The maximum number of transactions whose markers are in flight at once. A hundred thousand
+/// transactions may time out together.
 const DELIVERIES_MAX: usize = 1024;
-/// The disk space, in addition to the transactional id, that must be available for a request that may begin or extend a transaction.
+/// The disk space, in addition to the transactional id, that must be available for a request that
+/// may begin or extend a transaction.
 const REQUEST_BYTES: u64 = 4 << 10;
 
 /// The transaction coordinators on this broker and their dependencies.
@@ -41,7 +47,8 @@ pub struct Transactions {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) setup: Setup,
     pub(super) deliveries: Semaphore,
-    /// The [`Setup::led_until_connection`] value of each partition that this broker has led, or `u64::MAX` while it is the leader.
+    /// The [`Setup::led_until_connection`] value of each partition that this broker has led, or
+    /// `u64::MAX` while it is the leader.
     led_until: Mutex<BTreeMap<PartitionId, u64>>,
 }
 
@@ -62,34 +69,60 @@ impl Transactions {
             node: Arc::clone(node),
             replicas: Arc::clone(replicas),
             clock: Arc::clone(clock),
-            setup: Setup { flaws: node.flaws(), ..Setup::default() },
+            setup: Setup {
+                flaws: node.flaws(),
+                ..Setup::default()
+            },
             deliveries: Semaphore::new(DELIVERIES_MAX),
             led_until: Mutex::default(),
         })
     }
 
-    /// Records that this broker now leads `partition`, and returns the setup for the new coordinator.
+    /// Records that this broker now leads `partition`, and returns the setup for the new
+    /// coordinator.
     pub(super) fn begin_term(&self, partition: PartitionId) -> Setup {
-        let led_until = self.led_until.lock().insert(partition, u64::MAX).unwrap_or(0);
-        Setup { led_until_connection: Arc::new(AtomicU64::new(led_until)), ..self.setup.clone() }
+        let led_until = self
+            .led_until
+            .lock()
+            .insert(partition, u64::MAX)
+            .unwrap_or(0);
+        Setup {
+            led_until_connection: Arc::new(AtomicU64::new(led_until)),
+            ..self.setup.clone()
+        }
     }
 
     /// Stops a partition's coordinator, if it is running on this broker.
     pub fn stop(&self, partition: PartitionId) {
         self.coordinators.stop(partition);
-        if let Some(led_until) = self.led_until.lock().get_mut(&partition).filter(|it| **it == u64::MAX) {
+        if let Some(led_until) = self
+            .led_until
+            .lock()
+            .get_mut(&partition)
+            .filter(|it| **it == u64::MAX)
+        {
             *led_until = self.setup.next_connection.load(Ordering::Relaxed);
         }
     }
 
-    /// Returns whether a local coordinator partition is out of disk space, apart from the reserve that is kept for completing transactions.
+    /// Returns whether a local coordinator partition is out of disk space, apart from the reserve
+    /// that is kept for completing transactions.
     async fn is_full(&self, partition: PartitionId, id: &str) -> bool {
-        let Some(replica) = self.replicas.get(partition).filter(|replica| replica.term().is_some()) else {
+        let Some(replica) = self
+            .replicas
+            .get(partition)
+            .filter(|replica| replica.term().is_some())
+        else {
             return false;
         };
         replica.has_full_followers()
             || matches!(
-                reserve(replica.log(), REQUEST_BYTES + id.len() as u64, Purpose::Records).await,
+                reserve(
+                    replica.log(),
+                    REQUEST_BYTES + id.len() as u64,
+                    Purpose::Records
+                )
+                .await,
                 Err(LogError::Full)
             )
     }
@@ -109,26 +142,33 @@ impl Transactions {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         self.controller
-            .read(|controller| controller.coordinator_of(TRANSACTIONS_TOPIC, id))
+            .read(|controller| controller.coordinator_for(CoordinatorKind::Transaction, id))
             .ok_or(ErrorCode::NOT_COORDINATOR)
     }
 
-    /// Runs a request on this broker's coordinator for `id`, allocating a producer id if one is needed. Never returns [`Answer::Code`] or [`Answer::NeedsProducerId`] as a success.
+    /// Runs a request on this broker's coordinator for `id`, allocating a producer id if one is
+    /// needed. Never returns [`TxnResponse::Code`] or [`TxnResponse::NeedsProducerId`] as a
+    /// success.
     ///
     /// # Errors
     /// Fails if the coordinator rejects the request, is not on this broker, or cannot commit.
     pub async fn call(&self, id: &Text, request: Request) -> Result<TxnResponse, ErrorCode> {
         let partition = self.coordinator_of(id)?;
-        let is_full = !matches!(request, Request::End { commits: true, .. }) && self.is_full(partition, id).await;
+        let is_full = !matches!(request, Request::End { commits: true, .. })
+            && self.is_full(partition, id).await;
         let mut spare = None;
         loop {
-            let is_early = self.setup.flaws.has(Flaw::EndBeforePrepare) && matches!(request, Request::End { .. });
+            let is_early = self.setup.flaws.has(Flaw::EndBeforePrepare)
+                && matches!(request, Request::End { .. });
             let (id, request) = (id.clone(), request.clone());
             let work: Work<TransactionShard> = Box::new(move |turn, ticket| {
                 if is_full && turn.shard.adds_state(&id, &request) {
-                    return turn.out.respond(ticket, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                    return turn
+                        .out
+                        .respond(ticket, ErrorCode::COORDINATOR_NOT_AVAILABLE);
                 }
-                turn.shard.handle(turn.now, &id, request, spare, ticket, turn.out);
+                turn.shard
+                    .handle(turn.now, &id, request, spare, ticket, turn.out);
             });
 
             let answer = if is_early {
@@ -138,7 +178,12 @@ impl Transactions {
             };
             match answer? {
                 TxnResponse::NeedsProducerId => {
-                    spare = Some(self.controller.producer_id().await.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?)
+                    spare = Some(
+                        self.controller
+                            .producer_id()
+                            .await
+                            .map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?,
+                    )
                 }
                 TxnResponse::Code(code) => return Err(code),
                 answer => return Ok(answer),
@@ -146,12 +191,25 @@ impl Transactions {
         }
     }
 
-    /// Implements the planted bug `EndBeforePrepare` by returning the response before its round is committed.
-    async fn call_without_commit(&self, partition: PartitionId, work: Work<TransactionShard>) -> Result<TxnResponse, CoordinatorError> {
+    /// Implements the planted bug `EndBeforePrepare` by returning the response before its round is
+    /// committed.
+    async fn call_without_commit(
+        &self,
+        partition: PartitionId,
+        work: Work<TransactionShard>,
+    ) -> Result<TxnResponse, CoordinatorError> {
         let (tell, early) = oneshot::channel();
         let work: Work<TransactionShard> = Box::new(move |turn, ticket| {
             work(turn, ticket);
-            drop(tell.send(turn.out.answers.last().filter(|(to, _)| *to == ticket).cloned()));
+            drop(
+                tell.send(
+                    turn.out
+                        .answers
+                        .last()
+                        .filter(|(to, _)| *to == ticket)
+                        .cloned(),
+                ),
+            );
         });
         tokio::select! {
             biased;
@@ -171,7 +229,8 @@ impl Transactions {
         }
     }
 
-    /// Like [`Transactions::join_here`], but forwards the request if the coordinator is on another broker.
+    /// Like [`Transactions::join_here`], but forwards the request if the coordinator is on another
+    /// broker.
     ///
     /// # Errors
     /// Fails if the coordinator rejects the request, is unreachable, or cannot commit.
@@ -179,7 +238,12 @@ impl Transactions {
         self.join_by(id, join, true).await
     }
 
-    pub(super) async fn join_by(&self, id: &Text, join: AddPartitions, may_relay: bool) -> JoinTransactionResult {
+    pub(super) async fn join_by(
+        &self,
+        id: &Text,
+        join: AddPartitions,
+        may_relay: bool,
+    ) -> JoinTransactionResult {
         match self.link(self.route(self.coordinator_of(id)?, may_relay)) {
             Some((link, relays)) => transaction_calls::join(&link, id, &join, relays)
                 .await
@@ -188,12 +252,20 @@ impl Transactions {
         }
     }
 
-    /// Returns whether any coordinator will send a marker for `producer` to `partition`, or `None` if a coordinator does not respond.
+    /// Returns whether any coordinator will send a marker for `producer` to `partition`, or `None`
+    /// if a coordinator does not respond.
     pub async fn will_end(&self, producer: ProducerId, partition: PartitionId) -> Option<bool> {
         self.controller.catch_up().await.then_some(())?;
-        for coordinator in self.controller.read(|controller| controller.coordinators(TRANSACTIONS_TOPIC)) {
+        for coordinator in self
+            .controller
+            .read(|controller| controller.coordinator_partitions(CoordinatorKind::Transaction))
+        {
             let holds = match self.link(self.route(coordinator, false)) {
-                Some((link, _)) => transaction_calls::holds(&link, coordinator, producer, partition).await.ok()?,
+                Some((link, _)) => {
+                    transaction_calls::holds(&link, coordinator, producer, partition)
+                        .await
+                        .ok()?
+                }
                 None => self.holds_here(coordinator, producer, partition).await,
             };
             if holds? {
@@ -203,26 +275,37 @@ impl Transactions {
         Some(false)
     }
 
-    /// Returns whether a coordinator on this broker has an open transaction for `producer` that includes `partition`.
+    /// Returns whether a coordinator on this broker has an open transaction for `producer` that
+    /// includes `partition`.
     pub(super) async fn holds_here(
         &self,
         coordinator: PartitionId,
         producer: ProducerId,
         partition: PartitionId,
     ) -> Option<bool> {
-        let holds = move |open: &Transaction| open.named().id == producer && open.partitions.contains(partition);
-        self.coordinators.inspect(coordinator, move |turn| turn.shard.open().any(holds)).await.ok()
+        let holds = move |open: &Transaction| {
+            open.named().id == producer && open.partitions.contains(partition)
+        };
+        self.coordinators
+            .inspect(coordinator, move |turn| turn.shard.open().any(holds))
+            .await
+            .ok()
     }
 
-    /// Returns the broker to call for a partition, and whether that broker must forward the request to the leader. Two brokers that cannot reach each other both remain leaders as long as a third broker reaches both. `may_relay` allows routing through that third broker.
+    /// Returns the broker to call for a partition, and whether that broker must forward the request
+    /// to the leader. Two brokers that cannot reach each other both remain leaders as long as a
+    /// third broker reaches both. `may_relay` allows routing through that third broker.
     pub(super) fn route(&self, id: PartitionId, may_relay: bool) -> Option<(BrokerId, bool)> {
         if let Some((leader, _)) = self.node.leader(id) {
             return Some((leader, false));
         }
         self.node.leader_for_clients(id).filter(|_| may_relay)?;
-        // Pick a different relay every second, because not all peers may be able to reach the leader.
+        // Pick a different relay every second, because not all peers may be able to reach the
+        // leader.
         let others = self.node.alive();
-        let turn = usize::try_from(self.clock.now().0 / 1000).ok()?.checked_rem(others.len())?;
+        let turn = usize::try_from(self.clock.now().0 / 1000)
+            .ok()?
+            .checked_rem(others.len())?;
         others.into_iter().nth(turn).map(|other| (other, true))
     }
 

@@ -1,17 +1,18 @@
 //! The index of a segment's aborted transactions, and the file that is stored next to the segment.
 //!
-//! The index is built from its own segment only, so it needs no state from earlier segments. The file is a CRC-protected cache: if it is missing or corrupt, the segment is scanned again.
+//! The index is built from its own segment only, so it needs no state from earlier segments. The
+//! file is a CRC-protected cache: if it is missing or corrupt, the segment is scanned again.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
+use ottla_base::ids::{Offset, ProducerId};
+use ottla_protocol::batch::crc32c;
 
-use super::codec::{Malformed, Reader, put_count};
-use super::entry::SegmentPoint;
-use super::index::{put_point, read_point};
-use crate::ids::{Offset, ProducerId};
-use crate::protocol::batch::crc32c;
+use crate::codec::{Malformed, Reader, put_count};
+use crate::entry::SegmentPoint;
+use crate::index::{put_point, read_point};
 
 /// The file magic. Its last byte is the format version.
 const MAGIC: [u8; 4] = *b"OTA1";
@@ -23,12 +24,14 @@ pub struct AbortedTxn {
     pub marker: Offset,
     /// The id of the producer that ran the transaction.
     pub producer: ProducerId,
-    /// The offset of the transaction's first record. In a segment's index, this is its first record within that segment.
+    /// The offset of the transaction's first record. In a segment's index, this is its first record
+    /// within that segment.
     pub first: Offset,
 }
 
 impl AbortedTxn {
-    /// Returns whether the transaction overlaps `range`, in which case a consumer of that range needs to know about it.
+    /// Returns whether the transaction overlaps `range`, in which case a consumer of that range
+    /// needs to know about it.
     #[must_use]
     pub fn overlaps(&self, range: &Range<Offset>) -> bool {
         self.first < range.end && self.marker >= range.start
@@ -40,60 +43,88 @@ impl AbortedTxn {
 pub(super) struct TransactionalBatch {
     pub(super) producer: ProducerId,
     pub(super) offset: Offset,
-    /// `Some(true)` for a commit marker, `Some(false)` for an abort marker, and `None` for a data batch.
+    /// `Some(true)` for a commit marker, `Some(false)` for an abort marker, and `None` for a data
+    /// batch.
     pub(super) commits: Option<bool>,
 }
 
 /// The transactions of a segment, indexed from the start of the segment up to `end`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct AbortedIndex {
-    /// The end of the indexed range. All earlier entries are committed, so a truncation never invalidates the index.
+    /// The end of the indexed range. All earlier entries are committed, so a truncation never
+    /// invalidates the index.
     pub(super) end: SegmentPoint,
     /// The aborted transactions, sorted by marker offset.
     aborted: Vec<AbortedTxn>,
-    /// The largest offset distance between an aborted transaction's first record and its marker. Used to bound searches.
+    /// The largest offset distance between an aborted transaction's first record and its marker.
+    /// Used to bound searches.
     longest: i64,
     /// The first offsets of the transactions that are open at `end`.
     open: BTreeMap<ProducerId, Offset>,
-    /// The offset of each producer's first marker, and whether it is a commit. That marker ends any transaction left open by earlier segments.
+    /// The offset of each producer's first marker, and whether it is a commit. That marker ends any
+    /// transaction left open by earlier segments.
     first_markers: BTreeMap<ProducerId, (Offset, bool)>,
 }
 
 impl AbortedIndex {
     pub(super) fn new(start: SegmentPoint) -> Self {
-        Self { end: start, ..Self::default() }
+        Self {
+            end: start,
+            ..Self::default()
+        }
     }
 
     /// Adds the next transactional batch of the segment to the index.
-    pub(super) fn add(&mut self, TransactionalBatch { producer, offset, commits }: TransactionalBatch) {
+    pub(super) fn add(
+        &mut self,
+        TransactionalBatch {
+            producer,
+            offset,
+            commits,
+        }: TransactionalBatch,
+    ) {
         let Some(commits) = commits else {
             self.open.entry(producer).or_insert(offset);
             return;
         };
-        self.first_markers.entry(producer).or_insert((offset, commits));
+        self.first_markers
+            .entry(producer)
+            .or_insert((offset, commits));
         if let Some(first) = self.open.remove(&producer).filter(|_| !commits) {
-            self.push(AbortedTxn { marker: offset, producer, first });
+            self.push(AbortedTxn {
+                marker: offset,
+                producer,
+                first,
+            });
         }
     }
 
     fn push(&mut self, aborted: AbortedTxn) {
-        self.longest = self.longest.max(aborted.marker.0.saturating_sub(aborted.first.0));
+        self.longest = self
+            .longest
+            .max(aborted.marker.0.saturating_sub(aborted.first.0));
         self.aborted.push(aborted);
     }
 
     /// Returns the aborted transactions that overlap `range` and end in this segment.
     pub(super) fn aborted_in(&self, range: &Range<Offset>) -> impl Iterator<Item = AbortedTxn> {
         let from = self.aborted.partition_point(|it| it.marker < range.start);
-        let near = self.aborted[from..].iter().take_while(|it| it.marker.0 - self.longest < range.end.0);
+        let near = self.aborted[from..]
+            .iter()
+            .take_while(|it| it.marker.0 - self.longest < range.end.0);
         near.filter(|it| it.overlaps(range)).copied()
     }
 
     /// Returns the producer and first offset of each open transaction that started before `end`.
     pub(super) fn open_before(&self, end: Offset) -> impl Iterator<Item = (ProducerId, Offset)> {
-        self.open.iter().map(|(producer, first)| (*producer, *first)).filter(move |(_, first)| *first < end)
+        self.open
+            .iter()
+            .map(|(producer, first)| (*producer, *first))
+            .filter(move |(_, first)| *first < end)
     }
 
-    /// Returns the offset of the producer's first marker in this segment, and whether it is a commit marker.
+    /// Returns the offset of the producer's first marker in this segment, and whether it is a
+    /// commit marker.
     pub(super) fn first_marker(&self, producer: ProducerId) -> Option<(Offset, bool)> {
         self.first_markers.get(&producer).copied()
     }
@@ -137,10 +168,15 @@ impl AbortedIndex {
             });
         }
         for _ in 0..from.count(16)? {
-            index.open.insert(ProducerId(from.i64()?), Offset(from.i64()?));
+            index
+                .open
+                .insert(ProducerId(from.i64()?), Offset(from.i64()?));
         }
         for _ in 0..from.count(17)? {
-            index.first_markers.insert(ProducerId(from.i64()?), (Offset(from.i64()?), from.u8()? != 0));
+            index.first_markers.insert(
+                ProducerId(from.i64()?),
+                (Offset(from.i64()?), from.u8()? != 0),
+            );
         }
         from.end()?;
         Ok(index)

@@ -2,39 +2,50 @@
 //!
 //! # Invariants
 //! - Indexes are contiguous and terms never decrease. Both are checked before anything is written.
-//! - Entries are written into preallocated space, so a full disk is detected before a write rather than during it.
-//! - Record batches never fill the disk. They leave some free space on the filesystem, and some preallocated space at the end of each log, for Raft-internal entries and for commands that can free up space.
-//! - Entries become visible to readers only after they are completely written. After a failed write the log accepts no more writes, because the file contents past its end are unknown.
+//! - Entries are written into preallocated space, so a full disk is detected before a write rather
+//!   than during it.
+//! - Record batches never fill the disk. They leave some free space on the filesystem, and some
+//!   preallocated space at the end of each log, for Raft-internal entries and for commands that can
+//!   free up space.
+//! - Entries become visible to readers only after they are completely written. After a failed write
+//!   the log accepts no more writes, because the file contents past its end are unknown.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::disk::{DiskFile, Space};
-use super::entry::{NewEntry, SegmentPoint, StampedEntry};
-use super::error::LogError;
-use super::index::NO_TIMESTAMP;
-use super::name::SegmentName;
-use super::partition_log::{LogAppendInfo, Log, Writer};
-use super::segment::Segment;
-use crate::ids::{RaftIndex, Term, Timestamp};
+use ottla_base::ids::{RaftIndex, Term, Timestamp};
 
-/// Preallocated space at the end of a log that record batches must not use. It is kept for commands, and for Raft-internal entries, which are appended without a reservation.
+use crate::disk::{DiskFile, Space};
+use crate::entry::{NewEntry, SegmentPoint, StampedEntry};
+use crate::error::LogError;
+use crate::index::NO_TIMESTAMP;
+use crate::name::SegmentName;
+use crate::partition_log::{Log, LogAppendInfo, Writer};
+use crate::segment::Segment;
+
+/// Preallocated space at the end of a log that record batches must not use. It is kept for
+/// commands, and for Raft-internal entries, which are appended without a reservation.
 pub(super) const SLACK_BYTES: u64 = 16 << 10;
 /// The part of [`SLACK_BYTES`] that commands must leave for other Raft-internal entries.
 const RAFT_BYTES: u64 = 8 << 10;
-/// The free filesystem space that record batches must not use, capped at 1/[`KEPT_FREE_PART`] of the filesystem. It is kept for commands, the segments that commands roll to, the journal and index files.
+/// The free filesystem space that record batches must not use, capped at 1/[`KEPT_FREE_PART`] of
+/// the filesystem. It is kept for commands, the segments that commands roll to, the journal and
+/// index files.
 const KEPT_FREE_BYTES: u64 = 16 << 20;
 const KEPT_FREE_PART: u64 = 32;
 /// The maximum number of entries in one write.
 const WRITE_MAX: usize = 256;
 
 impl Log {
-    /// Appends entries to the log. They are readable on return, but durable only after a flush. The very first entry of a log may have any index (openraft uses 0).
+    /// Appends entries to the log. They are readable on return, but durable only after a flush. The
+    /// very first entry of a log may have any index (openraft uses 0).
     ///
     /// # Errors
-    /// - [`LogError::Gap`], [`LogError::TermFalls`], [`LogError::NotABatch`] or [`LogError::OffsetsUsedUp`]: nothing was written.
-    /// - [`LogError::Full`]: only the entries that fit were written. This cannot happen within the space reserved by [`Log::reserve`].
+    /// - [`LogError::Gap`], [`LogError::TermFalls`], [`LogError::NotABatch`] or
+    ///   [`LogError::OffsetsUsedUp`]: nothing was written.
+    /// - [`LogError::Full`]: only the entries that fit were written. This cannot happen within the
+    ///   space reserved by [`Log::reserve`].
     /// - After any other error, the log accepts no more writes.
     ///
     /// # Panics
@@ -47,25 +58,41 @@ impl Log {
         self.append_stamped(&mut writer, &stamped)
     }
 
-    /// Like [`Log::append`], but only if the append does not have to wait: the active segment must have space for all entries, and the writer lock must be free. Otherwise writes nothing and returns `None`.
+    /// Like [`Log::append`], but only if the append does not have to wait: the active segment must
+    /// have space for all entries, and the writer lock must be free. Otherwise writes nothing and
+    /// returns `None`.
     ///
     /// # Errors
     /// Returns the same errors as [`Log::append`].
     pub fn try_append(&self, entries: &[NewEntry]) -> Option<Result<LogAppendInfo, LogError>> {
         let mut writer = self.writer_if_free()?;
-        match self.check_writable(&writer).and_then(|()| self.stamp(entries)) {
-            Ok(stamped) if self.fits_without_roll(&writer, &stamped) => Some(self.append_stamped(&mut writer, &stamped)),
+        match self
+            .check_writable(&writer)
+            .and_then(|()| self.stamp(entries))
+        {
+            Ok(stamped) if self.fits_without_roll(&writer, &stamped) => {
+                Some(self.append_stamped(&mut writer, &stamped))
+            }
             Ok(_) => None,
             Err(error) => Some(Err(error)),
         }
     }
 
-    /// Returns whether all entries fit into the active segment's preallocated space without causing a roll.
+    /// Returns whether all entries fit into the active segment's preallocated space without causing
+    /// a roll.
     fn fits_without_roll(&self, writer: &Writer, entries: &[StampedEntry]) -> bool {
-        let Some(active) = self.active() else { return false };
+        let Some(active) = self.active() else {
+            return false;
+        };
         let (mut since, mut left) = {
             let state = active.lock();
-            (state.first_batch_time(), state.allocated.min(state.limit).saturating_sub(state.end.pos))
+            (
+                state.first_batch_time(),
+                state
+                    .allocated
+                    .min(state.limit)
+                    .saturating_sub(state.end.pos),
+            )
         };
         let span_ms = writer.config.span_ms(self.id, active.name);
         entries.iter().all(|entry| {
@@ -75,13 +102,21 @@ impl Log {
         })
     }
 
-    fn append_stamped(&self, writer: &mut Writer, stamped: &[StampedEntry]) -> Result<LogAppendInfo, LogError> {
+    fn append_stamped(
+        &self,
+        writer: &mut Writer,
+        stamped: &[StampedEntry],
+    ) -> Result<LogAppendInfo, LogError> {
         let mut rest = stamped;
         while let Some(first) = rest.first() {
             let segment = self.segment_for(writer, first)?;
             let (limit, end, mut since) = {
                 let state = segment.lock();
-                (state.limit, state.end.pos, state.first_batch_time().or(time_of(first)))
+                (
+                    state.limit,
+                    state.end.pos,
+                    state.first_batch_time().or(time_of(first)),
+                )
             };
 
             let span_ms = writer.config.span_ms(self.id, segment.name);
@@ -105,19 +140,26 @@ impl Log {
 
         let shared = self.shared();
         let last = shared.last.expect("an entry was just appended");
-        Ok(LogAppendInfo { last, next_offset: shared.next_offset })
+        Ok(LogAppendInfo {
+            last,
+            next_offset: shared.next_offset,
+        })
     }
 
-    /// Reserves disk space for `bytes` bytes of record batches, plus slack for commands and a few Raft-internal entries. The space stays available even if the disk fills up. `bytes` is counted from the end of the log, so it includes unused earlier reservations.
+    /// Reserves disk space for `bytes` bytes of record batches, plus slack for commands and a few
+    /// Raft-internal entries. The space stays available even if the disk fills up. `bytes` is
+    /// counted from the end of the log, so it includes unused earlier reservations.
     ///
     /// # Errors
-    /// [`LogError::Full`] if there is not enough space, not counting the space kept for commands. Nothing was changed.
+    /// [`LogError::Full`] if there is not enough space, not counting the space kept for commands.
+    /// Nothing was changed.
     pub fn reserve(&self, bytes: u64) -> Result<(), LogError> {
         let mut writer = self.writer();
         self.check_writable(&writer)?;
         let needed = bytes.saturating_add(SLACK_BYTES);
         let Some(first) = self.shared().next_index() else {
-            // The first index is not known yet. Raft appends its first entry without a reservation, before any batch.
+            // The first index is not known yet. Raft appends its first entry without a reservation,
+            // before any batch.
             return self.check_space(needed).map(drop);
         };
 
@@ -131,24 +173,40 @@ impl Log {
 
         let (end, missing) = {
             let state = segment.lock();
-            (state.end.pos, state.end.pos.saturating_add(needed).saturating_sub(state.allocated))
+            (
+                state.end.pos,
+                state
+                    .end
+                    .pos
+                    .saturating_add(needed)
+                    .saturating_sub(state.allocated),
+            )
         };
-        let room = if missing == 0 { 0 } else { self.check_space(missing)? };
+        let room = if missing == 0 {
+            0
+        } else {
+            self.check_space(missing)?
+        };
         allocate(&segment, end.saturating_add(needed), room)?;
         raise_limit(&segment, bytes);
         Ok(())
     }
 
-    /// Returns whether the active segment already has space for `bytes` bytes, so that [`Log::reserve`] is not needed. Does not block.
+    /// Returns whether the active segment already has space for `bytes` bytes, so that
+    /// [`Log::reserve`] is not needed. Does not block.
     #[must_use]
     pub fn has_reserved(&self, bytes: u64) -> bool {
-        let Some(active) = self.active().filter(|_| self.check_not_failed().is_ok()) else { return false };
+        let Some(active) = self.active().filter(|_| self.check_not_failed().is_ok()) else {
+            return false;
+        };
         let state = active.lock();
         let end = state.end.pos.saturating_add(bytes);
         end <= state.limit && end.saturating_add(SLACK_BYTES) <= state.allocated
     }
 
-    /// Reserves disk space for commands. Commands may use the space that is off limits to record batches, so that commands that free up space (advancing the log start offset, deleting a topic, changing configs) can be written on a full disk.
+    /// Reserves disk space for commands. Commands may use the space that is off limits to record
+    /// batches, so that commands that free up space (advancing the log start offset, deleting a
+    /// topic, changing configs) can be written on a full disk.
     ///
     /// # Errors
     /// [`LogError::Full`] if the space kept for commands is also used up. Nothing was changed.
@@ -157,24 +215,38 @@ impl Log {
         self.check_writable(&writer)?;
         let needed = bytes.saturating_add(SLACK_BYTES);
         let Some(first) = self.shared().next_index() else {
-            return if self.disk.space()?.free_bytes < needed { Err(LogError::Full) } else { Ok(()) };
+            return if self.disk.space()?.free_bytes < needed {
+                Err(LogError::Full)
+            } else {
+                Ok(())
+            };
         };
 
         let active = self.active();
         let granted = match active.as_ref().filter(|active| fits(active, bytes)) {
             Some(active) => {
                 let end = active.lock().end.pos;
-                // Limit preallocation, or the first few logs would consume all the space kept for commands.
-                allocate(active, end.saturating_add(needed), self.disk.space().map_or(0, space_for_batches))
+                // Limit preallocation, or the first few logs would consume all the space kept for
+                // commands.
+                allocate(
+                    active,
+                    end.saturating_add(needed),
+                    self.disk.space().map_or(0, space_for_batches),
+                )
             }
             None => self.roll_to(&mut writer, first, needed).map(drop),
         };
 
         match (granted, active) {
             (Err(LogError::Full), Some(active)) => {
-                // On a full disk, let the active segment exceed its size limit and write the command into its slack space.
+                // On a full disk, let the active segment exceed its size limit and write the
+                // command into its slack space.
                 let end = active.lock().end.pos;
-                allocate(&active, end.saturating_add(bytes).saturating_add(RAFT_BYTES), u64::MAX)?;
+                allocate(
+                    &active,
+                    end.saturating_add(bytes).saturating_add(RAFT_BYTES),
+                    u64::MAX,
+                )?;
                 raise_limit(&active, bytes);
                 Ok(())
             }
@@ -182,20 +254,29 @@ impl Log {
         }
     }
 
-    /// Returns the number of bytes that may be allocated for record batches, or an error if that is less than `bytes`.
+    /// Returns the number of bytes that may be allocated for record batches, or an error if that is
+    /// less than `bytes`.
     fn check_space(&self, bytes: u64) -> Result<u64, LogError> {
         let room = space_for_batches(self.disk.space()?);
-        if room < bytes { Err(LogError::Full) } else { Ok(room) }
+        if room < bytes {
+            Err(LogError::Full)
+        } else {
+            Ok(room)
+        }
     }
 
-    /// Returns whether the active segment should be rolled because of its age. This applies only to a segment whose batches have no timestamps, which is due `segment.ms` after the first call.
+    /// Returns whether the active segment should be rolled because of its age. This applies only to
+    /// a segment whose batches have no timestamps, which is due `segment.ms` after the first call.
     ///
-    /// Segments with timestamps are rolled by [`Log::append`], which relies on this method to load the segment's first timestamp. The first call after startup may therefore block briefly.
+    /// Segments with timestamps are rolled by [`Log::append`], which relies on this method to load
+    /// the segment's first timestamp. The first call after startup may therefore block briefly.
     ///
     /// # Errors
     /// If a disk operation fails.
     pub fn roll_due(&self, now: Timestamp) -> Result<bool, LogError> {
-        let Some(active) = self.active() else { return Ok(false) };
+        let Some(active) = self.active() else {
+            return Ok(false);
+        };
         let end = active.lock().end.offset;
         if end == active.name.first_offset || self.first_timestamp_of(&active)? != NO_TIMESTAMP {
             return Ok(false);
@@ -213,7 +294,9 @@ impl Log {
         let mut writer = self.writer();
         self.check_writable(&writer)?;
         let next = self.shared().next_index();
-        let (Some(first), Some(active)) = (next, self.active()) else { return Ok(()) };
+        let (Some(first), Some(active)) = (next, self.active()) else {
+            return Ok(());
+        };
         let (end, reserved) = {
             let state = active.lock();
             (state.end.pos, state.allocated.saturating_sub(state.end.pos))
@@ -236,31 +319,52 @@ impl Log {
         for entry in entries {
             let expected = next.unwrap_or(entry.id.index);
             if entry.id.index != expected {
-                return Err(LogError::Gap { expected, found: entry.id });
+                return Err(LogError::Gap {
+                    expected,
+                    found: entry.id,
+                });
             }
             if entry.id.term < last_term {
-                return Err(LogError::TermFalls { last: last_term, found: entry.id });
+                return Err(LogError::TermFalls {
+                    last: last_term,
+                    found: entry.id,
+                });
             }
             if entry.id.term > Term::MAX {
                 return Err(LogError::NotABatch(entry.id));
             }
 
             let one = StampedEntry::new(entry, offset).ok_or(LogError::NotABatch(entry.id))?;
-            let at = SegmentPoint { pos: 0, index: expected, offset };
-            offset = at.step(&one.header, u64::MAX).map_err(|_| LogError::OffsetsUsedUp)?.offset;
+            let at = SegmentPoint {
+                pos: 0,
+                index: expected,
+                offset,
+            };
+            offset = at
+                .step(&one.header, u64::MAX)
+                .map_err(|_| LogError::OffsetsUsedUp)?
+                .offset;
             (next, last_term) = (Some(expected.next()), entry.id.term);
             stamped.push(one);
         }
         Ok(stamped)
     }
 
-    /// Returns the segment to append `entry` to: the active segment if the entry fits, otherwise a new one.
-    fn segment_for(&self, writer: &mut Writer, entry: &StampedEntry) -> Result<Arc<Segment>, LogError> {
+    /// Returns the segment to append `entry` to: the active segment if the entry fits, otherwise a
+    /// new one.
+    fn segment_for(
+        &self,
+        writer: &mut Writer,
+        entry: &StampedEntry,
+    ) -> Result<Arc<Segment>, LogError> {
         let active = self.active();
         if let Some(active) = active.as_ref().filter(|active| fits(active, entry.size())) {
             let (since, reserved) = {
                 let state = active.lock();
-                (state.first_batch_time(), state.allocated.saturating_sub(state.end.pos))
+                (
+                    state.first_batch_time(),
+                    state.allocated.saturating_sub(state.end.pos),
+                )
             };
             if !exceeds_time_span(since, writer.config.span_ms(self.id, active.name), entry) {
                 return Ok(Arc::clone(active));
@@ -273,7 +377,8 @@ impl Log {
         }
 
         match (self.roll_to(writer, entry.id.index, entry.size()), active) {
-            // On a full disk, let the active segment exceed its size limit, because a failed append would shut down the Raft group.
+            // On a full disk, let the active segment exceed its size limit, because a failed append
+            // would shut down the Raft group.
             (Err(LogError::Full), Some(active)) => {
                 let end = active.lock().end.pos;
                 allocate(&active, end + entry.size(), u64::MAX).map(|()| active)
@@ -283,12 +388,21 @@ impl Log {
     }
 
     /// Starts a new segment at the end of the log, with space for `bytes` bytes.
-    fn roll_to(&self, writer: &mut Writer, first: RaftIndex, bytes: u64) -> Result<Arc<Segment>, LogError> {
+    fn roll_to(
+        &self,
+        writer: &mut Writer,
+        first: RaftIndex,
+        bytes: u64,
+    ) -> Result<Arc<Segment>, LogError> {
         let name = self.shared().next_name(first, writer.generation);
         let segment = self.create(writer, name, bytes)?;
         let sealed = {
             let mut shared = self.shared_mut();
-            let sealed = shared.segments.last().filter(|_| shared.has_active).cloned();
+            let sealed = shared
+                .segments
+                .last()
+                .filter(|_| shared.has_active)
+                .cloned();
             if let Some(sealed) = &sealed {
                 sealed.lock().sealed = true;
             }
@@ -297,7 +411,8 @@ impl Log {
         };
 
         if let Some(sealed) = sealed {
-            // Release the unused preallocated space. This is safe because no mapped view extends past the end of the data.
+            // Release the unused preallocated space. This is safe because no mapped view extends
+            // past the end of the data.
             let end = sealed.lock().end.pos;
             if let Err(error) = sealed.file.set_len(end) {
                 return Err(self.stop(error));
@@ -308,8 +423,14 @@ impl Log {
         Ok(segment)
     }
 
-    /// Creates a segment file and preallocates at least `bytes` bytes, or more if the disk has space.
-    pub(super) fn create(&self, writer: &mut Writer, name: SegmentName, bytes: u64) -> Result<Arc<Segment>, LogError> {
+    /// Creates a segment file and preallocates at least `bytes` bytes, or more if the disk has
+    /// space.
+    pub(super) fn create(
+        &self,
+        writer: &mut Writer,
+        name: SegmentName,
+        bytes: u64,
+    ) -> Result<Arc<Segment>, LogError> {
         let limit = writer.config.segment_bytes;
         let ahead = bytes.max(allocation_step(0).min(limit));
         let create = |space| {
@@ -322,8 +443,12 @@ impl Log {
         };
 
         if writer.last_durable_generation != name.generation {
-            // The first file of a generation supersedes older entries. If a power failure lost only this file, later files of the generation would appear to continue the superseded entries. Sync its directory entry before any later file is created.
-            self.disk.sync_dir(&self.dir).map_err(|error| self.stop(error))?;
+            // The first file of a generation supersedes older entries. If a power failure lost only
+            // this file, later files of the generation would appear to continue the superseded
+            // entries. Sync its directory entry before any later file is created.
+            self.disk
+                .sync_dir(&self.dir)
+                .map_err(|error| self.stop(error))?;
             writer.last_durable_generation = name.generation;
         }
         Ok(segment)
@@ -331,7 +456,10 @@ impl Log {
 
     fn write(&self, segment: &Segment, pos: u64, entries: &[StampedEntry]) -> Result<(), LogError> {
         let slices: Vec<IoSlice<'_>> = entries.iter().flat_map(StampedEntry::slices).collect();
-        segment.file.write_at(pos, &slices).map_err(|error| self.stop(error))
+        segment
+            .file
+            .write_at(pos, &slices)
+            .map_err(|error| self.stop(error))
     }
 
     /// Makes written entries visible to readers.
@@ -340,7 +468,11 @@ impl Log {
         let shared = &mut *guard;
         let mut state = segment.lock();
         shared.unflushed.push(entries);
-        if !shared.dirty.back().is_some_and(|last| Arc::ptr_eq(last, segment)) {
+        if !shared
+            .dirty
+            .back()
+            .is_some_and(|last| Arc::ptr_eq(last, segment))
+        {
             shared.dirty.push_back(Arc::clone(segment));
         }
         state.publish(entries, |entry, at, next| {
@@ -365,17 +497,20 @@ impl Log {
 }
 
 /// Returns how much of a disk's free space record batches may use.
-pub(crate) fn space_for_batches(space: Space) -> u64 {
+pub fn space_for_batches(space: Space) -> u64 {
     space.free_bytes.saturating_sub(kept_free(space))
 }
 
-/// Returns whether a disk counts as full: so little space is left for record batches that large ones are rejected and the others soon will be. `margin` multiplies the default threshold.
-pub(crate) fn is_disk_full(space: Space, margin: u64) -> bool {
+/// Returns whether a disk counts as full: so little space is left for record batches that large
+/// ones are rejected and the others soon will be. `margin` multiplies the default threshold.
+pub fn is_disk_full(space: Space, margin: u64) -> bool {
     space_for_batches(space) <= margin * kept_free(space) / 4
 }
 
-/// Returns whether a follower may write `bytes` bytes of coordinator records into the reserved free space. Such records may end transactions, but only the leader knows whether they do, so they must leave part of the reserve for commands.
-pub(crate) fn has_reserve_left(space: Space, bytes: u64) -> bool {
+/// Returns whether a follower may write `bytes` bytes of coordinator records into the reserved free
+/// space. Such records may end transactions, but only the leader knows whether they do, so they
+/// must leave part of the reserve for commands.
+pub fn has_reserve_left(space: Space, bytes: u64) -> bool {
     space.free_bytes.saturating_sub(bytes) > kept_free(space) / 4
 }
 
@@ -388,13 +523,17 @@ fn time_of(entry: &StampedEntry) -> Option<Timestamp> {
     Some(Timestamp(entry.header.max_timestamp)).filter(|time| *time > NO_TIMESTAMP)
 }
 
-/// Returns whether the batch's timestamp is more than `span_ms` after the segment's first timestamp (`since`), so that the batch starts a new segment.
+/// Returns whether the batch's timestamp is more than `span_ms` after the segment's first timestamp
+/// (`since`), so that the batch starts a new segment.
 fn exceeds_time_span(since: Option<Timestamp>, span_ms: i64, entry: &StampedEntry) -> bool {
-    let (Some(since), Some(time)) = (since, time_of(entry)) else { return false };
+    let (Some(since), Some(time)) = (since, time_of(entry)) else {
+        return false;
+    };
     time.0.saturating_sub(since.0) > span_ms
 }
 
-/// Returns whether an entry of `bytes` bytes fits within the segment's size limit. Any entry fits into an empty segment.
+/// Returns whether an entry of `bytes` bytes fits within the segment's size limit. Any entry fits
+/// into an empty segment.
 fn fits(segment: &Arc<Segment>, bytes: u64) -> bool {
     let state = segment.lock();
     state.end.pos == 0 || state.end.pos.saturating_add(bytes) <= state.limit
@@ -406,7 +545,8 @@ fn raise_limit(segment: &Segment, bytes: u64) {
     state.limit = state.limit.max(state.end.pos.saturating_add(bytes));
 }
 
-/// Allocates the segment file up to position `needed`, and preallocates further if `room` and the free disk space allow.
+/// Allocates the segment file up to position `needed`, and preallocates further if `room` and the
+/// free disk space allow.
 fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
     let (allocated, end, limit) = {
         let state = segment.lock();
@@ -416,7 +556,11 @@ fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
         return Ok(());
     }
 
-    let ahead = needed.max((end + allocation_step(end)).min(limit).min(allocated.saturating_add(room)));
+    let ahead = needed.max(
+        (end + allocation_step(end))
+            .min(limit)
+            .min(allocated.saturating_add(room)),
+    );
     let to = match segment.file.allocate(allocated, ahead - allocated) {
         Ok(()) => ahead,
         Err(_) if ahead > needed => {
@@ -429,7 +573,8 @@ fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Allocates [`SLACK_BYTES`] past the end of a log that is being opened or closed, or less if the disk is nearly full. Returns the end of the allocated space.
+/// Allocates [`SLACK_BYTES`] past the end of a log that is being opened or closed, or less if the
+/// disk is nearly full. Returns the end of the allocated space.
 pub(super) fn allocate_slack(file: &dyn DiskFile, end: u64) -> io::Result<u64> {
     let mut bytes = SLACK_BYTES;
     while bytes > 0 {
@@ -458,14 +603,16 @@ fn allocation_step(end: u64) -> u64 {
 mod tests {
     use std::thread;
 
-    use super::super::test_kit::{Kit, batch, entry, timed_batch};
-    use super::super::{LogConfig, LogError};
-    use crate::log::entry::EntryBody;
+    use crate::entry::EntryBody;
+    use crate::test_kit::{Kit, batch, entry, timed_batch};
+    use crate::{LogConfig, LogError};
 
     const SEGMENT_BYTES: u64 = 1 << 20;
 
     fn at_once(kit: &Kit, index: u64, batch: bytes::Bytes) -> bool {
-        let appended = kit.log.try_append(&[entry(1, index, EntryBody::Records(batch))]);
+        let appended = kit
+            .log
+            .try_append(&[entry(1, index, EntryBody::Records(batch))]);
         appended.is_some_and(|appended| appended.expect("the disk works").last.index.0 == index)
     }
 
@@ -479,13 +626,27 @@ mod tests {
         kit.log.reserve(500_100).expect("there is space");
         {
             let _makes_room = kit.log.writer();
-            let tried = thread::scope(|threads| threads.spawn(|| at_once(&kit, 2, batch(2, 1, 50))).join());
-            assert!(!tried.expect("try_append does not block"), "another thread holds the writer lock");
+            let tried =
+                thread::scope(|threads| threads.spawn(|| at_once(&kit, 2, batch(2, 1, 50))).join());
+            assert!(
+                !tried.expect("try_append does not block"),
+                "another thread holds the writer lock"
+            );
         }
         assert!(at_once(&kit, 2, batch(2, 1, 500_000)));
-        kit.log.reconfigure(LogConfig { segment_bytes: SEGMENT_BYTES, segment_ms: 1_000, segment_jitter_ms: 0 });
-        assert!(at_once(&kit, 3, timed_batch(3, 1, 50, 1_001_000)), "the timestamp is within segment.ms");
-        assert!(!at_once(&kit, 4, timed_batch(4, 1, 50, 1_001_001)), "the batch needs a new segment");
+        kit.log.reconfigure(LogConfig {
+            segment_bytes: SEGMENT_BYTES,
+            segment_ms: 1_000,
+            segment_jitter_ms: 0,
+        });
+        assert!(
+            at_once(&kit, 3, timed_batch(3, 1, 50, 1_001_000)),
+            "the timestamp is within segment.ms"
+        );
+        assert!(
+            !at_once(&kit, 4, timed_batch(4, 1, 50, 1_001_001)),
+            "the batch needs a new segment"
+        );
         assert_eq!(kit.log.state().last.map(|last| last.index.0), Some(3));
     }
 
@@ -500,8 +661,14 @@ mod tests {
                 kit.log.close();
             }
             let ops = kit.disk.ops();
-            assert!(matches!(kit.log.reserve(2 * SEGMENT_BYTES), Err(LogError::Closed)));
-            assert!(matches!(kit.log.reserve_command(2 * SEGMENT_BYTES), Err(LogError::Closed)));
+            assert!(matches!(
+                kit.log.reserve(2 * SEGMENT_BYTES),
+                Err(LogError::Closed)
+            ));
+            assert!(matches!(
+                kit.log.reserve_command(2 * SEGMENT_BYTES),
+                Err(LogError::Closed)
+            ));
             assert!(matches!(kit.log.roll(), Err(LogError::Closed)));
             assert_eq!(kit.disk.ops(), ops, "a closed log must not touch its files");
         }

@@ -1,9 +1,11 @@
-//! Runs background jobs on a log's files, such as deletions, without holding the writer lock. Jobs run one at a time until the log is closed.
+//! Runs background jobs on a log's files, such as deletions, without holding the writer lock. Jobs
+//! run one at a time until the log is closed.
 
 use std::sync::Arc;
 
-use crate::log::disk::{Disk, Lane};
-use crate::sync::{Mutex, order};
+use ottla_base::sync::{Mutex, order};
+
+use crate::disk::{Disk, Lane};
 
 /// Serializes a log's background jobs and cancels them when the log is closed.
 #[derive(Debug, Default)]
@@ -13,8 +15,13 @@ pub(super) struct BackgroundJobs {
 }
 
 impl BackgroundJobs {
-    /// Schedules a job. The job is skipped if the log is closed first, because files with the same names may then belong to another replica.
-    pub(super) fn schedule(self: &Arc<Self>, disk: &Arc<dyn Disk>, chore: impl FnOnce() + Send + 'static) {
+    /// Schedules a job. The job is skipped if the log is closed first, because files with the same
+    /// names may then belong to another replica.
+    pub(super) fn schedule(
+        self: &Arc<Self>,
+        disk: &Arc<dyn Disk>,
+        chore: impl FnOnce() + Send + 'static,
+    ) {
         let background = Arc::clone(self);
         let job = move || background.run_now(chore).unwrap_or_default();
         disk.offload(Lane::Background, Box::new(job));
@@ -27,13 +34,16 @@ impl BackgroundJobs {
     }
 
     /// Prevents further jobs from running. Blocks until the current job finishes.
-    pub(in crate::log) fn end(&self) {
+    pub(crate) fn end(&self) {
         *self.has_ended.lock() = true;
     }
 
     /// Like [`BackgroundJobs::end`], but returns `false` instead of blocking if a job is running.
     pub(super) fn try_end(&self) -> bool {
-        self.has_ended.try_lock().map(|mut has_ended| *has_ended = true).is_some()
+        self.has_ended
+            .try_lock()
+            .map(|mut has_ended| *has_ended = true)
+            .is_some()
     }
 }
 
@@ -41,12 +51,13 @@ impl BackgroundJobs {
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use ottla_base::ids::{LogId, Offset, RaftIndex, Term};
+
     use super::*;
-    use crate::ids::{LogId, Offset, RaftIndex, Term};
-    use crate::log::disk::mem_disk::MemDisk;
-    use crate::log::journal::Journal;
-    use crate::log::test_kit::{Kit, PARTITION, batch};
-    use crate::log::{Log, LogConfig, PreviousShutdown, directory};
+    use crate::disk::mem_disk::MemDisk;
+    use crate::journal::Journal;
+    use crate::test_kit::{Kit, PARTITION, batch};
+    use crate::{Log, LogConfig, PreviousShutdown, directory};
 
     #[test]
     fn a_log_that_has_ended_removes_no_file_of_the_one_that_comes_after_it() {
@@ -57,21 +68,43 @@ mod tests {
             old.append(1, batch(seed, 1, 3000));
         }
         old.flush();
-        old.log.purge(LogId { term: Term(1), index: RaftIndex(2) }).expect("in the log");
+        old.log
+            .purge(LogId {
+                term: Term(1),
+                index: RaftIndex(2),
+            })
+            .expect("in the log");
         assert_eq!(old.log.delete_before(Offset(3)).segments, 3);
         old.log.close();
-        // Remove the replica while its file deletions are still queued, then create a new replica in the same directory.
+        // Remove the replica while its file deletions are still queued, then create a new replica
+        // in the same directory.
         let is_gone = Arc::new(AtomicBool::new(false));
         let goes = Arc::clone(&is_gone);
-        old.journal.remove_group(PARTITION, Box::new(move |gone| goes.store(gone.is_ok(), Ordering::Relaxed)));
+        old.journal.remove_group(
+            PARTITION,
+            Box::new(move |gone| goes.store(gone.is_ok(), Ordering::Relaxed)),
+        );
         while !is_gone.load(Ordering::Relaxed) {
             assert!(old.disk.run_next(), "the journal is written");
         }
-        old.disk.remove_dir_all(&directory(PARTITION)).expect("it is there");
+        old.disk
+            .remove_dir_all(&directory(PARTITION))
+            .expect("it is there");
         let (on, journal) = (Arc::new(old.disk.clone()), Arc::clone(&old.journal));
-        let opened = Log::open(on, journal, PARTITION, LogConfig::default(), PreviousShutdown { clean: false });
+        let opened = Log::open(
+            on,
+            journal,
+            PARTITION,
+            LogConfig::default(),
+            PreviousShutdown { clean: false },
+        );
         let (log, recovered) = opened.expect("the disk works");
-        let new = Kit { disk: old.disk.clone(), journal: Arc::clone(&old.journal), log, recovered };
+        let new = Kit {
+            disk: old.disk.clone(),
+            journal: Arc::clone(&old.journal),
+            log,
+            recovered,
+        };
         new.append(1, batch(0, 1, 3000));
         let files = new.files("");
         assert!(new.disk.run_all() > 0, "jobs were queued");

@@ -1,11 +1,11 @@
 //! Checkpoints and flushed marks, which the journal stores for each log, and their encoding.
 
 use bytes::{BufMut, Bytes};
+use ottla_base::ids::{LogId, Offset, RaftIndex, Term};
 
-use super::codec::{Malformed, Reader, put_bytes, put_count};
-use super::epochs::{EpochStart, EpochTable};
-use super::name::SegmentName;
-use crate::ids::{LogId, Offset, RaftIndex, Term};
+use crate::codec::{Malformed, Reader, put_bytes, put_count};
+use crate::epochs::{EpochStart, EpochTable};
+use crate::name::SegmentName;
 
 /// A position in a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,8 @@ pub struct FilePosition {
     pub position: u64,
 }
 
-/// A boundary between two log entries. All entries up to and including `id` are stored before `place`.
+/// A boundary between two log entries. All entries up to and including `id` are stored before
+/// `place`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlushedPoint {
     /// The last entry before the boundary.
@@ -27,7 +28,9 @@ pub struct FlushedPoint {
     pub place: FilePosition,
 }
 
-/// A partition's state as of one log entry, without the records. Recovery reads the log from this entry onward. A checkpoint is also sent as a snapshot to a follower that needs entries that have been purged.
+/// A partition's state as of one log entry, without the records. Recovery reads the log from this
+/// entry onward. A checkpoint is also sent as a snapshot to a follower that needs entries that have
+/// been purged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The last entry that the state includes.
@@ -42,9 +45,11 @@ pub struct Checkpoint {
     pub epochs: Vec<EpochStart>,
     /// The serialized state machine as of entry `id`.
     pub machine: Bytes,
-    /// The file position of the next entry on this replica. `None` if the checkpoint was received from another replica, in which case the local log may end before it.
+    /// The file position of the next entry on this replica. `None` if the checkpoint was received
+    /// from another replica, in which case the local log may end before it.
     pub place: Option<FilePosition>,
-    /// Whether this is a roll checkpoint, taken at the last entry of a segment. Lagging followers are sent the last roll checkpoint at or below the log start offset.
+    /// Whether this is a roll checkpoint, taken at the last entry of a segment. Lagging followers
+    /// are sent the last roll checkpoint at or below the log start offset.
     pub roll: bool,
 }
 
@@ -62,15 +67,30 @@ impl FilePosition {
             first_offset: Offset(from.i64()?),
             generation: from.u32()?,
         };
-        Ok(Self { segment, position: from.u64()? })
+        Ok(Self {
+            segment,
+            position: from.u64()?,
+        })
     }
 }
 
 impl FlushedPoint {
-    /// Returns the first flushed mark of a log that is reset to start after checkpoint `at`, using files of the given generation.
+    /// Returns the first flushed mark of a log that is reset to start after checkpoint `at`, using
+    /// files of the given generation.
     pub(super) fn beginning(at: &Checkpoint, generation: u32) -> Self {
-        let segment = SegmentName { first_index: at.id.index.next(), first_offset: at.next_offset, generation };
-        Self { id: at.id, next_offset: at.next_offset, place: FilePosition { segment, position: 0 } }
+        let segment = SegmentName {
+            first_index: at.id.index.next(),
+            first_offset: at.next_offset,
+            generation,
+        };
+        Self {
+            id: at.id,
+            next_offset: at.next_offset,
+            place: FilePosition {
+                segment,
+                position: 0,
+            },
+        }
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -80,7 +100,11 @@ impl FlushedPoint {
     }
 
     pub(super) fn decode(from: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Self { id: decode_id(from)?, next_offset: Offset(from.i64()?), place: FilePosition::decode(from)? })
+        Ok(Self {
+            id: decode_id(from)?,
+            next_offset: Offset(from.i64()?),
+            place: FilePosition::decode(from)?,
+        })
     }
 }
 
@@ -110,7 +134,11 @@ impl Checkpoint {
         let next_offset = Offset(from.i64()?);
         let log_start = Offset(from.i64()?);
         let roll = decode_bool(from)?;
-        let place = if decode_bool(from)? { Some(FilePosition::decode(from)?) } else { None };
+        let place = if decode_bool(from)? {
+            Some(FilePosition::decode(from)?)
+        } else {
+            None
+        };
         let count = from.count(24)?;
         let mut epochs = Vec::with_capacity(count);
         for _ in 0..count {
@@ -122,11 +150,20 @@ impl Checkpoint {
         }
         let epochs = EpochTable::new(epochs).ok_or(Malformed)?.starts().to_vec();
         let (membership, machine) = (from.bytes()?, from.bytes()?);
-        Ok(Self { id, membership, next_offset, log_start, epochs, machine, place, roll })
+        Ok(Self {
+            id,
+            membership,
+            next_offset,
+            log_start,
+            epochs,
+            machine,
+            place,
+            roll,
+        })
     }
 
     /// Returns the approximate size of the checkpoint, both on disk and in memory.
-    pub(in crate::log) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let bytes = size_of::<Self>()
             + self.epochs.len() * size_of::<EpochStart>()
             + self.membership.len()
@@ -142,18 +179,27 @@ impl Checkpoint {
         out
     }
 
-    /// Decodes the output of [`Checkpoint::to_bytes`] from another replica. Clears `place`, which refers to the sender's files. Returns `None` if the input is malformed.
+    /// Decodes the output of [`Checkpoint::to_bytes`] from another replica. Clears `place`, which
+    /// refers to the sender's files. Returns `None` if the input is malformed.
     #[must_use]
     pub fn from_bytes(bytes: Bytes) -> Option<Self> {
         let mut from = Reader::new(bytes);
         let checkpoint = Self::decode(&mut from).ok().filter(|_| from.is_empty())?;
-        Some(Self { place: None, ..checkpoint })
+        Some(Self {
+            place: None,
+            ..checkpoint
+        })
     }
 
-    /// Returns the checkpoint's position in this replica's files, or `None` if it was received from another replica.
+    /// Returns the checkpoint's position in this replica's files, or `None` if it was received from
+    /// another replica.
     #[must_use]
     pub fn mark(&self) -> Option<FlushedPoint> {
-        self.place.map(|place| FlushedPoint { id: self.id, next_offset: self.next_offset, place })
+        self.place.map(|place| FlushedPoint {
+            id: self.id,
+            next_offset: self.next_offset,
+            place,
+        })
     }
 }
 
@@ -163,7 +209,10 @@ pub(super) fn encode_id(id: LogId, out: &mut Vec<u8>) {
 }
 
 pub(super) fn decode_id(from: &mut Reader) -> Result<LogId, Malformed> {
-    Ok(LogId { term: Term(from.u64()?), index: RaftIndex(from.u64()?) })
+    Ok(LogId {
+        term: Term(from.u64()?),
+        index: RaftIndex(from.u64()?),
+    })
 }
 
 fn decode_bool(from: &mut Reader) -> Result<bool, Malformed> {

@@ -1,4 +1,5 @@
-//! Reads and writes the fixed-width big-endian fields used in the journal, checkpoints and index files.
+//! Reads and writes the fixed-width big-endian fields used in the journal, checkpoints and index
+//! files.
 //!
 //! Corrupt input never causes a panic or an allocation larger than the input.
 
@@ -48,7 +49,7 @@ impl Reader {
     }
 
     /// Reads a byte string with a 32-bit length prefix.
-    pub(in crate::log) fn bytes(&mut self) -> Result<Bytes, Malformed> {
+    pub(crate) fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let len = usize::try_from(self.u32()?).map_err(|_| Malformed)?;
         if len > self.0.len() {
             return Err(Malformed);
@@ -56,17 +57,25 @@ impl Reader {
         Ok(self.0.split_to(len))
     }
 
-    /// Reads a 32-bit item count. Fails if the remaining input is too short for that many items of `item_bytes` bytes each.
+    /// Reads a 32-bit item count. Fails if the remaining input is too short for that many items of
+    /// `item_bytes` bytes each.
     pub(super) fn count(&mut self, item_bytes: usize) -> Result<usize, Malformed> {
         let count = usize::try_from(self.u32()?).map_err(|_| Malformed)?;
-        if count.checked_mul(item_bytes).is_none_or(|bytes| bytes > self.0.len()) {
+        if count
+            .checked_mul(item_bytes)
+            .is_none_or(|bytes| bytes > self.0.len())
+        {
             return Err(Malformed);
         }
         Ok(count)
     }
 
-    pub(in crate::log) fn end(&self) -> Result<(), Malformed> {
-        if self.is_empty() { Ok(()) } else { Err(Malformed) }
+    pub(crate) fn end(&self) -> Result<(), Malformed> {
+        if self.is_empty() {
+            Ok(())
+        } else {
+            Err(Malformed)
+        }
     }
 }
 

@@ -3,15 +3,17 @@
 use std::io;
 use std::sync::Arc;
 
-use super::cleaned::set::CleanedState;
-use super::error::{CorruptRange, LogError};
-use super::index::NO_TIMESTAMP;
-use super::partition_log::{Log, SegmentInfo};
-use super::segment::Segment;
-use crate::ids::{Offset, RaftIndex, Term, Timestamp};
+use ottla_base::ids::{Offset, RaftIndex, Term, Timestamp};
+
+use crate::cleaned::set::CleanedState;
+use crate::error::{CorruptRange, LogError};
+use crate::index::NO_TIMESTAMP;
+use crate::partition_log::{Log, SegmentInfo};
+use crate::segment::Segment;
 
 impl Log {
-    /// Returns the first offset that this replica still stores. Clients see the replicated log start offset instead.
+    /// Returns the first offset that this replica still stores. Clients see the replicated log
+    /// start offset instead.
     #[must_use]
     pub fn local_log_start_offset(&self) -> Offset {
         self.shared().first_offset()
@@ -30,19 +32,29 @@ impl Log {
         self.shared().segments.iter().map(info).collect()
     }
 
-    /// Returns the segments that consumers read from, oldest first. For the segment that contains the cleaned end offset, only the estimated size above that offset is reported.
+    /// Returns the segments that consumers read from, oldest first. For the segment that contains
+    /// the cleaned end offset, only the estimated size above that offset is reported.
     #[must_use]
     pub fn readable_segments(&self) -> Vec<SegmentInfo> {
         let shared = self.shared();
         let end = shared.cleaned.state.end;
         let seen = |it: SegmentInfo| match it.base_offset < end && end < it.next_offset {
-            true => SegmentInfo { size_bytes: it.bytes_in(end..it.next_offset), ..it },
+            true => SegmentInfo {
+                size_bytes: it.bytes_in(end..it.next_offset),
+                ..it
+            },
             false => it,
         };
-        shared.readable_from(Offset(0)).map(info).map(seen).collect()
+        shared
+            .readable_from(Offset(0))
+            .map(info)
+            .map(seen)
+            .collect()
     }
 
-    /// Returns whether all records in a segment are older than `than`. As in Kafka, the file's modification time is used for batches without a timestamp. May block to load or rebuild the index.
+    /// Returns whether all records in a segment are older than `than`. As in Kafka, the file's
+    /// modification time is used for batches without a timestamp. May block to load or rebuild the
+    /// index.
     ///
     /// # Errors
     /// If a disk operation fails.
@@ -52,14 +64,23 @@ impl Log {
         }
         if segment.size_bytes == 0 {
             // The segment's data is missing, so use the age of the next segment.
-            let next = self.segments().into_iter().find(|it| it.first_index == segment.next_index);
+            let next = self
+                .segments()
+                .into_iter()
+                .find(|it| it.first_index == segment.next_index);
             return next.map_or(Ok(false), |next| self.is_older(&next, than));
         }
 
         let is_it = |it: &&Arc<Segment>| {
-            it.name.first_index == segment.first_index && it.lock().end.offset == segment.next_offset
+            it.name.first_index == segment.first_index
+                && it.lock().end.offset == segment.next_offset
         };
-        let Some(found) = self.shared().readable_from(Offset(segment.next_offset.0 - 1)).next().filter(is_it).cloned()
+        let Some(found) = self
+            .shared()
+            .readable_from(Offset(segment.next_offset.0 - 1))
+            .next()
+            .filter(is_it)
+            .cloned()
         else {
             return Ok(false);
         };
@@ -71,8 +92,12 @@ impl Log {
         if newest >= than {
             return Ok(false);
         }
-        // If the file was last modified before `than`, all its records are older. Otherwise every batch must have a timestamp.
-        let is_old = self.disk.modified(&found.path())?.is_some_and(|modified| modified < than);
+        // If the file was last modified before `than`, all its records are older. Otherwise every
+        // batch must have a timestamp.
+        let is_old = self
+            .disk
+            .modified(&found.path())?
+            .is_some_and(|modified| modified < than);
         Ok(is_old || (newest != NO_TIMESTAMP && !found.has_untimed()?))
     }
 
@@ -111,15 +136,20 @@ impl Log {
     /// Returns the first index and base offset of the active segment, if there is one.
     #[must_use]
     pub fn active_start(&self) -> Option<(RaftIndex, Offset)> {
-        self.active().map(|active| (active.name.first_index, active.name.first_offset))
+        self.active()
+            .map(|active| (active.name.first_index, active.name.first_offset))
     }
 
     /// Returns the expected term of the entry at `index` in `segment`, if known.
     pub(super) fn term_in(&self, segment: &Segment, index: RaftIndex) -> Option<Term> {
-        segment.cleaned.as_ref().map_or_else(|| self.shared().epochs.term_at(index), |file| file.term_at(index))
+        segment.cleaned.as_ref().map_or_else(
+            || self.shared().epochs.term_at(index),
+            |file| file.term_at(index),
+        )
     }
 
-    /// Runs `read`, and retries if it fails while cleaned segments are being swapped, because the swap may have removed a file.
+    /// Runs `read`, and retries if it fails while cleaned segments are being swapped, because the
+    /// swap may have removed a file.
     pub(super) fn retry_on_swap<T, E>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
         loop {
             let swaps = self.cleaned().swaps;
@@ -150,7 +180,9 @@ fn bytes_of(segments: &[Arc<Segment>]) -> u64 {
 pub(super) fn corrupt_ranges_of(segments: &[Arc<Segment>]) -> Vec<CorruptRange> {
     let of = |segment: &Arc<Segment>| {
         let bad = segment.lock().corrupt_spans().to_vec();
-        bad.into_iter().map(|bad| segment.corrupt_range(bad)).collect::<Vec<_>>()
+        bad.into_iter()
+            .map(|bad| segment.corrupt_range(bad))
+            .collect::<Vec<_>>()
     };
     segments.iter().flat_map(of).collect()
 }

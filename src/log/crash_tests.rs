@@ -1,6 +1,10 @@
-//! A randomized crash test that takes one log through several process runs. Each run performs random operations, and most end with a crash at a random disk operation. Crashes are also injected during recovery. After each restart, the log is compared with a model of the submitted and acknowledged operations.
+//! A randomized crash test that takes one log through several process runs. Each run performs
+//! random operations, and most end with a crash at a random disk operation. Crashes are also
+//! injected during recovery. After each restart, the log is compared with a model of the submitted
+//! and acknowledged operations.
 //!
-//! `OTTLA_CRASH_SEEDS` sets the number of seeds to try, and `OTTLA_CRASH_SEED` selects a single seed.
+//! `OTTLA_CRASH_SEEDS` sets the number of seeds to try, and `OTTLA_CRASH_SEED` selects a single
+//! seed.
 
 mod files;
 mod model;
@@ -10,14 +14,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::disk::Disk;
-use super::disk::mem_disk::MemDisk;
-use super::journal::Journal;
-use super::name::LOG;
-use super::test_kit::PARTITION;
-use super::{Log, LogConfig, PreviousShutdown, directory};
 use model::Model;
 use work::ProcessRun;
+
+use crate::disk::Disk;
+use crate::disk::mem_disk::MemDisk;
+use crate::journal::Journal;
+use crate::name::LOG;
+use crate::test_kit::PARTITION;
+use crate::{Log, LogConfig, PreviousShutdown, directory};
 
 const SEEDS: u64 = 500;
 const RUNS: u64 = 5;
@@ -102,20 +107,38 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
         plant(&disk, bug, &recovering);
     }
     let trace = std::env::var_os("OTTLA_CRASH_SEED").is_some();
-    let config = LogConfig { segment_bytes, ..LogConfig::default() };
-    let mut run = Run { rng, model: Model::default(), config, clean: false, recovering, trace };
+    let config = LogConfig {
+        segment_bytes,
+        ..LogConfig::default()
+    };
+    let mut run = Run {
+        rng,
+        model: Model::default(),
+        config,
+        clean: false,
+        recovering,
+        trace,
+    };
     run.run_processes(disk)
 }
 
 impl Run {
     fn run_processes(&mut self, mut disk: MemDisk) -> Result<(), String> {
         for life in 0..RUNS {
-            let Some((journal, log)) = self.open(&mut disk)? else { continue };
+            let Some((journal, log)) = self.open(&mut disk)? else {
+                continue;
+            };
             let end = End::draw(&mut self.rng);
             self.say(|| format!("run {life} at {:?} ends with {end:?}", log.state()));
             end.arm(&disk);
-            let mut life =
-                ProcessRun { disk: &disk, journal, log, model: &mut self.model, rng: &mut self.rng, trace: self.trace };
+            let mut life = ProcessRun {
+                disk: &disk,
+                journal,
+                log,
+                model: &mut self.model,
+                rng: &mut self.rng,
+                trace: self.trace,
+            };
             self.clean = life.work(end == End::Stop)?;
             drop(life);
             disk = end.restart(&disk);
@@ -123,7 +146,8 @@ impl Run {
         self.open(&mut disk).map(drop)
     }
 
-    /// Opens the log and compares it with the model. Retries if an injected crash interrupts the recovery.
+    /// Opens the log and compares it with the model. Retries if an injected crash interrupts the
+    /// recovery.
     fn open(&mut self, disk: &mut MemDisk) -> Result<Option<(Arc<Journal>, Log)>, String> {
         for attempt in 0..4 {
             let end = match self.rng.below(10) {
@@ -160,7 +184,12 @@ impl Run {
         let opened = Log::open(shared, Arc::clone(&journal), PARTITION, self.config, how);
         self.recovering.store(false, Ordering::Relaxed);
         let (log, recovered) = opened.map_err(|error| error.to_string())?;
-        self.say(|| format!("found {before:?}, recovered {:?} with {recovered:?}", log.state()));
+        self.say(|| {
+            format!(
+                "found {before:?}, recovered {:?} with {recovered:?}",
+                log.state()
+            )
+        });
         self.model.check(&log, &recovered)?;
         files::check(&before, disk, &log, &recovered, self.model.now.origin)?;
         self.clean = false;
@@ -180,15 +209,23 @@ fn plant(disk: &MemDisk, bug: Bug, recovering: &Arc<AtomicBool>) {
         Bug::SyncIsNoop => disk.set_sync_is_noop(true),
         Bug::DirSyncIsNoop => disk.set_dir_sync_is_noop(true),
         Bug::OnlyNewestFileSynced => disk.skip_syncs(move |disk, path| {
-            let Some(name) = path.strip_prefix(&format!("{dir}/")).filter(|name| name.ends_with(LOG)) else {
+            let Some(name) = path
+                .strip_prefix(&format!("{dir}/"))
+                .filter(|name| name.ends_with(LOG))
+            else {
                 return false;
             };
             let names = disk.list(&dir).unwrap_or_default();
-            names.iter().rfind(|entry| entry.name.ends_with(LOG)).is_some_and(|newest| newest.name != name)
+            names
+                .iter()
+                .rfind(|entry| entry.name.ends_with(LOG))
+                .is_some_and(|newest| newest.name != name)
         }),
         Bug::RecoveredTailNotSynced => {
             let recovering = Arc::clone(recovering);
-            disk.skip_syncs(move |_, path| recovering.load(Ordering::Relaxed) && path.starts_with(&dir));
+            disk.skip_syncs(move |_, path| {
+                recovering.load(Ordering::Relaxed) && path.starts_with(&dir)
+            });
         }
     }
 }
@@ -197,12 +234,19 @@ fn caught(seed: u64, bug: Option<Bug>) -> Option<String> {
     match catch_unwind(AssertUnwindSafe(|| run(seed, bug))) {
         Ok(Ok(())) => None,
         Ok(Err(why)) => Some(why),
-        Err(panic) => Some(panic.downcast_ref::<String>().cloned().unwrap_or_else(|| "a panic".to_owned())),
+        Err(panic) => Some(
+            panic
+                .downcast_ref::<String>()
+                .cloned()
+                .unwrap_or_else(|| "a panic".to_owned()),
+        ),
     }
 }
 
 fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().and_then(|text| text.parse().ok())
+    std::env::var(variable)
+        .ok()
+        .and_then(|text| text.parse().ok())
 }
 
 #[test]
@@ -220,7 +264,12 @@ fn whatever_crashes_when_a_log_is_found_to_be_what_it_said() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    for bug in [Bug::SyncIsNoop, Bug::DirSyncIsNoop, Bug::OnlyNewestFileSynced, Bug::RecoveredTailNotSynced] {
+    for bug in [
+        Bug::SyncIsNoop,
+        Bug::DirSyncIsNoop,
+        Bug::OnlyNewestFileSynced,
+        Bug::RecoveredTailNotSynced,
+    ] {
         let seed = (0..SEEDS).find(|seed| caught(*seed, Some(bug)).is_some());
         let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not caught"));
         println!("{bug:?}: caught at seed {seed}");

@@ -1,23 +1,31 @@
 //! The on-disk format of log entries. A segment file is a sequence of entries.
 //!
-//! An entry is either a Kafka v2 record batch, exactly as a client fetches it, or a Raft-internal entry. An internal entry uses the same 61-byte header and the same CRC as a batch. It has magic 0x7F, no records, a last offset delta of -1, the log's next offset as its base offset, its kind in `attributes`, and its body after the header.
+//! An entry is either a Kafka v2 record batch, exactly as a client fetches it, or a Raft-internal
+//! entry. An internal entry uses the same 61-byte header and the same CRC as a batch. It has magic
+//! 0x7F, no records, a last offset delta of -1, the log's next offset as its base offset, its kind
+//! in `attributes`, and its body after the header.
 //!
-//! The only internal entries that consume offsets are the placeholders that a repair writes for lost entries, so that later entries keep their offsets. The partition leader epoch field holds the Raft term. The Raft index is not stored in the entry; it is derived by counting entries.
+//! The only internal entries that consume offsets are the placeholders that a repair writes for
+//! lost entries, so that later entries keep their offsets. The partition leader epoch field holds
+//! the Raft term. The Raft index is not stored in the entry; it is derived by counting entries.
 //!
-//! The CRC does not cover the base offset, length, epoch and magic, so these fields are validated against the previous entry.
+//! The CRC does not cover the base offset, length, epoch and magic, so these fields are validated
+//! against the previous entry.
 
 use std::io::IoSlice;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, RaftIndex, Term};
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, MAGIC, crc_matches, crc32c};
 
-use super::name::SegmentName;
-use crate::ids::{LogId, Offset, RaftIndex, Term};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, MAGIC, crc_matches, crc32c};
+use crate::name::SegmentName;
 
-/// The magic byte of Raft-internal entries. Produce rejects batches with this magic, and Fetch skips such entries.
+/// The magic byte of Raft-internal entries. Produce rejects batches with this magic, and Fetch
+/// skips such entries.
 pub const RAFT_MAGIC: i8 = 0x7f;
 
-/// The length of the batch header prefix that the log rewrites on append: base offset, length and leader epoch.
+/// The length of the batch header prefix that the log rewrites on append: base offset, length and
+/// leader epoch.
 pub(super) const STAMP_BYTES: usize = 16;
 /// The first byte that the CRC covers.
 const CRC_FROM: usize = 21;
@@ -52,7 +60,8 @@ impl RaftEntryKind {
 /// The payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EntryBody {
-    /// One complete v2 record batch. The log overwrites its base offset and leader epoch when storing it.
+    /// One complete v2 record batch. The log overwrites its base offset and leader epoch when
+    /// storing it.
     Records(Bytes),
     /// A Raft-internal entry.
     Raft {
@@ -103,7 +112,8 @@ pub struct EntrySummary {
     pub size_bytes: u32,
     /// The kind and payload, if this is a Raft-internal entry.
     pub raft_body: Option<(RaftEntryKind, Bytes)>,
-    /// Whether the entry is the first in its segment. If so, the state before it should be saved as a roll checkpoint.
+    /// Whether the entry is the first in its segment. If so, the state before it should be saved as
+    /// a roll checkpoint.
     pub starts_segment: bool,
 }
 
@@ -138,7 +148,8 @@ pub enum EntryFault {
     Missing,
 }
 
-/// A boundary between two entries of a segment: the file position, Raft index and offset at which the next entry starts.
+/// A boundary between two entries of a segment: the file position, Raft index and offset at which
+/// the next entry starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SegmentPoint {
     pub(super) pos: u64,
@@ -148,15 +159,22 @@ pub(super) struct SegmentPoint {
 
 impl SegmentPoint {
     pub(super) fn start_of(name: SegmentName) -> Self {
-        Self { pos: 0, index: name.first_index, offset: name.first_offset }
+        Self {
+            pos: 0,
+            index: name.first_index,
+            offset: name.first_offset,
+        }
     }
 
-    /// Returns the boundary after the entry with this header. Fails if the header is not valid at this boundary, or if the entry ends past `limit`.
+    /// Returns the boundary after the entry with this header. Fails if the header is not valid at
+    /// this boundary, or if the entry ends past `limit`.
     pub(super) fn step(&self, header: &BatchHeader, limit: u64) -> Result<Self, EntryFault> {
         let well_formed = match header.magic {
             MAGIC => header.last_offset_delta >= 0,
             RAFT_MAGIC => match RaftEntryKind::from_attributes(header.attributes) {
-                Some(RaftEntryKind::Lost) => header.last_offset_delta >= -1 && header.record_count == 0,
+                Some(RaftEntryKind::Lost) => {
+                    header.last_offset_delta >= -1 && header.record_count == 0
+                }
                 Some(_) => header.last_offset_delta == -1 && header.record_count == 0,
                 None => false,
             },
@@ -167,7 +185,10 @@ impl SegmentPoint {
         }
 
         if header.base_offset != self.offset.0 {
-            return Err(EntryFault::BaseOffset { expected: self.offset, found: Offset(header.base_offset) });
+            return Err(EntryFault::BaseOffset {
+                expected: self.offset,
+                found: Offset(header.base_offset),
+            });
         }
         if header.leader_epoch < 0 {
             return Err(EntryFault::Epoch(header.leader_epoch));
@@ -177,20 +198,29 @@ impl SegmentPoint {
         if pos > limit {
             return Err(EntryFault::Length);
         }
-        let offset = header.base_offset.checked_add(i64::from(header.last_offset_delta) + 1).ok_or(EntryFault::Header)?;
-        Ok(Self { pos, index: self.index.next(), offset: Offset(offset) })
+        let offset = header
+            .base_offset
+            .checked_add(i64::from(header.last_offset_delta) + 1)
+            .ok_or(EntryFault::Header)?;
+        Ok(Self {
+            pos,
+            index: self.index.next(),
+            offset: Offset(offset),
+        })
     }
 }
 
-/// Returns whether the header may belong to an entry kind from a newer version. The caller confirms this with the CRC, because new kinds keep the same entry format.
+/// Returns whether the header may belong to an entry kind from a newer version. The caller confirms
+/// this with the CRC, because new kinds keep the same entry format.
 pub(super) const fn may_be_newer(header: &BatchHeader) -> bool {
     header.magic == RAFT_MAGIC && RaftEntryKind::from_attributes(header.attributes).is_none()
 }
 
-/// An entry that is ready to be written: a small header prefix with the assigned offset and epoch, followed by the caller's bytes.
+/// An entry that is ready to be written: a small header prefix with the assigned offset and epoch,
+/// followed by the caller's bytes.
 pub(super) struct StampedEntry {
     pub(super) id: LogId,
-    pub(in crate::log) header: BatchHeader,
+    pub(crate) header: BatchHeader,
     prefix: [u8; HEADER_BYTES],
     prefix_len: usize,
     rest: Bytes,
@@ -198,12 +228,16 @@ pub(super) struct StampedEntry {
 }
 
 impl StampedEntry {
-    /// Assigns the base offset and leader epoch to an entry. Returns `None` if the entry is not exactly one complete v2 batch, or is too large.
+    /// Assigns the base offset and leader epoch to an entry. Returns `None` if the entry is not
+    /// exactly one complete v2 batch, or is too large.
     pub(super) fn new(entry: &NewEntry, base_offset: Offset) -> Option<Self> {
         match &entry.body {
             EntryBody::Records(batch) => {
                 let mut header = BatchHeader::parse(batch).ok()?;
-                if header.magic != MAGIC || header.last_offset_delta < 0 || header.size_bytes() != batch.len() {
+                if header.magic != MAGIC
+                    || header.last_offset_delta < 0
+                    || header.size_bytes() != batch.len()
+                {
                     return None;
                 }
                 header.base_offset = base_offset.0;
@@ -242,7 +276,10 @@ impl StampedEntry {
     }
 
     pub(super) fn slices(&self) -> [IoSlice<'_>; 2] {
-        [IoSlice::new(&self.prefix[..self.prefix_len]), IoSlice::new(&self.rest)]
+        [
+            IoSlice::new(&self.prefix[..self.prefix_len]),
+            IoSlice::new(&self.rest),
+        ]
     }
 }
 
@@ -251,7 +288,7 @@ pub(super) const MIN_ENTRY_BYTES: u64 = HEADER_BYTES as u64;
 
 /// A placeholder for a lost entry: a header followed by zeros.
 pub(super) struct LostEntry {
-    pub(in crate::log) header: [u8; HEADER_BYTES],
+    pub(crate) header: [u8; HEADER_BYTES],
     pub(super) body_bytes: u64,
 }
 
@@ -263,27 +300,41 @@ impl LostEntry {
     pub(super) fn new(id: LogId, base_offset: Offset, offsets: i64, body_bytes: u64) -> Self {
         static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
         let body = usize::try_from(body_bytes).expect("the caller splits oversized bodies");
-        let mut header =
-            internal_header(id, base_offset, RaftEntryKind::Lost, body).expect("the caller splits oversized bodies");
-        header.last_offset_delta = i32::try_from(offsets - 1).expect("the caller splits oversized offset ranges");
+        let mut header = internal_header(id, base_offset, RaftEntryKind::Lost, body)
+            .expect("the caller splits oversized bodies");
+        header.last_offset_delta =
+            i32::try_from(offsets - 1).expect("the caller splits oversized offset ranges");
 
         let encoded = header.encode();
         let mut parts = vec![&encoded[CRC_FROM..]];
         parts.extend(std::iter::repeat_n(&ZEROS[..], body / ZEROS.len()));
         parts.push(&ZEROS[..body % ZEROS.len()]);
         header.crc = crc32c(&parts);
-        Self { header: header.encode(), body_bytes }
+        Self {
+            header: header.encode(),
+            body_bytes,
+        }
     }
 }
 
-fn raft_header(id: LogId, base_offset: Offset, kind: RaftEntryKind, body: &[u8]) -> Option<BatchHeader> {
+fn raft_header(
+    id: LogId,
+    base_offset: Offset,
+    kind: RaftEntryKind,
+    body: &[u8],
+) -> Option<BatchHeader> {
     let mut header = internal_header(id, base_offset, kind, body.len())?;
     header.crc = crc32c(&[&header.encode()[CRC_FROM..], body]);
     Some(header)
 }
 
 /// Builds the header of a Raft-internal entry, leaving the CRC unset.
-fn internal_header(id: LogId, base_offset: Offset, kind: RaftEntryKind, body_bytes: usize) -> Option<BatchHeader> {
+fn internal_header(
+    id: LogId,
+    base_offset: Offset,
+    kind: RaftEntryKind,
+    body_bytes: usize,
+) -> Option<BatchHeader> {
     Some(BatchHeader {
         base_offset: base_offset.0,
         batch_length: i32::try_from(HEADER_BYTES - 12 + body_bytes).ok()?,
@@ -311,7 +362,7 @@ pub(super) fn size_of(header: &BatchHeader) -> u64 {
     u64::try_from(header.size_bytes()).expect("a usize fits in u64")
 }
 
-/// Returns the term of a header that [`Point::step`] has validated.
+/// Returns the term of a header that [`SegmentPoint::step`] has validated.
 pub(super) fn term_of(header: &BatchHeader) -> Term {
     Term(u64::try_from(header.leader_epoch).expect("a validated leader epoch is not negative"))
 }
@@ -324,7 +375,10 @@ pub(super) fn is_intact(entry: &[u8]) -> bool {
 /// Extracts the payload from the bytes of an entry.
 pub(super) fn body_of(header: &BatchHeader, entry: Bytes) -> EntryBody {
     match kind_of(header) {
-        Some(kind) => EntryBody::Raft { kind, body: entry.slice(HEADER_BYTES..) },
+        Some(kind) => EntryBody::Raft {
+            kind,
+            body: entry.slice(HEADER_BYTES..),
+        },
         None => EntryBody::Records(entry),
     }
 }

@@ -1,10 +1,12 @@
 //! A log's epoch table, which records where each term starts (Kafka's leader epoch cache).
 //!
-//! A term is added with its first entry (the new leader's blank entry) and removed when that entry is truncated. Terms and indexes are strictly increasing, and start offsets never decrease. `OffsetForLeaderEpoch` requests are served from this table (KIP-101).
+//! A term is added with its first entry (the new leader's blank entry) and removed when that entry
+//! is truncated. Terms and indexes are strictly increasing, and start offsets never decrease.
+//! `OffsetForLeaderEpoch` requests are served from this table (KIP-101).
 
 use std::ops::RangeInclusive;
 
-use crate::ids::{LogId, Offset, RaftIndex, Term};
+use ottla_base::ids::{LogId, Offset, RaftIndex, Term};
 
 /// The start of a term in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,11 +24,14 @@ pub struct EpochStart {
 pub struct EpochTable(Vec<EpochStart>);
 
 impl EpochTable {
-    /// Creates a table from the term starts stored in a checkpoint. Returns `None` if they are not in increasing order.
+    /// Creates a table from the term starts stored in a checkpoint. Returns `None` if they are not
+    /// in increasing order.
     #[must_use]
     pub fn new(starts: Vec<EpochStart>) -> Option<Self> {
         let rises = |pair: &[EpochStart]| {
-            pair[0].term < pair[1].term && pair[0].index < pair[1].index && pair[0].offset <= pair[1].offset
+            pair[0].term < pair[1].term
+                && pair[0].index < pair[1].index
+                && pair[0].offset <= pair[1].offset
         };
         starts.windows(2).all(rises).then_some(Self(starts))
     }
@@ -45,10 +50,21 @@ impl EpochTable {
         match self.0.last() {
             Some(last) if last.term == id.term => {}
             Some(last) => {
-                assert!(last.term < id.term && last.index < id.index, "the terms and indexes of a log must increase");
-                self.0.push(EpochStart { term: id.term, index: id.index, offset: base_offset });
+                assert!(
+                    last.term < id.term && last.index < id.index,
+                    "the terms and indexes of a log must increase"
+                );
+                self.0.push(EpochStart {
+                    term: id.term,
+                    index: id.index,
+                    offset: base_offset,
+                });
             }
-            None => self.0.push(EpochStart { term: id.term, index: id.index, offset: base_offset }),
+            None => self.0.push(EpochStart {
+                term: id.term,
+                index: id.index,
+                offset: base_offset,
+            }),
         }
     }
 
@@ -71,7 +87,14 @@ impl EpochTable {
             is_other && (start.term < id.term) == (start.index < id.index)
         });
         let at = starts.partition_point(|start| start.index < id.index);
-        starts.insert(at, EpochStart { term: id.term, index: id.index, offset: base_offset });
+        starts.insert(
+            at,
+            EpochStart {
+                term: id.term,
+                index: id.index,
+                offset: base_offset,
+            },
+        );
         if let Some(corrected) = Self::new(starts) {
             *self = corrected;
         }
@@ -82,16 +105,24 @@ impl EpochTable {
         self.0.retain(|start| start.index < index);
     }
 
-    /// Removes the terms that end before the entry at `index`. This works by index, because a term without records shares its start offset with the next term.
+    /// Removes the terms that end before the entry at `index`. This works by index, because a term
+    /// without records shares its start offset with the next term.
     pub fn forget_before(&mut self, index: RaftIndex) {
-        let keep = self.0.partition_point(|start| start.index <= index).saturating_sub(1);
+        let keep = self
+            .0
+            .partition_point(|start| start.index <= index)
+            .saturating_sub(1);
         self.0.drain(..keep);
     }
 
     /// Returns the table as it was when `index` was the last entry.
     #[must_use]
     pub fn upto(&self, index: RaftIndex) -> Vec<EpochStart> {
-        self.0.iter().copied().take_while(|start| start.index <= index).collect()
+        self.0
+            .iter()
+            .copied()
+            .take_while(|start| start.index <= index)
+            .collect()
     }
 
     /// Returns the term of the entry at `index`, or `None` if the table starts later.
@@ -101,13 +132,22 @@ impl EpochTable {
         after.checked_sub(1).map(|at| self.0[at].term)
     }
 
-    /// Returns the id of the last entry of each term within `range`, oldest first. Returns `None` if the table starts after the start of the range.
+    /// Returns the id of the last entry of each term within `range`, oldest first. Returns `None`
+    /// if the table starts after the start of the range.
     #[must_use]
     pub fn last_ids(&self, range: RangeInclusive<RaftIndex>) -> Option<Vec<LogId>> {
         let (first, last) = range.into_inner();
         self.term_at(first)?;
-        let ends = self.0.iter().skip(1).map(|next| RaftIndex(next.index.0 - 1)).chain([last]);
-        let ids = self.0.iter().zip(ends).map(|(start, end)| LogId { term: start.term, index: end.min(last) });
+        let ends = self
+            .0
+            .iter()
+            .skip(1)
+            .map(|next| RaftIndex(next.index.0 - 1))
+            .chain([last]);
+        let ids = self.0.iter().zip(ends).map(|(start, end)| LogId {
+            term: start.term,
+            index: end.min(last),
+        });
         let begun = self.0.partition_point(|start| start.index <= last);
         Some(ids.take(begun).filter(|id| id.index >= first).collect())
     }
@@ -121,10 +161,16 @@ impl EpochTable {
 
     /// Returns the first index of the term that contains `offset`, or 0 if the table starts later.
     pub(super) fn start_of(&self, offset: Offset) -> RaftIndex {
-        self.0.iter().rev().find(|start| start.offset <= offset).map_or(RaftIndex(0), |start| start.index)
+        self.0
+            .iter()
+            .rev()
+            .find(|start| start.offset <= offset)
+            .map_or(RaftIndex(0), |start| start.index)
     }
 
-    /// Returns the largest known term that is at most `term`, and that term's end offset. If all known terms are higher, returns `term` itself and the first known offset. Returns `None` if `term` is higher than all known terms.
+    /// Returns the largest known term that is at most `term`, and that term's end offset. If all
+    /// known terms are higher, returns `term` itself and the first known offset. Returns `None` if
+    /// `term` is higher than all known terms.
     #[must_use]
     pub fn end_offset_for(&self, term: Term, next_offset: Offset) -> Option<(Term, Offset)> {
         let last = self.0.last()?;
@@ -147,24 +193,49 @@ mod tests {
     use super::*;
 
     fn start(term: u64, index: u64, offset: i64) -> EpochStart {
-        EpochStart { term: Term(term), index: RaftIndex(index), offset: Offset(offset) }
+        EpochStart {
+            term: Term(term),
+            index: RaftIndex(index),
+            offset: Offset(offset),
+        }
     }
 
     fn table() -> EpochTable {
-        EpochTable::new(vec![start(1, 0, 0), start(3, 5, 10), start(4, 9, 10), start(7, 12, 30)]).expect("rises")
+        EpochTable::new(vec![
+            start(1, 0, 0),
+            start(3, 5, 10),
+            start(4, 9, 10),
+            start(7, 12, 30),
+        ])
+        .expect("rises")
     }
 
     #[test]
     fn an_epoch_ends_where_the_next_one_begins() {
-        let end = |term| table().end_offset_for(Term(term), Offset(44)).map(|(term, offset)| (term.0, offset.0));
+        let end = |term| {
+            table()
+                .end_offset_for(Term(term), Offset(44))
+                .map(|(term, offset)| (term.0, offset.0))
+        };
         assert_eq!(end(1), Some((1, 10)));
-        assert_eq!(end(2), Some((1, 10)), "a term without entries resolves to the previous term");
+        assert_eq!(
+            end(2),
+            Some((1, 10)),
+            "a term without entries resolves to the previous term"
+        );
         assert_eq!(end(3), Some((3, 10)), "a term without records is empty");
         assert_eq!(end(6), Some((4, 30)));
         assert_eq!(end(7), Some((7, 44)));
         assert_eq!(end(8), None);
-        assert_eq!(end(0), Some((0, 0)), "a term older than all known terms ends at the first known offset");
-        assert_eq!(EpochTable::default().end_offset_for(Term(1), Offset(0)), None);
+        assert_eq!(
+            end(0),
+            Some((0, 0)),
+            "a term older than all known terms ends at the first known offset"
+        );
+        assert_eq!(
+            EpochTable::default().end_offset_for(Term(1), Offset(0)),
+            None
+        );
     }
 
     #[test]
@@ -174,8 +245,20 @@ mod tests {
         assert_eq!(table.term_at_offset(Offset(29)), Some(Term(4)));
         table.truncate_from(RaftIndex(9));
         assert_eq!(table.term_at(RaftIndex(11)), Some(Term(3)));
-        table.observe(LogId { term: Term(9), index: RaftIndex(9) }, Offset(20));
-        table.observe(LogId { term: Term(9), index: RaftIndex(10) }, Offset(20));
+        table.observe(
+            LogId {
+                term: Term(9),
+                index: RaftIndex(9),
+            },
+            Offset(20),
+        );
+        table.observe(
+            LogId {
+                term: Term(9),
+                index: RaftIndex(10),
+            },
+            Offset(20),
+        );
         assert_eq!(table.starts().last(), Some(&start(9, 9, 20)));
         table.forget_before(RaftIndex(8));
         assert_eq!(table.starts(), [start(3, 5, 10), start(9, 9, 20)]);
@@ -186,14 +269,47 @@ mod tests {
     fn what_an_entry_turns_out_to_be_takes_the_place_of_what_was_guessed() {
         // Term 3 was guessed to start at index 10, but actually starts one entry later.
         let mut table = EpochTable::new(vec![start(1, 0, 0), start(3, 10, 50)]).unwrap();
-        table.correct(LogId { term: Term(2), index: RaftIndex(10) }, Offset(50));
-        table.correct(LogId { term: Term(3), index: RaftIndex(11) }, Offset(51));
-        assert_eq!(table.starts(), [start(1, 0, 0), start(2, 10, 50), start(3, 11, 51)]);
+        table.correct(
+            LogId {
+                term: Term(2),
+                index: RaftIndex(10),
+            },
+            Offset(50),
+        );
+        table.correct(
+            LogId {
+                term: Term(3),
+                index: RaftIndex(11),
+            },
+            Offset(51),
+        );
+        assert_eq!(
+            table.starts(),
+            [start(1, 0, 0), start(2, 10, 50), start(3, 11, 51)]
+        );
         // Term 2 starts before its first readable entry.
-        table.correct(LogId { term: Term(2), index: RaftIndex(8) }, Offset(40));
-        assert_eq!(table.starts(), [start(1, 0, 0), start(2, 8, 40), start(3, 11, 51)]);
-        table.correct(LogId { term: Term(2), index: RaftIndex(9) }, Offset(45));
-        assert_eq!(table.starts(), [start(1, 0, 0), start(2, 8, 40), start(3, 11, 51)]);
+        table.correct(
+            LogId {
+                term: Term(2),
+                index: RaftIndex(8),
+            },
+            Offset(40),
+        );
+        assert_eq!(
+            table.starts(),
+            [start(1, 0, 0), start(2, 8, 40), start(3, 11, 51)]
+        );
+        table.correct(
+            LogId {
+                term: Term(2),
+                index: RaftIndex(9),
+            },
+            Offset(45),
+        );
+        assert_eq!(
+            table.starts(),
+            [start(1, 0, 0), start(2, 8, 40), start(3, 11, 51)]
+        );
     }
 
     #[test]
@@ -204,8 +320,12 @@ mod tests {
 
     #[test]
     fn the_last_entry_of_each_term_is_known_without_reading() {
-        let table = EpochTable::new(vec![start(1, 0, 0), start(4, 5, 10), start(9, 6, 20)]).unwrap();
-        let id = |term, index| LogId { term: Term(term), index: RaftIndex(index) };
+        let table =
+            EpochTable::new(vec![start(1, 0, 0), start(4, 5, 10), start(9, 6, 20)]).unwrap();
+        let id = |term, index| LogId {
+            term: Term(term),
+            index: RaftIndex(index),
+        };
         let ids = |first, last| table.last_ids(RaftIndex(first)..=RaftIndex(last)).unwrap();
         assert_eq!(ids(0, 8), [id(1, 4), id(4, 5), id(9, 8)]);
         assert_eq!(ids(3, 3), [id(1, 3)]);

@@ -3,11 +3,13 @@
 use std::io;
 use std::ops::Range;
 
-use super::entry::EntryFault;
-use super::name::SegmentName;
-use crate::ids::{LogId, Offset, RaftIndex, Term};
+use ottla_base::ids::{LogId, Offset, RaftIndex, Term};
 
-/// A corrupt range: a part of a log that was once durable and can no longer be read. The range is never truncated, and the data around it stays readable.
+use crate::entry::EntryFault;
+use crate::name::SegmentName;
+
+/// A corrupt range: a part of a log that was once durable and can no longer be read. The range is
+/// never truncated, and the data around it stays readable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{path}: {fault} at byte {}; bytes {}..{}, raft indexes {}..{}, offsets {}..{} cannot be read",
@@ -34,7 +36,8 @@ pub enum LogError {
     /// There is no space left. Nothing was changed.
     #[error("the disk is full")]
     Full,
-    /// An earlier write or sync failed. The log no longer writes or acknowledges anything, and the process must stop.
+    /// An earlier write or sync failed. The log no longer writes or acknowledges anything, and the
+    /// process must stop.
     #[error("the log stopped after a failed write or sync")]
     Failed,
     /// The write arrived after the log's replica was closed.
@@ -43,10 +46,12 @@ pub enum LogError {
     /// A disk operation failed.
     #[error(transparent)]
     Io(io::Error),
-    /// A sync failed. The process must stop, because a later sync could succeed even though the unsynced bytes are lost.
+    /// A sync failed. The process must stop, because a later sync could succeed even though the
+    /// unsynced bytes are lost.
     #[error("sync: {0}")]
     Sync(io::Error),
-    /// An appended entry does not have the next index. This is a bug in the caller. Nothing was written.
+    /// An appended entry does not have the next index. This is a bug in the caller. Nothing was
+    /// written.
     #[error("cannot append entry {found}: the next index is {expected}")]
     Gap {
         /// The next index of the log.
@@ -54,7 +59,8 @@ pub enum LogError {
         /// The id of the rejected entry.
         found: LogId,
     },
-    /// An appended entry has a lower term than the previous entry. This is a bug in the caller. Nothing was written.
+    /// An appended entry has a lower term than the previous entry. This is a bug in the caller.
+    /// Nothing was written.
     #[error("cannot append entry {found}: its term is lower than the last term {last}")]
     TermFalls {
         /// The term of the previous entry.
@@ -62,7 +68,8 @@ pub enum LogError {
         /// The id of the rejected entry.
         found: LogId,
     },
-    /// The entry's body is not exactly one complete v2 record batch, or is too large. This is a bug in the caller. Nothing was written.
+    /// The entry's body is not exactly one complete v2 record batch, or is too large. This is a bug
+    /// in the caller. Nothing was written.
     #[error("entry {0} is not one record batch")]
     NotABatch(LogId),
     /// The partition has no offsets left.
@@ -79,15 +86,20 @@ pub enum LogError {
     /// The requested entries are corrupt.
     #[error(transparent)]
     Damaged(Box<CorruptRange>),
-    /// A purge went past the end of the log, and there is no durable checkpoint at the purge point from which the log could continue.
-    #[error("cannot purge to {upto}: the log ends at {last:?} and there is no checkpoint to continue from")]
+    /// A purge went past the end of the log, and there is no durable checkpoint at the purge point
+    /// from which the log could continue.
+    #[error(
+        "cannot purge to {upto}: the log ends at {last:?} and there is no checkpoint to continue \
+         from"
+    )]
     PurgeWithoutCheckpoint {
         /// The last entry to purge.
         upto: LogId,
         /// The last entry of the log.
         last: Option<LogId>,
     },
-    /// A truncation would remove entries that are purged or known to be committed. This is a bug in the caller. Nothing was changed.
+    /// A truncation would remove entries that are purged or known to be committed. This is a bug in
+    /// the caller. Nothing was changed.
     #[error("cannot truncate from index {from}: entries up to {kept} are committed")]
     TruncateCommitted {
         /// The first index that the truncation would remove.
@@ -95,7 +107,8 @@ pub enum LogError {
         /// The last entry that must be kept.
         kept: LogId,
     },
-    /// A checkpoint refers to an entry that is not yet durable on this replica. Nothing was written.
+    /// A checkpoint refers to an entry that is not yet durable on this replica. Nothing was
+    /// written.
     #[error("the checkpoint at {id} is ahead of the last flushed entry {flushed:?}")]
     NotFlushed {
         /// The last entry that the checkpoint covers.

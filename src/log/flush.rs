@@ -1,21 +1,25 @@
 //! Flushes a log to make appended entries durable.
 //!
 //! # Invariants
-//! - A flush captures the last entry that it will report as durable before its first sync starts. It then syncs every file with unsynced bytes up to that entry, oldest first, and the directory if files were created. For a small flush, the write-ahead log syncs a copy of the bytes instead.
+//! - A flush captures the last entry that it will report as durable before its first sync starts.
+//!   It then syncs every file with unsynced bytes up to that entry, oldest first, and the directory
+//!   if files were created. For a small flush, the write-ahead log syncs a copy of the bytes
+//!   instead.
 //! - A failed sync is never retried: all later flushes of the log fail.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::append::allocate_slack;
-use super::checkpoint::{FilePosition, FlushedPoint};
-use super::disk::Disk;
-use super::error::LogError;
-use super::partition_log::{Log, SharedLogState};
-use super::segment::Segment;
-use crate::flaws::Flaws;
-use crate::ids::{LogId, PartitionId};
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::{LogId, PartitionId};
+
+use crate::append::allocate_slack;
+use crate::checkpoint::{FilePosition, FlushedPoint};
+use crate::disk::Disk;
+use crate::error::LogError;
+use crate::partition_log::{Log, SharedLogState};
+use crate::segment::Segment;
 
 /// The number of bytes synced between two flushed marks in the journal.
 const MARK_BYTES: u64 = 8 << 20;
@@ -27,7 +31,8 @@ pub struct FlushPlan {
     upto: LogId,
     /// The position after the entry `upto`.
     pub(super) mark: FlushedPoint,
-    /// A copy of all non-durable bytes, for the WAL. Set only if they are few and are the tail of a segment whose file is already durable.
+    /// A copy of all non-durable bytes, for the WAL. Set only if they are few and are the tail of a
+    /// segment whose file is already durable.
     pub(super) copy: Option<(Arc<Segment>, Vec<u8>)>,
     truncations: u64,
     /// The segments to sync, oldest first, each with the position up to which the flush covers it.
@@ -40,7 +45,10 @@ pub struct FlushPlan {
 
 impl std::fmt::Debug for FlushPlan {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FlushPlan").field("upto", &self.upto).field("files", &self.files).finish_non_exhaustive()
+        f.debug_struct("FlushPlan")
+            .field("upto", &self.upto)
+            .field("files", &self.files)
+            .finish_non_exhaustive()
     }
 }
 
@@ -51,7 +59,8 @@ impl FlushPlan {
         self.upto
     }
 
-    /// Returns whether the flush is small enough for the write-ahead log, and otherwise eligible for it.
+    /// Returns whether the flush is small enough for the write-ahead log, and otherwise eligible
+    /// for it.
     #[must_use]
     pub fn is_small(&self) -> bool {
         self.copy.is_some()
@@ -62,13 +71,16 @@ impl FlushPlan {
         self.files.clear();
     }
 
-    /// Syncs the segment files and, if needed, their directory. Blocks, so call it inside [`Disk::offload`].
+    /// Syncs the segment files and, if needed, their directory. Blocks, so call it inside
+    /// [`Disk::offload`].
     ///
     /// # Errors
     /// If this sync or an earlier one failed. The error is fatal: the process must stop.
     pub fn run(&self) -> io::Result<()> {
         if self.failed.load(Ordering::Acquire) {
-            return Err(io::Error::other("an earlier write or sync of this log failed"));
+            return Err(io::Error::other(
+                "an earlier write or sync of this log failed",
+            ));
         }
         let result = self.sync();
         if result.is_err() {
@@ -80,7 +92,8 @@ impl FlushPlan {
     fn sync(&self) -> io::Result<()> {
         for (segment, _) in &self.files {
             match segment.file.sync() {
-                // The segment was removed by a truncation or deletion in the meantime, so it no longer needs to be durable.
+                // The segment was removed by a truncation or deletion in the meantime, so it no
+                // longer needs to be durable.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && segment.is_removed() => {}
                 synced => synced?,
             }
@@ -93,7 +106,8 @@ impl FlushPlan {
 }
 
 impl Log {
-    /// Enables or disables [small](FlushPlan::is_small) flushes. While they are enabled, appended bytes are copied for the WAL.
+    /// Enables or disables [small](FlushPlan::is_small) flushes. While they are enabled, appended
+    /// bytes are copied for the WAL.
     pub fn allow_small_flushes(&self, allowed: bool, flaws: Flaws) {
         let unflushed = &mut self.shared_mut().unflushed;
         (unflushed.is_kept, unflushed.flaws) = (allowed, flaws);
@@ -113,15 +127,29 @@ impl Log {
             let state = segment.lock();
             (state.end.pos, state.synced > 0)
         };
-        let place = FilePosition { segment: segment.name, position };
-        let files = shared.dirty.iter().map(|segment| (Arc::clone(segment), segment.lock().end.pos)).collect();
+        let place = FilePosition {
+            segment: segment.name,
+            position,
+        };
+        let files = shared
+            .dirty
+            .iter()
+            .map(|segment| (Arc::clone(segment), segment.lock().end.pos))
+            .collect();
         let new_names = shared.files_created > shared.files_created_synced;
         Some(FlushPlan {
             partition: self.id,
-            // The WAL requires a segment file that is already durable: replay does not create files, and syncing a directory does not sync the inodes in it.
-            copy: copy.filter(|_| was_synced && !new_names).map(|bytes| (Arc::clone(segment), bytes)),
+            // The WAL requires a segment file that is already durable: replay does not create
+            // files, and syncing a directory does not sync the inodes in it.
+            copy: copy
+                .filter(|_| was_synced && !new_names)
+                .map(|bytes| (Arc::clone(segment), bytes)),
             upto,
-            mark: FlushedPoint { id: upto, next_offset: shared.next_offset, place },
+            mark: FlushedPoint {
+                id: upto,
+                next_offset: shared.next_offset,
+                place,
+            },
             truncations: shared.truncations,
             files,
             names: shared.files_created,
@@ -130,7 +158,9 @@ impl Log {
         })
     }
 
-    /// Completes a flush that has been run, and returns the last durable entry. If the log was truncated in the meantime, the flush is ignored. The caller should start another flush while [`super::LogState::flushed`] is behind `last`.
+    /// Completes a flush that has been run, and returns the last durable entry. If the log was
+    /// truncated in the meantime, the flush is ignored. The caller should start another flush while
+    /// [`crate::LogState::flushed`] is behind `last`.
     ///
     /// # Errors
     /// [`LogError::Failed`] if this or an earlier flush failed.
@@ -151,7 +181,10 @@ impl Log {
         });
         shared.files_created_synced = shared.files_created_synced.max(plan.names);
 
-        if shared.flushed.is_none_or(|flushed| flushed.index < plan.upto.index) {
+        if shared
+            .flushed
+            .is_none_or(|flushed| flushed.index < plan.upto.index)
+        {
             let before = shared.flushed.replace(plan.upto);
             shared.durable = Some(plan.mark);
             if shared.mark_is_due() {
@@ -164,7 +197,9 @@ impl Log {
         Ok(shared.flushed)
     }
 
-    /// Passes the latest flushed mark to the journal, if it has changed. Call this once per second while the log is being written. Flushes also do this automatically after each roll and every 8 MiB.
+    /// Passes the latest flushed mark to the journal, if it has changed. Call this once per second
+    /// while the log is being written. Flushes also do this automatically after each roll and every
+    /// 8 MiB.
     pub fn mark_flushed(&self) {
         let mut shared = self.shared_mut();
         self.put_mark(&mut shared);
@@ -180,7 +215,9 @@ impl Log {
         }
     }
 
-    /// Closes the log cleanly: flushes it, records the final flushed mark, releases preallocated space, and writes the active segment's index. Blocks. Nothing may be appended afterward. The caller must sync the journal after closing all logs.
+    /// Closes the log cleanly: flushes it, records the final flushed mark, releases preallocated
+    /// space, and writes the active segment's index. Blocks. Nothing may be appended afterward. The
+    /// caller must sync the journal after closing all logs.
     ///
     /// # Errors
     /// If any step fails. The log must then not be reopened as cleanly closed.
@@ -204,14 +241,16 @@ impl Log {
             shared.files_created > shared.files_created_synced
         };
         if unnamed {
-            // The flush skips the directory sync if the only new file is empty, but startup after a clean shutdown assumes that this file is durable too.
+            // The flush skips the directory sync if the only new file is empty, but startup after a
+            // clean shutdown assumes that this file is durable too.
             self.disk.sync_dir(&self.dir)?;
         }
 
         if let Some(active) = self.active() {
             let end = active.lock().end.pos;
             active.file.set_len(end)?;
-            // Keep slack space allocated, so that entries that Raft appends without a reservation after the next startup fit even on a full disk.
+            // Keep slack space allocated, so that entries that Raft appends without a reservation
+            // after the next startup fit even on a full disk.
             allocate_slack(active.file.as_ref(), end)?;
             active.file.sync()?;
             active.write_index(self.disk.as_ref())?;

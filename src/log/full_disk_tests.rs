@@ -1,13 +1,17 @@
 //! Tests of which log operations are rejected on a full disk and which still succeed.
 
-use super::disk::mem_disk::MemDisk;
-use super::entry::{EntryBody, RaftEntryKind};
-use super::test_kit::{Kit, PARTITION, batch, entry};
+use ottla_base::ids::{LogId, Offset, RaftIndex, Term};
+
 use super::*;
-use crate::ids::{LogId, Offset, RaftIndex, Term};
+use crate::disk::mem_disk::MemDisk;
+use crate::entry::{EntryBody, RaftEntryKind};
+use crate::test_kit::{Kit, PARTITION, batch, entry};
 
 fn id(term: u64, index: u64) -> LogId {
-    LogId { term: Term(term), index: RaftIndex(index) }
+    LogId {
+        term: Term(term),
+        index: RaftIndex(index),
+    }
 }
 
 #[test]
@@ -34,7 +38,10 @@ fn a_full_disk_refuses_an_append_and_the_log_goes_on() {
     kit.append_raft(1, RaftEntryKind::Blank, b"");
     kit.disk.set_capacity(Some(0));
     let large = entry(1, 1, EntryBody::Records(batch(1, 1, 3 << 20)));
-    assert!(matches!(kit.log.append(std::slice::from_ref(&large)), Err(LogError::Full)));
+    assert!(matches!(
+        kit.log.append(std::slice::from_ref(&large)),
+        Err(LogError::Full)
+    ));
     kit.disk.set_capacity(None);
     kit.log.append(&[large]).expect("there is space again");
     kit.flush();
@@ -49,7 +56,9 @@ fn entries_of_rafts_own_go_past_a_segments_limit_when_there_is_no_room_for_anoth
     kit.append(1, batch(0, 1, 3800));
     kit.disk.set_capacity(Some(0));
     assert!(matches!(kit.log.reserve(100), Err(LogError::Full)));
-    kit.log.reserve_command(100).expect("commands can use the reserve");
+    kit.log
+        .reserve_command(100)
+        .expect("commands can use the reserve");
     for _ in 0..20 {
         kit.append_raft(2, RaftEntryKind::Command, b"log start");
     }
@@ -75,13 +84,21 @@ fn files_that_a_full_disk_kept_are_removed_when_there_is_room_again() {
     let is_full = || {
         let (tell, told) = std::sync::mpsc::channel();
         let vote = bytes::Bytes::from(vec![1; 50_000]);
-        kit.journal.put_vote(PARTITION, vote, Box::new(move |outcome| tell.send(outcome).expect("waited for")));
+        kit.journal.put_vote(
+            PARTITION,
+            vote,
+            Box::new(move |outcome| tell.send(outcome).expect("waited for")),
+        );
         told.recv().expect("jobs run inline").is_err()
     };
     while !is_full() {}
     kit.log.purge(id(1, 7)).expect("in the log");
     assert_eq!(kit.log.delete_before(Offset(8)).segments, 8);
-    assert_eq!(kit.files(".log").len(), 9, "the files are kept until the journal has space to record the purge");
+    assert_eq!(
+        kit.files(".log").len(),
+        9,
+        "the files are kept until the journal has space to record the purge"
+    );
     kit.disk.set_capacity(None);
     assert_eq!(kit.log.delete_before(Offset(8)).segments, 0);
     assert_eq!(kit.files(".log").len(), 1);
@@ -103,7 +120,9 @@ fn what_was_reserved_is_there_after_a_truncation_and_a_roll_on_a_full_disk() {
     kit.log.reserve(6000).expect("there is space");
     kit.append(1, batch(0, 1, 3000));
     fill(&kit.disk);
-    kit.log.truncate_from(RaftIndex(1)).expect("an empty file needs no space");
+    kit.log
+        .truncate_from(RaftIndex(1))
+        .expect("an empty file needs no space");
     kit.append_raft(2, RaftEntryKind::Blank, b"of the next leader");
     kit.disk.set_capacity(None);
     kit.log.reserve(300_000).expect("there is space");
@@ -124,9 +143,13 @@ fn batches_leave_some_of_the_disk_to_what_makes_room_on_it() {
         kit.append(1, batch(number, 1, 100_000));
         number += 1;
     }
-    let free = disk::Disk::space(&kit.disk).expect("the disk works").free_bytes;
+    let free = disk::Disk::space(&kit.disk)
+        .expect("the disk works")
+        .free_bytes;
     assert!((2 * MIB..4 * MIB).contains(&free), "{free} bytes are free");
-    kit.log.reserve_command(100).expect("commands can use the reserve");
+    kit.log
+        .reserve_command(100)
+        .expect("commands can use the reserve");
     kit.append_raft(1, RaftEntryKind::Command, b"log start");
     kit.log.roll().expect("a roll can use the reserve");
     kit.flush();

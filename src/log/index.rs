@@ -1,15 +1,17 @@
 //! A segment's sparse index, and the index file that is stored next to a sealed segment.
 //!
-//! The index has one entry per 16 KiB of log, or one per batch if batches are larger. It also records the positions of Raft-internal entries, which Fetch skips. The index file is a CRC-protected cache: if it is missing or corrupt, the index is rebuilt from the entry headers.
+//! The index has one entry per 16 KiB of log, or one per batch if batches are larger. It also
+//! records the positions of Raft-internal entries, which Fetch skips. The index file is a
+//! CRC-protected cache: if it is missing or corrupt, the index is rebuilt from the entry headers.
 
 use bytes::{BufMut, Bytes};
+use ottla_base::ids::{Offset, RaftIndex, Timestamp};
+use ottla_protocol::batch::{BatchHeader, crc32c};
 
-use super::codec::{Malformed, Reader, put_count};
-use super::entry::{SegmentPoint, RAFT_MAGIC};
-use super::journal::frame::FORMAT_VERSION;
-use super::name::SegmentName;
-use crate::ids::{Offset, RaftIndex, Timestamp};
-use crate::protocol::batch::{BatchHeader, crc32c};
+use crate::codec::{Malformed, Reader, put_count};
+use crate::entry::{RAFT_MAGIC, SegmentPoint};
+use crate::journal::frame::FORMAT_VERSION;
+use crate::name::SegmentName;
 
 /// The minimum number of log bytes between two index entries.
 const SPACING: u64 = 16 << 10;
@@ -24,17 +26,19 @@ struct IndexEntry {
     max_before: Timestamp,
 }
 
-/// A byte range in a segment file. The index stores one for each run of adjacent Raft-internal entries.
+/// A byte range in a segment file. The index stores one for each run of adjacent Raft-internal
+/// entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ByteRange {
-    pub(in crate::log) from: u64,
+    pub(crate) from: u64,
     pub(super) to: u64,
 }
 
 /// The sparse index of a segment, or of the segment's tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Index {
-    /// The start of the indexed range. This is later than the start of the segment until the earlier part is needed.
+    /// The start of the indexed range. This is later than the start of the segment until the
+    /// earlier part is needed.
     from: SegmentPoint,
     entries: Vec<IndexEntry>,
     gaps: Vec<ByteRange>,
@@ -45,10 +49,16 @@ pub(super) struct Index {
 impl Index {
     pub(super) fn new(from: SegmentPoint) -> Self {
         let (first_timestamp, max_timestamp) = (NO_TIMESTAMP, NO_TIMESTAMP);
-        Self { from, entries: Vec::new(), gaps: Vec::new(), first_timestamp, max_timestamp }
+        Self {
+            from,
+            entries: Vec::new(),
+            gaps: Vec::new(),
+            first_timestamp,
+            max_timestamp,
+        }
     }
 
-    pub(in crate::log) fn from(&self) -> SegmentPoint {
+    pub(crate) fn from(&self) -> SegmentPoint {
         self.from
     }
 
@@ -63,13 +73,23 @@ impl Index {
 
     /// Updates the index with the next log entry.
     pub(super) fn add(&mut self, at: SegmentPoint, header: &BatchHeader, next: SegmentPoint) {
-        if self.entries.last().is_none_or(|last| at.pos - last.at.pos >= SPACING) {
-            self.entries.push(IndexEntry { at, max_before: self.max_timestamp });
+        if self
+            .entries
+            .last()
+            .is_none_or(|last| at.pos - last.at.pos >= SPACING)
+        {
+            self.entries.push(IndexEntry {
+                at,
+                max_before: self.max_timestamp,
+            });
         }
         if header.magic == RAFT_MAGIC {
             match self.gaps.last_mut() {
                 Some(last) if last.to == at.pos => last.to = next.pos,
-                _ => self.gaps.push(ByteRange { from: at.pos, to: next.pos }),
+                _ => self.gaps.push(ByteRange {
+                    from: at.pos,
+                    to: next.pos,
+                }),
             }
         } else {
             let timestamp = Timestamp(header.max_timestamp);
@@ -82,15 +102,21 @@ impl Index {
 
     /// Adds an index entry at the end of an unreadable range.
     pub(super) fn skip(&mut self, to: SegmentPoint) {
-        self.entries.push(IndexEntry { at: to, max_before: self.max_timestamp });
+        self.entries.push(IndexEntry {
+            at: to,
+            max_before: self.max_timestamp,
+        });
     }
 
-    /// Appends this index to `before`, the index of the preceding part of the segment, and returns the result.
+    /// Appends this index to `before`, the index of the preceding part of the segment, and returns
+    /// the result.
     pub(super) fn append_to(self, mut before: Self) -> Self {
-        before.entries.extend(self.entries.into_iter().map(|mut entry| {
-            entry.max_before = entry.max_before.max(before.max_timestamp);
-            entry
-        }));
+        before
+            .entries
+            .extend(self.entries.into_iter().map(|mut entry| {
+                entry.max_before = entry.max_before.max(before.max_timestamp);
+                entry
+            }));
         before.gaps.extend(self.gaps);
         if before.first_timestamp == NO_TIMESTAMP {
             before.first_timestamp = self.first_timestamp;
@@ -99,14 +125,17 @@ impl Index {
         before
     }
 
-    /// Returns the last indexed position at or before the entry at `index`, or `None` if the indexed range starts later.
-    pub(in crate::log) fn seek_index(&self, index: RaftIndex) -> Option<SegmentPoint> {
+    /// Returns the last indexed position at or before the entry at `index`, or `None` if the
+    /// indexed range starts later.
+    pub(crate) fn seek_index(&self, index: RaftIndex) -> Option<SegmentPoint> {
         self.seek(index >= self.from.index, |entry| entry.at.index <= index)
     }
 
     /// Returns the last indexed position at or before the batch that contains `offset`.
     pub(super) fn seek_offset(&self, offset: Offset) -> Option<SegmentPoint> {
-        self.seek(self.from.pos == 0 || offset >= self.from.offset, |entry| entry.at.offset <= offset)
+        self.seek(self.from.pos == 0 || offset >= self.from.offset, |entry| {
+            entry.at.offset <= offset
+        })
     }
 
     /// Returns the last indexed position at or before `pos`.
@@ -114,7 +143,8 @@ impl Index {
         self.seek(pos >= self.from.pos, |entry| entry.at.pos <= pos)
     }
 
-    /// Returns the last indexed position before the first batch whose timestamp is at least `timestamp`.
+    /// Returns the last indexed position before the first batch whose timestamp is at least
+    /// `timestamp`.
     pub(super) fn seek_time(&self, timestamp: Timestamp) -> Option<SegmentPoint> {
         self.seek(self.from.pos == 0, |entry| entry.max_before < timestamp)
     }
@@ -128,7 +158,11 @@ impl Index {
     /// Returns the byte ranges of Raft-internal entries that overlap `from..to`.
     pub(super) fn gaps(&self, from: u64, to: u64) -> Vec<ByteRange> {
         let first = self.gaps.partition_point(|gap| gap.to <= from);
-        self.gaps[first..].iter().copied().take_while(|gap| gap.from < to).collect()
+        self.gaps[first..]
+            .iter()
+            .copied()
+            .take_while(|gap| gap.from < to)
+            .collect()
     }
 
     fn seek(&self, covered: bool, before: impl FnMut(&IndexEntry) -> bool) -> Option<SegmentPoint> {
@@ -136,7 +170,10 @@ impl Index {
             return None;
         }
         let at = self.entries.partition_point(before);
-        Some(at.checked_sub(1).map_or(self.from, |at| self.entries[at].at))
+        Some(
+            at.checked_sub(1)
+                .map_or(self.from, |at| self.entries[at].at),
+        )
     }
 
     /// Encodes the index file for a segment whose data ends at `end`.
@@ -168,8 +205,12 @@ impl Index {
         out
     }
 
-    /// Decodes an index file. Returns the index and the end of the data that it covers. On error, the index must be rebuilt.
-    pub(super) fn decode(name: SegmentName, bytes: Bytes) -> Result<(Self, SegmentPoint), Malformed> {
+    /// Decodes an index file. Returns the index and the end of the data that it covers. On error,
+    /// the index must be rebuilt.
+    pub(super) fn decode(
+        name: SegmentName,
+        bytes: Bytes,
+    ) -> Result<(Self, SegmentPoint), Malformed> {
         let mut from = Reader::new(bytes.clone());
         let (magic, crc) = (from.array::<4>()?, from.u32()?);
         if magic != MAGIC || crc32c(&[&bytes[8..]]) != crc || from.u32()? != FORMAT_VERSION {
@@ -185,10 +226,16 @@ impl Index {
         index.first_timestamp = Timestamp(from.i64()?);
         index.max_timestamp = Timestamp(from.i64()?);
         for _ in 0..from.count(32)? {
-            index.entries.push(IndexEntry { at: read_point(&mut from)?, max_before: Timestamp(from.i64()?) });
+            index.entries.push(IndexEntry {
+                at: read_point(&mut from)?,
+                max_before: Timestamp(from.i64()?),
+            });
         }
         for _ in 0..from.count(16)? {
-            index.gaps.push(ByteRange { from: from.u64()?, to: from.u64()? });
+            index.gaps.push(ByteRange {
+                from: from.u64()?,
+                to: from.u64()?,
+            });
         }
         from.end()?;
         Ok((index, end))
@@ -202,5 +249,9 @@ pub(super) fn put_point(out: &mut Vec<u8>, point: SegmentPoint) {
 }
 
 pub(super) fn read_point(from: &mut Reader) -> Result<SegmentPoint, Malformed> {
-    Ok(SegmentPoint { pos: from.u64()?, index: RaftIndex(from.u64()?), offset: Offset(from.i64()?) })
+    Ok(SegmentPoint {
+        pos: from.u64()?,
+        index: RaftIndex(from.u64()?),
+        offset: Offset(from.i64()?),
+    })
 }

@@ -1,14 +1,22 @@
-//! The journal (`raft.journal`): an append-only file per data directory that stores the votes, committed and purged indexes, flushed marks and checkpoints of all its Raft groups.
+//! The journal (`raft.journal`): an append-only file per data directory that stores the votes,
+//! committed and purged indexes, flushed marks and checkpoints of all its Raft groups.
 //!
 //! # Invariants
-//! - A frame is written only after the previous frame has been synced. An invalid frame followed by a valid one is therefore corruption, and the journal refuses to open. An invalid last frame was never acknowledged and is truncated.
-//! - A value is durable only after the sync, when its callback receives `Ok`. Flushed marks, committed indexes and purged indexes have no callback. They may be stale after a crash, and their readers tolerate that.
-//! - 1 MiB is always preallocated, so that votes can be written on a full disk. `log/journal/priority` defines which other records are written in that case.
+//! - A frame is written only after the previous frame has been synced. An invalid frame followed by
+//!   a valid one is therefore corruption, and the journal refuses to open. An invalid last frame
+//!   was never acknowledged and is truncated.
+//! - A value is durable only after the sync, when its callback receives `Ok`. Flushed marks,
+//!   committed indexes and purged indexes have no callback. They may be stale after a crash, and
+//!   their readers tolerate that.
+//! - 1 MiB is always preallocated, so that votes can be written on a full disk.
+//!   `log/journal/priority` defines which other records are written in that case.
 //! - Updates for a removed group are discarded until its log is opened again.
-//! - Records are never encoded while holding the `queue` lock, because every caller needs that lock (`sync::holds`).
+//! - Records are never encoded while holding the `queue` lock, because every caller needs that lock
+//!   (`sync::holds`).
 //! - After a failed sync, nothing more is written or acknowledged.
 //!
-//! The journal treats votes, memberships and state machine snapshots as opaque bytes, and never touches segment files.
+//! The journal treats votes, memberships and state machine snapshots as opaque bytes, and never
+//! touches segment files.
 
 mod compaction;
 mod file;
@@ -21,30 +29,33 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, PartitionId, RaftIndex};
+use ottla_base::sync::{Mutex, MutexGuard, order};
 
-use super::checkpoint::{Checkpoint, FlushedPoint};
-use super::cleaned::manifest::Manifest;
-use super::disk::{Disk, Lane};
-use super::journal::file::{JournalFile, failed_before};
-use super::journal::frame::{Change, Record};
-use super::journal::priority::{Priority, RemovedGroups};
-use super::journal::state::{DeferredUpdates, Groups};
-use super::synced_dirs::SyncedDirs;
-use crate::ids::{LogId, Offset, PartitionId, RaftIndex};
-use crate::sync::{Mutex, MutexGuard, order};
+use crate::checkpoint::{Checkpoint, FlushedPoint};
+use crate::cleaned::manifest::Manifest;
+use crate::disk::{Disk, Lane};
+pub use crate::journal::file::{JOURNAL, JournalError};
+use crate::journal::file::{JournalFile, failed_before};
+pub use crate::journal::frame::FORMAT_VERSION;
+use crate::journal::frame::{Change, Record};
+use crate::journal::priority::{Priority, RemovedGroups};
+pub use crate::journal::state::GroupState;
+use crate::journal::state::{DeferredUpdates, Groups};
+use crate::synced_dirs::SyncedDirs;
 
-pub use super::journal::file::{JOURNAL, JournalError};
-pub use super::journal::frame::FORMAT_VERSION;
-pub use super::journal::state::GroupState;
-
-/// A completion callback, called once after the value is synced or with the error that prevented it. `ErrorKind::StorageFull` means that the value was not written but the journal is still usable. Any other error is fatal.
+/// A completion callback, called once after the value is synced or with the error that prevented
+/// it. `ErrorKind::StorageFull` means that the value was not written but the journal is still
+/// usable. Any other error is fatal.
 pub type JournalCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// Durable storage for the votes, checkpoints and log positions of all Raft groups in a data directory.
+/// Durable storage for the votes, checkpoints and log positions of all Raft groups in a data
+/// directory.
 #[derive(Debug)]
 pub struct Journal {
     pub(super) disk: Arc<dyn Disk>,
-    /// The in-memory state and pending requests. The lock is held only briefly, and never during a write.
+    /// The in-memory state and pending requests. The lock is held only briefly, and never during a
+    /// write.
     queue: Mutex<Queue, order::Journal>,
     /// The journal file. The lock is held during writes, so commits run one at a time.
     file: Mutex<JournalFile, order::JournalFile>,
@@ -69,10 +80,12 @@ pub(super) struct Queue {
     waiting: Vec<(Request, JournalCallback)>,
     lazy: DeferredUpdates,
     removed: RemovedGroups,
-    /// The cumulative log size at the end of each segment, for each log with a pending roll checkpoint.
+    /// The cumulative log size at the end of each segment, for each log with a pending roll
+    /// checkpoint.
     sizes: BTreeMap<PartitionId, Vec<(RaftIndex, u64)>>,
     committing: bool,
-    /// Whether a compaction is running. Callbacks that must wait for it are kept in `after_compaction` with their results.
+    /// Whether a compaction is running. Callbacks that must wait for it are kept in
+    /// `after_compaction` with their results.
     compacting: bool,
     after_compaction: Vec<(JournalCallback, io::Result<()>)>,
     failed: bool,
@@ -98,7 +111,8 @@ impl Journal {
         Ok(Self::with(disk, file, Groups::default()))
     }
 
-    /// Opens the journal and reads it from disk, bypassing stale data in the page cache. A torn last frame is truncated.
+    /// Opens the journal and reads it from disk, bypassing stale data in the page cache. A torn
+    /// last frame is truncated.
     ///
     /// # Errors
     /// Returns a [`JournalError`] that describes the problem and its position in the file.
@@ -107,7 +121,8 @@ impl Journal {
         Ok(Self::with(disk, file, groups))
     }
 
-    /// Reads the stored state of every group without modifying the journal. Intended for use while the broker is stopped.
+    /// Reads the stored state of every group without modifying the journal. Intended for use while
+    /// the broker is stopped.
     ///
     /// # Errors
     /// Returns the same errors as [`Journal::open`].
@@ -117,15 +132,24 @@ impl Journal {
     }
 
     fn with(disk: Arc<dyn Disk>, file: JournalFile, groups: Groups) -> Arc<Self> {
-        let queue = Queue { groups, ..Queue::default() };
-        Arc::new(Self { disk, queue: Mutex::new(queue), file: Mutex::new(file), parents: SyncedDirs::default() })
+        let queue = Queue {
+            groups,
+            ..Queue::default()
+        };
+        Arc::new(Self {
+            disk,
+            queue: Mutex::new(queue),
+            file: Mutex::new(file),
+            parents: SyncedDirs::default(),
+        })
     }
 
     pub(super) fn parents(&self) -> &SyncedDirs {
         &self.parents
     }
 
-    /// Returns a group's state. Votes and checkpoints are included only once they are durable. Other fields have their latest value, even if it is not written yet.
+    /// Returns a group's state. Votes and checkpoints are included only once they are durable.
+    /// Other fields have their latest value, even if it is not written yet.
     #[must_use]
     pub fn group(&self, id: PartitionId) -> GroupState {
         let (state, waiting) = {
@@ -135,10 +159,14 @@ impl Journal {
         waiting.apply_to(state.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
-    /// Returns the roll checkpoint to send as a snapshot when the log start offset is `log_start`. The journal keeps this checkpoint until a later one can be sent, so the log may be purged up to it.
+    /// Returns the roll checkpoint to send as a snapshot when the log start offset is `log_start`.
+    /// The journal keeps this checkpoint until a later one can be sent, so the log may be purged up
+    /// to it.
     #[must_use]
     pub fn snapshot(&self, id: PartitionId, log_start: Offset) -> Option<Checkpoint> {
-        Arc::make_mut(self.queue().groups.0.get_mut(&id)?).snapshot(log_start).cloned()
+        Arc::make_mut(self.queue().groups.0.get_mut(&id)?)
+            .snapshot(log_start)
+            .cloned()
     }
 
     /// Returns all groups that have durable state in the journal.
@@ -152,12 +180,20 @@ impl Journal {
         self.put(id, Change::Vote(vote), done);
     }
 
-    /// Stores a checkpoint received from another replica. Call this before purging the log up to the checkpoint. For a local checkpoint, use [`super::Log::put_checkpoint`], which verifies that the log is synced that far.
-    pub fn put_checkpoint(self: &Arc<Self>, id: PartitionId, checkpoint: Checkpoint, done: JournalCallback) {
+    /// Stores a checkpoint received from another replica. Call this before purging the log up to
+    /// the checkpoint. For a local checkpoint, use [`crate::Log::put_checkpoint`], which verifies
+    /// that the log is synced that far.
+    pub fn put_checkpoint(
+        self: &Arc<Self>,
+        id: PartitionId,
+        checkpoint: Checkpoint,
+        done: JournalCallback,
+    ) {
         self.put(id, Change::Checkpoint(Box::new(checkpoint)), done);
     }
 
-    /// Like [`Journal::put_checkpoint`], but for a roll checkpoint. `sizes` gives the cumulative log size at the end of each segment.
+    /// Like [`Journal::put_checkpoint`], but for a roll checkpoint. `sizes` gives the cumulative
+    /// log size at the end of each segment.
     pub(super) fn put_roll(
         self: &Arc<Self>,
         id: PartitionId,
@@ -170,11 +206,17 @@ impl Journal {
     }
 
     /// Stores the manifest of a log's cleaned segments. The segments must already be durable.
-    pub(super) fn put_cleaned(self: &Arc<Self>, id: PartitionId, manifest: Manifest, done: JournalCallback) {
+    pub(super) fn put_cleaned(
+        self: &Arc<Self>,
+        id: PartitionId,
+        manifest: Manifest,
+        done: JournalCallback,
+    ) {
         self.put(id, Change::Cleaned(Arc::new(manifest)), done);
     }
 
-    /// Removes a group and all its state. Later updates for the group are discarded until its log is opened again.
+    /// Removes a group and all its state. Later updates for the group are discarded until its log
+    /// is opened again.
     pub fn remove_group(self: &Arc<Self>, id: PartitionId, done: JournalCallback) {
         {
             let mut queue = self.queue();
@@ -185,22 +227,27 @@ impl Journal {
         self.submit(Request::Record(Record::Group(id, Change::Removed)), done);
     }
 
-    /// Called when a group's log is opened. If the group was removed earlier, updates for it are accepted again.
+    /// Called when a group's log is opened. If the group was removed earlier, updates for it are
+    /// accepted again.
     pub(super) fn begin_group(&self, id: PartitionId) {
         self.queue().removed.forget(id);
     }
 
-    /// Calls `done` once all earlier updates are durable. On a full disk, only votes, group removals and purge points are guaranteed to be durable.
+    /// Calls `done` once all earlier updates are durable. On a full disk, only votes, group
+    /// removals and purge points are guaranteed to be durable.
     pub fn sync(self: &Arc<Self>, done: JournalCallback) {
         self.submit(Request::Sync, done);
     }
 
-    /// Calls `done` once all earlier updates are durable, even on a full disk, or with the error that prevented it. Also waits for a running compaction. If no further updates follow, another process may then open the data directory.
+    /// Calls `done` once all earlier updates are durable, even on a full disk, or with the error
+    /// that prevented it. Also waits for a running compaction. If no further updates follow,
+    /// another process may then open the data directory.
     pub fn sync_all(self: &Arc<Self>, done: JournalCallback) {
         self.submit(Request::SyncAll, done);
     }
 
-    /// Queues a committed index to be written with the next frame. [`super::Log::save_committed`] caps the index at the last flushed entry.
+    /// Queues a committed index to be written with the next frame. [`crate::Log::save_committed`]
+    /// caps the index at the last flushed entry.
     pub fn put_committed(&self, id: PartitionId, committed: LogId) {
         self.put_deferred(id, |lazy| lazy.put_committed(id, committed));
     }
@@ -210,24 +257,38 @@ impl Journal {
         self.put_deferred(id, |lazy| lazy.put_purged(id, purged));
     }
 
-    /// Queues a flushed mark, the position up to which a log's files are synced, to be written with the next frame.
+    /// Queues a flushed mark, the position up to which a log's files are synced, to be written with
+    /// the next frame.
     pub fn put_mark(&self, id: PartitionId, mark: FlushedPoint) {
         self.put_deferred(id, |lazy| lazy.put_mark(id, mark));
     }
 
-    /// Stores each flushed mark that is newer than the group's current one. The marks are durable on return. No log may be open. Blocks.
-    pub(super) fn raise_marks(&self, mut marks: Vec<(PartitionId, FlushedPoint)>) -> io::Result<()> {
+    /// Stores each flushed mark that is newer than the group's current one. The marks are durable
+    /// on return. No log may be open. Blocks.
+    pub(super) fn raise_marks(
+        &self,
+        mut marks: Vec<(PartitionId, FlushedPoint)>,
+    ) -> io::Result<()> {
         let age = |mark: &FlushedPoint| (mark.place.segment.generation, mark.id.index);
-        marks.retain(|(id, mark)| self.group(*id).mark.is_none_or(|stored| age(&stored) < age(mark)));
+        marks.retain(|(id, mark)| {
+            self.group(*id)
+                .mark
+                .is_none_or(|stored| age(&stored) < age(mark))
+        });
         marks.sort_by_key(|(_, mark)| age(mark));
 
-        let records: Vec<Record> = marks.into_iter().map(|(id, mark)| Record::Group(id, Change::Mark(mark))).collect();
+        let records: Vec<Record> = marks
+            .into_iter()
+            .map(|(id, mark)| Record::Group(id, Change::Mark(mark)))
+            .collect();
         let (mut file, all) = (self.file.lock(), Vec::from_iter(&records));
         if !file.allocate_for(&all)? && !file.fits(&all, 0) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         file.append(&all)?;
-        records.into_iter().for_each(|record| self.queue().groups.apply(record));
+        records
+            .into_iter()
+            .for_each(|record| self.queue().groups.apply(record));
         Ok(())
     }
 
@@ -238,7 +299,9 @@ impl Journal {
         }
     }
 
-    /// Calls `hook` once with the error message when a write or sync fails, or immediately if one already has. The hook is needed because callers do not always wait for a result, yet nothing that depends on the journal can continue after a failure.
+    /// Calls `hook` once with the error message when a write or sync fails, or immediately if one
+    /// already has. The hook is needed because callers do not always wait for a result, yet nothing
+    /// that depends on the journal can continue after a failure.
     pub fn on_failure(&self, hook: OnFailure) {
         let mut queue = self.queue();
         if queue.failed {
@@ -259,7 +322,8 @@ impl Journal {
         }
     }
 
-    /// Returns whether a write or sync has failed. If so, nothing more is acknowledged and the process must stop.
+    /// Returns whether a write or sync has failed. If so, nothing more is acknowledged and the
+    /// process must stop.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.queue().failed
@@ -276,7 +340,10 @@ impl Journal {
             && !matches!(change, Change::Removed)
         {
             drop(queue);
-            return done(Err(io::Error::new(io::ErrorKind::NotFound, "the group was removed")));
+            return done(Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "the group was removed",
+            )));
         }
 
         queue.waiting.push((asked, done));
@@ -290,17 +357,27 @@ impl Journal {
 
     fn start(self: &Arc<Self>) {
         let journal = Arc::clone(self);
-        self.disk.offload(Lane::Flush, Box::new(move || journal.commit()));
+        self.disk
+            .offload(Lane::Flush, Box::new(move || journal.commit()));
     }
 
-    /// Writes all pending updates as one frame. Updates that arrive in the meantime go into the next frame.
+    /// Writes all pending updates as one frame. Updates that arrive in the meantime go into the
+    /// next frame.
     fn commit(self: &Arc<Self>) {
         let (waiting, lazy, failed) = {
             let mut queue = self.queue();
-            (std::mem::take(&mut queue.waiting), queue.lazy.take(), queue.failed)
+            (
+                std::mem::take(&mut queue.waiting),
+                queue.lazy.take(),
+                queue.failed,
+            )
         };
         let (asked, dones): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
-        let written = if failed { Err(failed_before()) } else { self.write(&asked, &lazy) };
+        let written = if failed {
+            Err(failed_before())
+        } else {
+            self.write(&asked, &lazy)
+        };
         let count = dones.len();
         let (results, compacts) = written.unwrap_or_else(|error| {
             self.fail(&error);
@@ -322,16 +399,29 @@ impl Journal {
         }
         if compacts {
             let journal = Arc::clone(self);
-            self.disk.offload(Lane::Flush, Box::new(move || journal.compact()));
+            self.disk
+                .offload(Lane::Flush, Box::new(move || journal.compact()));
         }
     }
 
-    /// Writes a frame and applies its records to the in-memory state. On a full disk, low-priority records are omitted. Returns the result of each request in `asked`, and whether a compaction should start.
+    /// Writes a frame and applies its records to the in-memory state. On a full disk, low-priority
+    /// records are omitted. Returns the result of each request in `asked`, and whether a compaction
+    /// should start.
     fn write(&self, asked: &[Request], lazy: &[Record]) -> io::Result<(Vec<io::Result<()>>, bool)> {
         let mut file = self.file.lock();
-        let records = asked.iter().filter_map(|it| if let Request::Record(record) = it { Some(record) } else { None });
+        let records = asked.iter().filter_map(|it| {
+            if let Request::Record(record) = it {
+                Some(record)
+            } else {
+                None
+            }
+        });
         let all: Vec<&Record> = records.chain(lazy).collect();
-        let part = if file.allocate_for(&all)? { Some(Priority::All) } else { part_that_fits(&file, asked, &all) };
+        let part = if file.allocate_for(&all)? {
+            Some(Priority::All)
+        } else {
+            part_that_fits(&file, asked, &all)
+        };
         let is_written = |record: &Record| part.is_some_and(|part| part.has(record));
         let written: Vec<&Record> = all.into_iter().filter(|it| is_written(it)).collect();
         file.append(&written)?;
@@ -354,17 +444,26 @@ impl Journal {
             file.is_long() && !std::mem::replace(&mut queue.compacting, true)
         };
 
-        let are_cuts_written = lazy.iter().all(|it| is_written(it) || !Priority::Cuts.has(it));
+        let are_cuts_written = lazy
+            .iter()
+            .all(|it| is_written(it) || !Priority::Cuts.has(it));
         let is_done = |it: &Request| match it {
             Request::Record(record) => is_written(record),
             Request::Sync => are_cuts_written,
             Request::SyncAll => part == Some(Priority::All),
         };
-        let answer = |it| if is_done(it) { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) };
+        let answer = |it| {
+            if is_done(it) {
+                Ok(())
+            } else {
+                Err(io::ErrorKind::StorageFull.into())
+            }
+        };
         Ok((asked.iter().map(answer).collect(), compacts))
     }
 
-    /// Defers the completion of a [`Request::SyncAll`] while a compaction is running. In all other cases, returns the callback and result to the caller.
+    /// Defers the completion of a [`Request::SyncAll`] while a compaction is running. In all other
+    /// cases, returns the callback and result to the caller.
     fn defer_if_compacting(
         &self,
         asked: &Request,
@@ -402,10 +501,13 @@ impl Journal {
     }
 }
 
-/// Returns the most inclusive priority class whose records fit on a full disk. Writing all records is attempted only for a [`Request::SyncAll`].
+/// Returns the most inclusive priority class whose records fit on a full disk. Writing all records
+/// is attempted only for a [`Request::SyncAll`].
 fn part_that_fits(file: &JournalFile, asked: &[Request], all: &[&Record]) -> Option<Priority> {
     let insists = asked.iter().any(|it| matches!(it, Request::SyncAll));
-    let parts = Priority::ON_FULL_DISK.into_iter().filter(|(part, _)| insists || *part != Priority::All);
+    let parts = Priority::ON_FULL_DISK
+        .into_iter()
+        .filter(|(part, _)| insists || *part != Priority::All);
     let mut fitting = parts.filter(|(part, left)| {
         let records: Vec<&Record> = all.iter().copied().filter(|it| part.has(it)).collect();
         records.is_empty() || file.fits(&records, *left)
@@ -413,7 +515,8 @@ fn part_that_fits(file: &JournalFile, asked: &[Request], all: &[&Record]) -> Opt
     fitting.next().map(|(part, _)| part)
 }
 
-/// Copies a fatal error for another callback. The error kind is dropped so that it cannot be mistaken for a recoverable full disk.
+/// Copies a fatal error for another callback. The error kind is dropped so that it cannot be
+/// mistaken for a recoverable full disk.
 fn copy_of(error: &io::Error) -> io::Error {
     io::Error::other(error.to_string())
 }

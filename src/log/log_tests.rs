@@ -1,24 +1,29 @@
-//! End-to-end tests of a log: appends, all read paths, truncation, deletion, corruption and recovery.
+//! End-to-end tests of a log: appends, all read paths, truncation, deletion, corruption and
+//! recovery.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, RaftIndex, Term, Timestamp};
 
-use super::disk::{Disk, Open};
-use super::entry::{EntryBody, RaftEntryKind};
-use super::test_kit::{Kit, PARTITION, assert_golden, batch, entry, stamped, timed_batch};
 use super::*;
-use crate::ids::{LogId, Offset, RaftIndex, Term, Timestamp};
+use crate::disk::{Disk, Open};
+use crate::entry::{EntryBody, RaftEntryKind};
+use crate::test_kit::{Kit, PARTITION, assert_golden, batch, entry, stamped, timed_batch};
 
 fn id(term: u64, index: u64) -> LogId {
-    LogId { term: Term(term), index: RaftIndex(index) }
+    LogId {
+        term: Term(term),
+        index: RaftIndex(index),
+    }
 }
 
 fn range(from: u64, to: u64) -> std::ops::Range<RaftIndex> {
     RaftIndex(from)..RaftIndex(to)
 }
 
-/// Creates a log with a blank entry, three batches, a membership entry, two batches and a command. The batches have 2, 3, 4, 3 and 2 records, at offsets 0..14.
+/// Creates a log with a blank entry, three batches, a membership entry, two batches and a command.
+/// The batches have 2, 3, 4, 3 and 2 records, at offsets 0..14.
 fn mixed(segment_bytes: u64) -> (Kit, Vec<Vec<u8>>) {
     let kit = Kit::new(segment_bytes);
     let mut stored = Vec::new();
@@ -46,20 +51,48 @@ fn a_client_reads_whole_batches_without_rafts_own_entries() {
     for segment_bytes in [1 << 20, 600, 1] {
         let (kit, stored) = mixed(segment_bytes);
         let all = stored.concat();
-        assert_eq!(kit.read(0, 1 << 20, 14).expect("there"), all, "segments of {segment_bytes}");
-        assert_eq!(kit.read(3, 1 << 20, 14).expect("there"), stored[1..].concat(), "from within a batch");
+        assert_eq!(
+            kit.read(0, 1 << 20, 14).expect("there"),
+            all,
+            "segments of {segment_bytes}"
+        );
+        assert_eq!(
+            kit.read(3, 1 << 20, 14).expect("there"),
+            stored[1..].concat(),
+            "from within a batch"
+        );
         assert_eq!(
             kit.read(0, 1 << 20, 5).expect("there"),
             stored[..2].concat(),
             "nothing at or above the visible end"
         );
-        assert_eq!(kit.read(5, 1, 14).expect("there"), stored[2], "one batch, however large");
-        assert_eq!(kit.read(5, stored[2].len() + 1, 14).expect("there"), stored[2]);
-        assert_eq!(kit.read(2, stored[1].len() + stored[2].len(), 9).expect("there"), stored[1..3].concat());
+        assert_eq!(
+            kit.read(5, 1, 14).expect("there"),
+            stored[2],
+            "one batch, however large"
+        );
+        assert_eq!(
+            kit.read(5, stored[2].len() + 1, 14).expect("there"),
+            stored[2]
+        );
+        assert_eq!(
+            kit.read(2, stored[1].len() + stored[2].len(), 9)
+                .expect("there"),
+            stored[1..3].concat()
+        );
         assert_eq!(kit.read(14, 1 << 20, 14).expect("the end"), Bytes::new());
-        assert!(matches!(kit.read(14, 1, 13), Err(ReadError::OutOfRange { .. })));
-        assert!(matches!(kit.read(15, 1, 100), Err(ReadError::OutOfRange { .. })));
-        let copy = kit.log.read_copy(Offset(3), 1 << 20, Offset(14)).expect("there");
+        assert!(matches!(
+            kit.read(14, 1, 13),
+            Err(ReadError::OutOfRange { .. })
+        ));
+        assert!(matches!(
+            kit.read(15, 1, 100),
+            Err(ReadError::OutOfRange { .. })
+        ));
+        let copy = kit
+            .log
+            .read_copy(Offset(3), 1 << 20, Offset(14))
+            .expect("there");
         assert_eq!(copy.slices.concat(), stored[1..].concat());
         assert_eq!(copy.next_offset, Offset(14));
     }
@@ -71,13 +104,24 @@ fn what_is_read_is_the_same_after_a_kill_and_after_a_clean_stop() {
         let (kit, stored) = mixed(segment_bytes);
         let before = kit.log.state();
         let kit = kit.restart(segment_bytes);
-        let after = LogState { flushed: before.last, ..before };
-        assert_eq!(kit.log.state(), after, "after kill -9, all written entries are recovered and durable");
+        let after = LogState {
+            flushed: before.last,
+            ..before
+        };
+        assert_eq!(
+            kit.log.state(),
+            after,
+            "after kill -9, all written entries are recovered and durable"
+        );
         assert_eq!(kit.read(0, 1 << 20, 14).expect("there"), stored.concat());
         let kit = kit.stop_and_start(segment_bytes);
         assert_eq!(kit.log.state(), after);
         assert_eq!(kit.read(0, 1 << 20, 14).expect("there"), stored.concat());
-        assert!(kit.recovered.cut.is_none() && kit.recovered.damage.is_empty() && !kit.recovered.forgotten);
+        assert!(
+            kit.recovered.cut.is_none()
+                && kit.recovered.damage.is_empty()
+                && !kit.recovered.forgotten
+        );
     }
 }
 
@@ -88,7 +132,10 @@ fn after_a_clean_stop_behind_a_checkpoint_nothing_is_read() {
     let kit = kit.stop_and_start(600);
     assert_eq!(kit.recovered.read_bytes, 0);
     assert_eq!(kit.log.state().last, Some(id(2, 7)));
-    assert_eq!(kit.recovered.checkpoint.as_ref().map(|it| it.id), Some(id(2, 7)));
+    assert_eq!(
+        kit.recovered.checkpoint.as_ref().map(|it| it.id),
+        Some(id(2, 7))
+    );
     assert_eq!(kit.log.epochs().len(), 2);
 }
 
@@ -96,24 +143,55 @@ fn after_a_clean_stop_behind_a_checkpoint_nothing_is_read() {
 fn raft_reads_back_entries_and_summaries() {
     for segment_bytes in [1 << 20, 600] {
         let (kit, stored) = mixed(segment_bytes);
-        let kit = if segment_bytes == 600 { kit.restart(600) } else { kit };
+        let kit = if segment_bytes == 600 {
+            kit.restart(600)
+        } else {
+            kit
+        };
         let all = kit.log.read_entries(range(0, 8), u64::MAX).expect("there");
         assert_eq!(
             all.iter().map(|it| it.id).collect::<Vec<_>>(),
-            [id(1, 0), id(1, 1), id(1, 2), id(1, 3), id(1, 4), id(2, 5), id(2, 6), id(2, 7)]
+            [
+                id(1, 0),
+                id(1, 1),
+                id(1, 2),
+                id(1, 3),
+                id(1, 4),
+                id(2, 5),
+                id(2, 6),
+                id(2, 7)
+            ]
         );
-        assert_eq!(all.iter().map(|it| it.base_offset.0).collect::<Vec<_>>(), [0, 0, 2, 5, 9, 9, 12, 14]);
+        assert_eq!(
+            all.iter().map(|it| it.base_offset.0).collect::<Vec<_>>(),
+            [0, 0, 2, 5, 9, 9, 12, 14]
+        );
         assert_eq!(all[3].body, EntryBody::Records(stored[2].clone().into()));
         assert_eq!(
             all[4].body,
-            EntryBody::Raft { kind: RaftEntryKind::Membership, body: Bytes::from_static(b"three voters") }
+            EntryBody::Raft {
+                kind: RaftEntryKind::Membership,
+                body: Bytes::from_static(b"three voters")
+            }
         );
-        assert_eq!(kit.log.read_entries(range(2, 8), 1).expect("one at least").len(), 1);
-        assert!(matches!(kit.log.read_entries(range(7, 9), 1), Err(LogError::NoSuchEntries { .. })));
+        assert_eq!(
+            kit.log
+                .read_entries(range(2, 8), 1)
+                .expect("one at least")
+                .len(),
+            1
+        );
+        assert!(matches!(
+            kit.log.read_entries(range(7, 9), 1),
+            Err(LogError::NoSuchEntries { .. })
+        ));
         let summaries = kit.log.summaries(range(3, 8), 100).expect("there");
         assert_eq!(summaries.len(), 5);
         assert_eq!(summaries[0].header.record_count, 4);
-        assert_eq!(summaries[4].raft_body, Some((RaftEntryKind::Command, Bytes::from_static(b"log start 3"))));
+        assert_eq!(
+            summaries[4].raft_body,
+            Some((RaftEntryKind::Command, Bytes::from_static(b"log start 3")))
+        );
         assert_eq!(kit.log.summaries(range(0, 8), 3).expect("there").len(), 3);
         assert_eq!(
             kit.log.memberships(range(0, 8), 9).expect("there"),
@@ -128,14 +206,32 @@ fn raft_reads_back_entries_and_summaries() {
 fn an_append_that_does_not_follow_changes_nothing() {
     let (kit, _) = mixed(1 << 20);
     let before = kit.log.state();
-    let blank = || EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
+    let blank = || EntryBody::Raft {
+        kind: RaftEntryKind::Blank,
+        body: Bytes::new(),
+    };
     let append = |entries: &[entry::NewEntry]| kit.log.append(entries).expect_err("refused");
-    assert!(matches!(append(&[entry(2, 9, blank())]), LogError::Gap { .. }));
-    assert!(matches!(append(&[entry(2, 7, blank())]), LogError::Gap { .. }));
-    assert!(matches!(append(&[entry(2, 8, blank()), entry(2, 10, blank())]), LogError::Gap { .. }));
-    assert!(matches!(append(&[entry(1, 8, blank())]), LogError::TermFalls { .. }));
+    assert!(matches!(
+        append(&[entry(2, 9, blank())]),
+        LogError::Gap { .. }
+    ));
+    assert!(matches!(
+        append(&[entry(2, 7, blank())]),
+        LogError::Gap { .. }
+    ));
+    assert!(matches!(
+        append(&[entry(2, 8, blank()), entry(2, 10, blank())]),
+        LogError::Gap { .. }
+    ));
+    assert!(matches!(
+        append(&[entry(1, 8, blank())]),
+        LogError::TermFalls { .. }
+    ));
     let short = batch(1, 1, 10).slice(..70);
-    assert!(matches!(append(&[entry(2, 8, EntryBody::Records(short))]), LogError::NotABatch(_)));
+    assert!(matches!(
+        append(&[entry(2, 8, EntryBody::Records(short))]),
+        LogError::NotABatch(_)
+    ));
     assert_eq!(kit.log.state(), before);
     kit.append_raft(2, RaftEntryKind::Blank, b"");
 }
@@ -143,19 +239,37 @@ fn an_append_that_does_not_follow_changes_nothing() {
 #[test]
 fn many_entries_of_one_append_go_to_as_many_segments_as_they_need() {
     let kit = Kit::new(1000);
-    let entries: Vec<_> = (0..700).map(|index| entry(1, index, EntryBody::Records(batch(index, 2, 100)))).collect();
+    let entries: Vec<_> = (0..700)
+        .map(|index| entry(1, index, EntryBody::Records(batch(index, 2, 100))))
+        .collect();
     let appended = kit.log.append(&entries).expect("the disk works");
-    assert_eq!(appended, LogAppendInfo { last: id(1, 699), next_offset: Offset(1400) });
+    assert_eq!(
+        appended,
+        LogAppendInfo {
+            last: id(1, 699),
+            next_offset: Offset(1400)
+        }
+    );
     let segments = kit.log.segments();
     assert!(segments.len() > 100);
     assert!(segments.iter().all(|segment| segment.size_bytes <= 1000));
-    assert!(segments.windows(2).all(|pair| pair[0].next_index == pair[1].first_index && pair[0].sealed));
+    assert!(
+        segments
+            .windows(2)
+            .all(|pair| pair[0].next_index == pair[1].first_index && pair[0].sealed)
+    );
     let huge = batch(1, 1, 5000);
     kit.append(1, huge.clone());
     kit.append(1, batch(2, 1, 10));
     let segments = kit.log.segments();
-    assert_eq!(segments[segments.len() - 2].next_index.0 - segments[segments.len() - 2].first_index.0, 1);
-    assert_eq!(kit.read(1400, 1, 1402).expect("there"), stamped(&huge, 1400, 1));
+    assert_eq!(
+        segments[segments.len() - 2].next_index.0 - segments[segments.len() - 2].first_index.0,
+        1
+    );
+    assert_eq!(
+        kit.read(1400, 1, 1402).expect("there"),
+        stamped(&huge, 1400, 1)
+    );
 }
 
 #[test]
@@ -164,7 +278,10 @@ fn a_flush_says_durable_what_was_written_before_it_began() {
     let plan = kit.log.begin_flush().expect("all is dirty");
     kit.append(2, batch(9, 1, 10));
     plan.run().expect("the disk works");
-    assert_eq!(kit.log.end_flush(plan).expect("the disk works"), Some(id(2, 7)));
+    assert_eq!(
+        kit.log.end_flush(plan).expect("the disk works"),
+        Some(id(2, 7))
+    );
     assert_eq!(kit.log.state().flushed, Some(id(2, 7)));
     let kit = Kit::open(kit.disk.after_power_cut(), 600, false);
     assert!(kit.log.state().last >= Some(id(2, 7)));
@@ -181,9 +298,18 @@ fn a_failed_sync_stops_the_log_for_good() {
     assert!(plan.run().is_err());
     assert!(matches!(kit.log.end_flush(plan), Err(LogError::Failed)));
     let again = kit.log.begin_flush().expect("nothing is durable");
-    assert!(again.run().is_err(), "the flush must fail even though a retried sync would succeed");
-    let blank = EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
-    assert!(matches!(kit.log.append(&[entry(2, 8, blank)]), Err(LogError::Failed)));
+    assert!(
+        again.run().is_err(),
+        "the flush must fail even though a retried sync would succeed"
+    );
+    let blank = EntryBody::Raft {
+        kind: RaftEntryKind::Blank,
+        body: Bytes::new(),
+    };
+    assert!(matches!(
+        kit.log.append(&[entry(2, 8, blank)]),
+        Err(LogError::Failed)
+    ));
     assert_eq!(kit.log.state().flushed, None);
 }
 
@@ -194,13 +320,19 @@ fn truncated_entries_are_replaced_and_stay_away_after_a_restart() {
             let (kit, _) = mixed(segment_bytes);
             kit.flush();
             let before = kit.log.read_entries(range(0, 8), u64::MAX).expect("there");
-            kit.log.truncate_from(RaftIndex(from)).expect("none is committed");
+            kit.log
+                .truncate_from(RaftIndex(from))
+                .expect("none is committed");
             let state = kit.log.state();
             assert_eq!(
                 state.last,
-                from.checked_sub(1).and_then(|last| before.get(usize::try_from(last).unwrap()).map(|it| it.id))
+                from.checked_sub(1)
+                    .and_then(|last| before.get(usize::try_from(last).unwrap()).map(|it| it.id))
             );
-            assert_eq!(state.log_end_offset, before[usize::try_from(from).unwrap()].base_offset);
+            assert_eq!(
+                state.log_end_offset,
+                before[usize::try_from(from).unwrap()].base_offset
+            );
             assert_eq!(state.flushed, state.last);
             let one = batch(77, 2, 30);
             kit.append_at(9, from, EntryBody::Records(one.clone()));
@@ -208,14 +340,27 @@ fn truncated_entries_are_replaced_and_stay_away_after_a_restart() {
             kit.flush();
             let offset = state.log_end_offset.0;
             let expected = [stamped(&one, offset, 9), stamped(&one, offset + 2, 9)].concat();
-            assert_eq!(kit.read(offset, 1 << 20, offset + 4).expect("there"), expected);
+            assert_eq!(
+                kit.read(offset, 1 << 20, offset + 4).expect("there"),
+                expected
+            );
             let kit = Kit::open(kit.disk.after_power_cut(), segment_bytes, false);
-            assert_eq!(kit.read(offset, 1 << 20, offset + 4).expect("there"), expected);
-            let after = kit.log.read_entries(range(0, from + 2), u64::MAX).expect("there");
+            assert_eq!(
+                kit.read(offset, 1 << 20, offset + 4).expect("there"),
+                expected
+            );
+            let after = kit
+                .log
+                .read_entries(range(0, from + 2), u64::MAX)
+                .expect("there");
             let kept = usize::try_from(from).unwrap();
             assert_eq!(after[..kept], before[..kept]);
             assert_eq!(kit.log.state().last, Some(id(9, from + 1)));
-            assert!(kit.recovered.damage.is_empty() && !kit.recovered.forgotten, "{:?}", kit.recovered);
+            assert!(
+                kit.recovered.damage.is_empty() && !kit.recovered.forgotten,
+                "{:?}",
+                kit.recovered
+            );
         }
     }
 }
@@ -224,7 +369,9 @@ fn truncated_entries_are_replaced_and_stay_away_after_a_restart() {
 fn a_flush_begun_before_a_truncation_says_nothing_of_what_came_after() {
     let (kit, _) = mixed(1 << 20);
     let plan = kit.log.begin_flush().expect("all is dirty");
-    kit.log.truncate_from(RaftIndex(3)).expect("none is committed");
+    kit.log
+        .truncate_from(RaftIndex(3))
+        .expect("none is committed");
     for index in 3..9 {
         kit.append_at(5, index, EntryBody::Records(batch(index, 1, 10)));
     }
@@ -238,7 +385,10 @@ fn a_flush_begun_before_a_truncation_says_nothing_of_what_came_after() {
 fn committed_entries_cannot_be_truncated() {
     let (kit, _) = mixed(1 << 20);
     kit.log.save_committed(id(1, 3));
-    assert!(matches!(kit.log.truncate_from(RaftIndex(3)), Err(LogError::TruncateCommitted { .. })));
+    assert!(matches!(
+        kit.log.truncate_from(RaftIndex(3)),
+        Err(LogError::TruncateCommitted { .. })
+    ));
     kit.log.truncate_from(RaftIndex(4)).expect("not committed");
     assert_eq!(kit.log.state().last, Some(id(1, 3)));
 }
@@ -248,24 +398,53 @@ fn a_log_holds_what_it_has_and_what_it_had_before_it_was_purged() {
     let (kit, _) = mixed(1 << 20);
     let last = kit.log.state().last.expect("there are entries");
     assert!(kit.log.holds(last));
-    assert!(!kit.log.holds(LogId { term: Term(last.term.0 + 1), ..last }), "the term at this index differs");
-    assert!(!kit.log.holds(LogId { index: last.index.next(), ..last }), "the index is past the end of the log");
-    assert!(!kit.log.holds(LogId { index: RaftIndex(u64::MAX), term: Term(u64::MAX) }));
+    assert!(
+        !kit.log.holds(LogId {
+            term: Term(last.term.0 + 1),
+            ..last
+        }),
+        "the term at this index differs"
+    );
+    assert!(
+        !kit.log.holds(LogId {
+            index: last.index.next(),
+            ..last
+        }),
+        "the index is past the end of the log"
+    );
+    assert!(!kit.log.holds(LogId {
+        index: RaftIndex(u64::MAX),
+        term: Term(u64::MAX)
+    }));
     kit.log.save_committed(id(1, 3));
-    assert_eq!(kit.log.committed(), Some(id(1, 3)), "the commit is known before a flush");
+    assert_eq!(
+        kit.log.committed(),
+        Some(id(1, 3)),
+        "the commit is known before a flush"
+    );
 }
 
 #[test]
 fn committed_is_remembered_no_further_than_what_is_flushed() {
     let (kit, _) = mixed(1 << 20);
     kit.log.save_committed(id(1, 3));
-    assert_eq!(kit.journal.group(PARTITION).committed, None, "nothing is durable");
+    assert_eq!(
+        kit.journal.group(PARTITION).committed,
+        None,
+        "nothing is durable"
+    );
     kit.flush();
     assert_eq!(kit.journal.group(PARTITION).committed, Some(id(1, 3)));
     let checkpoint = kit.checkpoint(0);
     kit.append(2, batch(1, 1, 1));
-    let ahead = Checkpoint { id: id(2, 8), ..checkpoint };
-    assert!(matches!(kit.log.put_checkpoint(ahead, Box::new(|_| {})), Err(LogError::NotFlushed { .. })));
+    let ahead = Checkpoint {
+        id: id(2, 8),
+        ..checkpoint
+    };
+    assert!(matches!(
+        kit.log.put_checkpoint(ahead, Box::new(|_| {})),
+        Err(LogError::NotFlushed { .. })
+    ));
 }
 
 #[test]
@@ -273,9 +452,19 @@ fn purged_entries_are_gone_and_segments_below_the_log_start_with_them() {
     let (kit, stored) = mixed(600);
     kit.flush();
     kit.log.purge(id(1, 2)).expect("in the log");
-    assert!(matches!(kit.log.read_entries(range(2, 4), 9), Err(LogError::NoSuchEntries { .. })));
-    assert_eq!(kit.log.read_entries(range(3, 4), 9).expect("there").len(), 1);
-    assert_eq!(kit.log.delete_before(Offset(0)), DeletedSegments::default(), "clients may still read them");
+    assert!(matches!(
+        kit.log.read_entries(range(2, 4), 9),
+        Err(LogError::NoSuchEntries { .. })
+    ));
+    assert_eq!(
+        kit.log.read_entries(range(3, 4), 9).expect("there").len(),
+        1
+    );
+    assert_eq!(
+        kit.log.delete_before(Offset(0)),
+        DeletedSegments::default(),
+        "clients may still read them"
+    );
     assert_eq!(kit.read(0, 1 << 20, 14).expect("there"), stored.concat());
     kit.log.purge(id(2, 7)).expect("in the log");
     let files = kit.files(".log").len();
@@ -284,8 +473,14 @@ fn purged_entries_are_gone_and_segments_below_the_log_start_with_them() {
     assert_eq!(kit.files(".log").len(), files - deleted.segments);
     let first = kit.log.local_log_start_offset();
     assert!(first > Offset(0) && first <= Offset(9));
-    assert_eq!(kit.read(9, 1 << 20, 14).expect("there"), stored[3..].concat());
-    assert!(matches!(kit.read(0, 1, 14), Err(ReadError::OutOfRange { .. })));
+    assert_eq!(
+        kit.read(9, 1 << 20, 14).expect("there"),
+        stored[3..].concat()
+    );
+    assert!(matches!(
+        kit.read(0, 1, 14),
+        Err(ReadError::OutOfRange { .. })
+    ));
     let kit = Kit::open(kit.disk.after_power_cut(), 600, false);
     assert_eq!(kit.log.state().purged, Some(id(2, 7)));
     assert_eq!(kit.log.state().last, Some(id(2, 7)));
@@ -317,7 +512,10 @@ fn a_file_that_cannot_be_removed_is_tried_again_and_the_log_goes_on() {
 fn a_purge_beyond_the_end_needs_a_checkpoint_and_begins_the_log_anew() {
     let (kit, _) = mixed(600);
     kit.flush();
-    assert!(matches!(kit.log.purge(id(4, 100)), Err(LogError::PurgeWithoutCheckpoint { .. })));
+    assert!(matches!(
+        kit.log.purge(id(4, 100)),
+        Err(LogError::PurgeWithoutCheckpoint { .. })
+    ));
     assert_eq!(kit.log.state().last, Some(id(2, 7)));
     let received = Checkpoint {
         id: id(4, 100),
@@ -329,7 +527,11 @@ fn a_purge_beyond_the_end_needs_a_checkpoint_and_begins_the_log_anew() {
         place: None,
         roll: true,
     };
-    kit.journal.put_checkpoint(PARTITION, received, Box::new(|result| result.expect("the disk works")));
+    kit.journal.put_checkpoint(
+        PARTITION,
+        received,
+        Box::new(|result| result.expect("the disk works")),
+    );
     // Crash between storing the checkpoint and purging. Reopening the log completes the purge.
     let crashed = Kit::open(kit.disk.crash_process(), 600, false);
     assert_eq!(crashed.log.state().last, Some(id(4, 100)));
@@ -341,7 +543,10 @@ fn a_purge_beyond_the_end_needs_a_checkpoint_and_begins_the_log_anew() {
     crashed.flush();
     let kit = Kit::open(crashed.disk.after_power_cut(), 600, false);
     assert_eq!(kit.log.state().last, Some(id(4, 101)));
-    assert_eq!(kit.read(500, 99, 502).expect("there"), stamped(&one, 500, 4));
+    assert_eq!(
+        kit.read(500, 99, 502).expect("there"),
+        stamped(&one, 500, 4)
+    );
 }
 
 #[test]
@@ -352,30 +557,50 @@ fn a_record_is_found_by_its_timestamp() {
         for (number, timestamp) in [(0, 1000), (1, 3000), (2, 2000), (3, 9000), (4, 8000)] {
             kit.append(1, timed_batch(number, 3, 20, timestamp));
         }
-        let kit = if segment_bytes == 400 { kit.restart(400) } else { kit };
+        let kit = if segment_bytes == 400 {
+            kit.restart(400)
+        } else {
+            kit
+        };
         let find = |timestamp, end| {
-            let found = kit.log.offset_for_time(Timestamp(timestamp), Offset(0)..Offset(end)).expect("the disk works");
+            let found = kit
+                .log
+                .offset_for_time(Timestamp(timestamp), Offset(0)..Offset(end))
+                .expect("the disk works");
             found.map(|it| (it.offset.0, it.timestamp.0, it.epoch.0))
         };
         assert_eq!(find(0, 15), Some((0, 1000, 1)));
         assert_eq!(find(1001, 15), Some((1, 1001, 1)), "within a batch");
         assert_eq!(find(1003, 15), Some((3, 3000, 1)));
         assert_eq!(find(3002, 15), Some((5, 3002, 1)));
-        assert_eq!(find(3003, 15), Some((9, 9000, 1)), "a later batch may have an earlier timestamp");
+        assert_eq!(
+            find(3003, 15),
+            Some((9, 9000, 1)),
+            "a later batch may have an earlier timestamp"
+        );
         assert_eq!(find(3003, 9), None, "not visible");
         assert_eq!(find(9003, 15), None);
         let behind = |timestamp, start| {
-            let found =
-                kit.log.offset_for_time(Timestamp(timestamp), Offset(start)..Offset(15)).expect("the disk works");
+            let found = kit
+                .log
+                .offset_for_time(Timestamp(timestamp), Offset(start)..Offset(15))
+                .expect("the disk works");
             found.map(|it| (it.offset.0, it.timestamp.0))
         };
-        assert_eq!(behind(0, 2), Some((2, 1002)), "the log start offset is within a batch");
+        assert_eq!(
+            behind(0, 2),
+            Some((2, 1002)),
+            "the log start offset is within a batch"
+        );
         assert_eq!(behind(3001, 5), Some((5, 3002)));
         assert_eq!(behind(3002, 6), Some((9, 9000)));
         assert_eq!(behind(9000, 10), Some((10, 9001)));
         assert_eq!(behind(9000, 12), None);
         let highest = |end| {
-            let found = kit.log.max_timestamp(Offset(0)..Offset(end)).expect("the disk works");
+            let found = kit
+                .log
+                .max_timestamp(Offset(0)..Offset(end))
+                .expect("the disk works");
             found.map(|it| (it.offset.0, it.timestamp.0))
         };
         assert_eq!(highest(15), Some((11, 9002)));
@@ -388,8 +613,14 @@ fn a_record_is_found_by_its_timestamp() {
 fn a_consumer_learns_where_an_epoch_ended() {
     let (kit, _) = mixed(600);
     let kit = kit.restart(600);
-    assert_eq!(kit.log.end_offset_for_epoch(Term(1)), Some((Term(1), Offset(9))));
-    assert_eq!(kit.log.end_offset_for_epoch(Term(2)), Some((Term(2), Offset(14))));
+    assert_eq!(
+        kit.log.end_offset_for_epoch(Term(1)),
+        Some((Term(1), Offset(9)))
+    );
+    assert_eq!(
+        kit.log.end_offset_for_epoch(Term(2)),
+        Some((Term(2), Offset(14)))
+    );
     assert_eq!(kit.log.end_offset_for_epoch(Term(3)), None);
     assert_eq!(kit.log.epoch_at(Offset(8)), Some(Term(1)));
     assert_eq!(kit.log.epoch_at(Offset(9)), Some(Term(2)));
@@ -417,22 +648,44 @@ fn a_flipped_bit_is_reported_and_only_its_batch_is_not_served() {
         let mut disk = disk;
         for clean in [true, false] {
             let kit = Kit::open(disk, 1 << 20, clean);
-            assert!(kit.recovered.cut.is_none() && !kit.recovered.forgotten, "{:?}", kit.recovered);
-            assert_eq!(kit.read(0, 1 << 20, 14).expect("there"), stored[..2].concat());
+            assert!(
+                kit.recovered.cut.is_none() && !kit.recovered.forgotten,
+                "{:?}",
+                kit.recovered
+            );
+            assert_eq!(
+                kit.read(0, 1 << 20, 14).expect("there"),
+                stored[..2].concat()
+            );
             let error = kit.read(6, 1 << 20, 14).expect_err("damaged");
-            let ReadError::Corrupt(damage) = error else { panic!("{error}") };
+            let ReadError::Corrupt(damage) = error else {
+                panic!("{error}")
+            };
             assert_eq!(damage.offsets.start, Offset(5));
             assert_eq!(damage.path, path);
             assert!(kit.log.damage().contains(&damage));
-            assert!(matches!(kit.log.read_entries(range(3, 4), 1), Err(LogError::Damaged(_))));
+            assert!(matches!(
+                kit.log.read_entries(range(3, 4), 1),
+                Err(LogError::Damaged(_))
+            ));
             if !in_header {
                 assert_eq!(damage.offsets, Offset(5)..Offset(9));
-                assert_eq!(kit.read(9, 1 << 20, 14).expect("there"), stored[3..].concat());
+                assert_eq!(
+                    kit.read(9, 1 << 20, 14).expect("there"),
+                    stored[3..].concat()
+                );
             }
             let end = kit.log.state().log_end_offset.0;
             kit.append(2, batch(50, 1, 10));
-            assert_eq!(kit.read(end, 99, end + 1).expect("still writable"), stamped(&batch(50, 1, 10), end, 2));
-            let kit = if clean { kit.stop_and_start(1 << 20) } else { kit };
+            assert_eq!(
+                kit.read(end, 99, end + 1).expect("still writable"),
+                stamped(&batch(50, 1, 10), end, 2)
+            );
+            let kit = if clean {
+                kit.stop_and_start(1 << 20)
+            } else {
+                kit
+            };
             disk = kit.disk.crash_process();
         }
     }
@@ -443,19 +696,29 @@ fn cold_bytes_are_checked_before_they_are_served() {
     let (kit, stored) = mixed(1 << 20);
     kit.flush();
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
-    assert!(matches!(kit.log.read(Offset(0), 99, Offset(14)).expect("there"), LogReadOutcome::Fetched(_)));
+    assert!(matches!(
+        kit.log.read(Offset(0), 99, Offset(14)).expect("there"),
+        LogReadOutcome::Fetched(_)
+    ));
     kit.disk.set_cold(&path).expect("there");
     let at = u64::try_from(61 + stored[0].len() + 100).expect("small");
     kit.disk.flip_bit(&path, at, 1).expect("there");
-    let LogReadOutcome::NeedsDevice(cold) = kit.log.read(Offset(0), 99, Offset(14)).expect("there") else {
+    let LogReadOutcome::NeedsDevice(cold) = kit.log.read(Offset(0), 99, Offset(14)).expect("there")
+    else {
         panic!("a cold read must return NeedsDevice");
     };
     let found = kit.log.warm(cold).expect("the disk works");
     assert_eq!(found.len(), 1);
     assert_eq!(found[0].offsets, Offset(2)..Offset(5));
     assert_eq!(kit.read(0, 1 << 20, 14).expect("there"), stored[0]);
-    assert!(matches!(kit.read(2, 1 << 20, 14), Err(ReadError::Corrupt(_))));
-    assert_eq!(kit.read(5, 1 << 20, 14).expect("there"), stored[2..].concat());
+    assert!(matches!(
+        kit.read(2, 1 << 20, 14),
+        Err(ReadError::Corrupt(_))
+    ));
+    assert_eq!(
+        kit.read(5, 1 << 20, 14).expect("there"),
+        stored[2..].concat()
+    );
 }
 
 #[test]
@@ -464,12 +727,16 @@ fn a_log_that_lost_its_end_has_forgotten() {
     kit.checkpoint(0);
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
     let file = kit.disk.open(&path, Open::Existing).expect("there");
-    file.set_len(file.len().expect("a length") - 1).expect("the disk works");
+    file.set_len(file.len().expect("a length") - 1)
+        .expect("the disk works");
     file.sync().expect("the disk works");
     let kit = kit.restart(1 << 20);
     assert!(kit.recovered.forgotten);
     assert_eq!(kit.log.state().last, Some(id(2, 6)));
-    assert_eq!(kit.recovered.checkpoint, None, "no state is ahead of the log");
+    assert_eq!(
+        kit.recovered.checkpoint, None,
+        "no state is ahead of the log"
+    );
     let disk = kit.disk.crash_process();
     disk.remove_file(&path).expect("there");
     let kit = Kit::open(disk, 1 << 20, false);
@@ -483,13 +750,21 @@ fn what_is_cut_is_kept_aside_and_reported() {
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
     let file = kit.disk.open(&path, Open::Existing).expect("there");
     let end = file.len().expect("a length");
-    file.write_at(end, &[std::io::IoSlice::new(&[7; 100])]).expect("the disk works");
+    file.write_at(end, &[std::io::IoSlice::new(&[7; 100])])
+        .expect("the disk works");
     let kit = kit.restart(1 << 20);
-    let cut = kit.recovered.cut.as_ref().expect("the garbage tail is truncated");
+    let cut = kit
+        .recovered
+        .cut
+        .as_ref()
+        .expect("the garbage tail is truncated");
     assert_eq!((cut.position, cut.bytes), (end, 100));
     assert_eq!(kit.files(".cut").len(), 1);
     assert_eq!(kit.log.state().last, Some(id(2, 7)));
-    let file = kit.disk.open(cut.kept_as.as_ref().expect("kept"), Open::ReadOnly).expect("there");
+    let file = kit
+        .disk
+        .open(cut.kept_as.as_ref().expect("kept"), Open::ReadOnly)
+        .expect("there");
     assert_eq!(file.len().expect("a length"), 100);
     assert!(kit.restart(1 << 20).recovered.cut.is_none());
 }
@@ -503,18 +778,33 @@ fn an_index_file_is_used_and_a_bad_one_is_built_again() {
         offset += 1;
     }
     let indexes = kit.files(".index");
-    assert_eq!(indexes.len(), kit.files(".log").len() - 1, "one for each sealed segment");
+    assert_eq!(
+        indexes.len(),
+        kit.files(".log").len() - 1,
+        "one for each sealed segment"
+    );
     let kit = kit.stop_and_start(100_000);
     assert_eq!(kit.files(".index").len(), kit.files(".log").len());
     let path = format!("{}/{}", directory(PARTITION), indexes[2]);
     kit.disk.flip_bit(&path, 40, 0).expect("there");
     for from in 0..offset {
-        let one = stamped(&batch(u64::try_from(from).expect("small"), 1, 5000), from, 1);
+        let one = stamped(
+            &batch(u64::try_from(from).expect("small"), 1, 5000),
+            from,
+            1,
+        );
         assert_eq!(kit.read(from, 1, offset).expect("there"), one);
-        let by_index = kit
-            .log
-            .read_entries(range(u64::try_from(from).expect("small"), u64::try_from(from).expect("small") + 1), 1);
-        assert_eq!(by_index.expect("there")[0].body, EntryBody::Records(one.into()));
+        let by_index = kit.log.read_entries(
+            range(
+                u64::try_from(from).expect("small"),
+                u64::try_from(from).expect("small") + 1,
+            ),
+            1,
+        );
+        assert_eq!(
+            by_index.expect("there")[0].body,
+            EntryBody::Records(one.into())
+        );
     }
 }
 
@@ -524,8 +814,19 @@ fn the_bytes_of_entries_and_index_files_do_not_change() {
     kit.log.close_cleanly().expect("the disk works");
     for suffix in [".log", ".index"] {
         let files = kit.files(suffix);
-        assert_eq!(files, [format!("00000000000000000000-00000000000000000000-0000000000{suffix}")]);
-        let file = kit.disk.open(&format!("{}/{}", directory(PARTITION), files[0]), Open::ReadOnly).expect("there");
+        assert_eq!(
+            files,
+            [format!(
+                "00000000000000000000-00000000000000000000-0000000000{suffix}"
+            )]
+        );
+        let file = kit
+            .disk
+            .open(
+                &format!("{}/{}", directory(PARTITION), files[0]),
+                Open::ReadOnly,
+            )
+            .expect("there");
         let mut bytes = vec![0; usize::try_from(file.len().expect("a length")).expect("small")];
         file.read_at(0, &mut bytes).expect("read");
         assert_golden(if suffix == ".log" { "segment" } else { "index" }, &bytes);
@@ -544,11 +845,14 @@ fn readers_are_not_in_the_way_of_a_writer() {
                     let end = kit.log.state().log_end_offset.0;
                     if end > offset {
                         let bytes = kit.read(offset, 20_000, end).expect("there");
-                        let header = crate::protocol::batch::BatchHeader::parse(&bytes).expect("a batch");
+                        let header =
+                            ottla_protocol::batch::BatchHeader::parse(&bytes).expect("a batch");
                         assert_eq!(header.base_offset, offset);
                         let mut rest = &bytes[..];
-                        while let Ok(header) = crate::protocol::batch::BatchHeader::parse(rest) {
-                            assert!(crate::protocol::batch::crc_matches(&rest[..header.size_bytes()]));
+                        while let Ok(header) = ottla_protocol::batch::BatchHeader::parse(rest) {
+                            assert!(ottla_protocol::batch::crc_matches(
+                                &rest[..header.size_bytes()]
+                            ));
                             offset = header.next_offset();
                             rest = &rest[header.size_bytes()..];
                         }
@@ -579,7 +883,14 @@ fn cold_bytes_that_another_reader_has_loaded_are_checked_too() {
     kit.flush();
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
     kit.disk.set_cold(&path).expect("there");
-    kit.disk.flip_bit(&path, 61 + stored[0].len() as u64 + 100, 1).expect("there");
-    kit.log.read_copy(Offset(5), 1, Offset(14)).expect("this batch is intact");
-    assert!(matches!(kit.read(2, 1 << 20, 14), Err(ReadError::Corrupt(_))));
+    kit.disk
+        .flip_bit(&path, 61 + stored[0].len() as u64 + 100, 1)
+        .expect("there");
+    kit.log
+        .read_copy(Offset(5), 1, Offset(14))
+        .expect("this batch is intact");
+    assert!(matches!(
+        kit.read(2, 1 << 20, 14),
+        Err(ReadError::Corrupt(_))
+    ));
 }

@@ -1,10 +1,13 @@
 //! Names of a partition's directory and files.
 //!
-//! A segment file is named after the Raft index and offset of its first entry, and its *generation*. The numbers are zero-padded so that the names sort correctly. A file supersedes all entries of lower generations from its own first index onward. A truncation can therefore create a new file instead of changing bytes that a reader may be using.
+//! A segment file is named after the Raft index and offset of its first entry, and its
+//! *generation*. The numbers are zero-padded so that the names sort correctly. A file supersedes
+//! all entries of lower generations from its own first index onward. A truncation can therefore
+//! create a new file instead of changing bytes that a reader may be using.
 
 use std::fmt;
 
-use crate::ids::{Offset, PartitionId, RaftIndex};
+use ottla_base::ids::{Offset, PartitionId, RaftIndex};
 
 /// The parent directory of all topic directories.
 pub const TOPICS: &str = "topics";
@@ -37,12 +40,17 @@ pub struct SegmentName {
 
 impl fmt::Display for SegmentName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:020}-{:020}-{:010}", self.first_index.0, self.first_offset.0, self.generation)
+        write!(
+            f,
+            "{:020}-{:020}-{:010}",
+            self.first_index.0, self.first_offset.0, self.generation
+        )
     }
 }
 
 impl SegmentName {
-    /// Parses a file name without its suffix. Returns `None` unless the name is exactly in the format that [`fmt::Display`] writes.
+    /// Parses a file name without its suffix. Returns `None` unless the name is exactly in the
+    /// format that [`fmt::Display`] writes.
     #[must_use]
     pub fn parse(stem: &str) -> Option<Self> {
         let mut parts = stem.split('-');
@@ -69,9 +77,14 @@ pub(super) fn cleaned_directory(id: PartitionId) -> String {
     format!("{}/{CLEANED}", directory(id))
 }
 
-/// Returns the ancestors of a log's directory, innermost first. They must be synced before anything in the log's directory is considered durable.
+/// Returns the ancestors of a log's directory, innermost first. They must be synced before anything
+/// in the log's directory is considered durable.
 pub(super) fn parents(id: PartitionId) -> [String; 3] {
-    [format!("{TOPICS}/{}", id.topic), TOPICS.to_owned(), String::new()]
+    [
+        format!("{TOPICS}/{}", id.topic),
+        TOPICS.to_owned(),
+        String::new(),
+    ]
 }
 
 #[cfg(test)]
@@ -86,16 +99,28 @@ mod tests {
             generation,
         };
         let early = name(9, 100, 4);
-        assert_eq!(early.to_string(), "00000000000000000009-00000000000000000100-0000000004");
+        assert_eq!(
+            early.to_string(),
+            "00000000000000000009-00000000000000000100-0000000004"
+        );
         assert_eq!(SegmentName::parse(&early.to_string()), Some(early));
         assert!(early.to_string() < name(10, 0, 0).to_string());
-        for junk in ["", "1-2-3", "00000000000000000009-00000000000000000100", "x", "-1-0-0"] {
+        for junk in [
+            "",
+            "1-2-3",
+            "00000000000000000009-00000000000000000100",
+            "x",
+            "-1-0-0",
+        ] {
             assert_eq!(SegmentName::parse(junk), None, "{junk}");
         }
     }
 
     #[test]
     fn the_controllers_log_lies_beside_the_topics() {
-        assert_eq!(directory(PartitionId::CONTROLLER), "topics/00000000-0000-0000-0000-000000000001/0");
+        assert_eq!(
+            directory(PartitionId::CONTROLLER),
+            "topics/00000000-0000-0000-0000-000000000001/0"
+        );
     }
 }

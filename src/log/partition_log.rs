@@ -1,26 +1,32 @@
-//! Defines [`Log`], the log of one partition, with its fields, locks and state. The operations are implemented in `append`, `flush`, `read::by_offset`, `read::by_index`, `read::lookup` and `trim`.
+//! Defines [`Log`], the log of one partition, with its fields, locks and state. The operations are
+//! implemented in `append`, `flush`, `read::by_offset`, `read::by_index`, `read::lookup` and
+//! `trim`.
 //!
 //! # Locks
-//! A thread holds `writer` for the duration of any modification (append, reserve, roll, truncate, purge, delete), including the file writes. `shared` guards the state that readers see. It is held only briefly, and never during disk I/O. A segment's lock may be acquired while holding `shared`, but not in the opposite order.
+//! A thread holds `writer` for the duration of any modification (append, reserve, roll, truncate,
+//! purge, delete), including the file writes. `shared` guards the state that readers see. It is
+//! held only briefly, and never during disk I/O. A segment's lock may be acquired while holding
+//! `shared`, but not in the opposite order.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::ids::{LogId, Offset, PartitionId, RaftIndex, Term};
-use crate::log::background::BackgroundJobs;
-use crate::log::checkpoint::{Checkpoint, FlushedPoint};
-use crate::log::cleaned::set::CleanedSet;
-use crate::log::disk::Disk;
-use crate::log::entry_cache::EntryCache;
-use crate::log::epochs::EpochTable;
-use crate::log::error::{CorruptRange, LogError};
-use crate::log::journal::{JournalCallback, Journal};
-use crate::log::name::SegmentName;
-use crate::log::segment::Segment;
-use crate::log::unflushed::UnflushedBuffer;
-use crate::protocol::batch::crc32c;
-use crate::sync::{Mutex, MutexGuard, ReadGuard, RwLock, WriteGuard, order};
+use ottla_base::ids::{LogId, Offset, PartitionId, RaftIndex, Term};
+use ottla_base::sync::{Mutex, MutexGuard, ReadGuard, RwLock, WriteGuard, order};
+use ottla_protocol::batch::crc32c;
+
+use crate::background::BackgroundJobs;
+use crate::checkpoint::{Checkpoint, FlushedPoint};
+use crate::cleaned::set::CleanedSet;
+use crate::disk::Disk;
+use crate::entry_cache::EntryCache;
+use crate::epochs::EpochTable;
+use crate::error::{CorruptRange, LogError};
+use crate::journal::{Journal, JournalCallback};
+use crate::name::SegmentName;
+use crate::segment::Segment;
+use crate::unflushed::UnflushedBuffer;
 
 /// The maximum number of sealed-segment indexes that a log keeps in memory.
 const LOADED_INDEXES: usize = 4;
@@ -28,34 +34,45 @@ const LOADED_INDEXES: usize = 4;
 /// The topic configs that control when a segment is rolled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// The maximum segment size (Kafka: `segment.bytes`). A batch that is larger gets its own segment.
+    /// The maximum segment size (Kafka: `segment.bytes`). A batch that is larger gets its own
+    /// segment.
     pub segment_bytes: u64,
-    /// A batch starts a new segment if its timestamp is more than this many milliseconds after the segment's first batch (Kafka: `segment.ms`).
+    /// A batch starts a new segment if its timestamp is more than this many milliseconds after the
+    /// segment's first batch (Kafka: `segment.ms`).
     pub segment_ms: i64,
-    /// The maximum per-segment jitter that is subtracted from `segment_ms` (Kafka: `segment.jitter.ms`).
+    /// The maximum per-segment jitter that is subtracted from `segment_ms` (Kafka:
+    /// `segment.jitter.ms`).
     pub segment_jitter_ms: i64,
 }
 
 impl Default for LogConfig {
     fn default() -> Self {
-        Self { segment_bytes: 1 << 30, segment_ms: i64::MAX, segment_jitter_ms: 0 }
+        Self {
+            segment_bytes: 1 << 30,
+            segment_ms: i64::MAX,
+            segment_jitter_ms: 0,
+        }
     }
 }
 
 impl LogConfig {
-    /// Returns the maximum time span of the batches in a segment: `segment_ms` minus the segment's jitter.
+    /// Returns the maximum time span of the batches in a segment: `segment_ms` minus the segment's
+    /// jitter.
     pub(super) fn span_ms(&self, id: PartitionId, segment: SegmentName) -> i64 {
         let (topic, partition) = (id.topic.0, id.partition.0.to_be_bytes());
         let part = crc32c(&[&topic, &partition, &segment.first_index.0.to_be_bytes()]);
-        let jitter = (i128::from(self.segment_jitter_ms.min(self.segment_ms)) * i128::from(part)) >> u32::BITS;
-        self.segment_ms.saturating_sub(i64::try_from(jitter).unwrap_or(0))
+        let jitter = (i128::from(self.segment_jitter_ms.min(self.segment_ms)) * i128::from(part))
+            >> u32::BITS;
+        self.segment_ms
+            .saturating_sub(i64::try_from(jitter).unwrap_or(0))
     }
 }
 
 /// Describes how the previous process shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PreviousShutdown {
-    /// Whether the previous process closed this log with [`Log::close_cleanly`] and wrote nothing afterward.
+    /// Whether the previous process closed this log with [`Log::close_cleanly`] and wrote nothing
+    /// afterward.
     pub clean: bool,
 }
 
@@ -99,14 +116,21 @@ pub struct SegmentInfo {
 }
 
 impl SegmentInfo {
-    /// Estimates the size of an offset range in this segment, assuming that all records have the same size. Returns at least 1.
+    /// Estimates the size of an offset range in this segment, assuming that all records have the
+    /// same size. Returns at least 1.
     pub(super) fn bytes_in(&self, offsets: std::ops::Range<Offset>) -> u64 {
-        let (part, all) = (offsets.end.0 - offsets.start.0, self.next_offset.0 - self.base_offset.0);
-        u64::try_from(i128::from(self.size_bytes) * i128::from(part) / i128::from(all.max(1))).unwrap_or(0).max(1)
+        let (part, all) = (
+            offsets.end.0 - offsets.start.0,
+            self.next_offset.0 - self.base_offset.0,
+        );
+        u64::try_from(i128::from(self.size_bytes) * i128::from(part) / i128::from(all.max(1)))
+            .unwrap_or(0)
+            .max(1)
     }
 }
 
-/// Receives corruption reports from a log and arranges repairs. Its methods are called with no log lock held, and must not block.
+/// Receives corruption reports from a log and arranges repairs. Its methods are called with no log
+/// lock held, and must not block.
 pub trait CorruptionHandler: Send + Sync {
     /// Called when a new corrupt range is found.
     fn found(&self, damage: &CorruptRange);
@@ -129,7 +153,8 @@ pub struct Log {
     /// Deleted segments whose files could not be removed yet, oldest first.
     pub(super) to_remove: Arc<Mutex<Vec<Arc<Segment>>>>,
     pub(super) background: Arc<BackgroundJobs>,
-    /// Whether the log is closed and no longer writes to its files or the journal. Set while holding `writer` and `shared`.
+    /// Whether the log is closed and no longer writes to its files or the journal. Set while
+    /// holding `writer` and `shared`.
     has_ended: AtomicBool,
     /// Segments whose complete index is in memory, least recently loaded first.
     loaded: Mutex<VecDeque<Arc<Segment>>, order::Loaded>,
@@ -140,8 +165,9 @@ pub struct Log {
 pub(super) struct Writer {
     pub(super) config: LogConfig,
     /// The generation of the next segment.
-    pub(in crate::log) generation: u32,
-    /// The latest generation whose first file has a durable directory entry. For a new log, the first flush syncs that directory entry.
+    pub(crate) generation: u32,
+    /// The latest generation whose first file has a durable directory entry. For a new log, the
+    /// first flush syncs that directory entry.
     pub(super) last_durable_generation: u32,
 }
 
@@ -153,29 +179,33 @@ pub(super) struct SharedLogState {
     /// Whether the last segment accepts appends. If not, the next entry starts a new segment.
     pub(super) has_active: bool,
     pub(super) purged: Option<LogId>,
-    pub(in crate::log) last: Option<LogId>,
+    pub(crate) last: Option<LogId>,
     pub(super) next_offset: Offset,
     pub(super) flushed: Option<LogId>,
     /// The highest entry that has been reported to the log as committed.
     pub(super) committed: Option<LogId>,
-    pub(in crate::log) epochs: EpochTable,
+    pub(crate) epochs: EpochTable,
     pub(super) recent: EntryCache,
     pub(super) unflushed: UnflushedBuffer,
     /// Segments that may have unsynced bytes, oldest first.
     pub(super) dirty: VecDeque<Arc<Segment>>,
-    /// The number of segment files created. `files_created_synced` counts those whose directory entry is durable.
+    /// The number of segment files created. `files_created_synced` counts those whose directory
+    /// entry is durable.
     pub(super) files_created: u64,
     pub(super) files_created_synced: u64,
     /// The number of truncations so far. A truncation invalidates any flush that is in progress.
     pub(super) truncations: u64,
     /// The latest durable position. `marked` is the latest one that was passed to the journal.
-    pub(in crate::log) durable: Option<FlushedPoint>,
+    pub(crate) durable: Option<FlushedPoint>,
     pub(super) marked: Option<FlushedPoint>,
 }
 
 impl std::fmt::Debug for Log {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Log").field("id", &self.id).field("state", &self.state()).finish_non_exhaustive()
+        f.debug_struct("Log")
+            .field("id", &self.id)
+            .field("state", &self.state())
+            .finish_non_exhaustive()
     }
 }
 
@@ -189,7 +219,7 @@ impl Log {
     ) -> Self {
         Self {
             id,
-            dir: crate::log::name::directory(id),
+            dir: crate::name::directory(id),
             disk,
             journal,
             writer: Mutex::new(writer),
@@ -209,7 +239,8 @@ impl Log {
         self.id
     }
 
-    /// Returns the disk that stores the log. Blocking log methods should run inside its [`Disk::offload`].
+    /// Returns the disk that stores the log. Blocking log methods should run inside its
+    /// [`Disk::offload`].
     #[must_use]
     pub fn disk(&self) -> Arc<dyn Disk> {
         Arc::clone(&self.disk)
@@ -240,17 +271,26 @@ impl Log {
         }
     }
 
-    /// Stores a checkpoint in the journal and calls `done` after the sync. The checkpoint's last entry must already be durable in this log.
+    /// Stores a checkpoint in the journal and calls `done` after the sync. The checkpoint's last
+    /// entry must already be durable in this log.
     ///
     /// # Errors
-    /// [`LogError::NotFlushed`] if the entry is not durable yet, or [`LogError::Closed`]. In both cases `done` is not called.
-    pub fn put_checkpoint(&self, checkpoint: Checkpoint, done: JournalCallback) -> Result<(), LogError> {
+    /// [`LogError::NotFlushed`] if the entry is not durable yet, or [`LogError::Closed`]. In both
+    /// cases `done` is not called.
+    pub fn put_checkpoint(
+        &self,
+        checkpoint: Checkpoint,
+        done: JournalCallback,
+    ) -> Result<(), LogError> {
         let flushed = self.shared().flushed;
         if self.is_closed() {
             return Err(LogError::Closed);
         }
         if flushed.is_none_or(|flushed| flushed.index < checkpoint.id.index) {
-            return Err(LogError::NotFlushed { id: checkpoint.id, flushed });
+            return Err(LogError::NotFlushed {
+                id: checkpoint.id,
+                flushed,
+            });
         }
 
         if !checkpoint.roll {
@@ -263,11 +303,13 @@ impl Log {
             bytes += segment.size_bytes;
             (segment.next_index, bytes)
         });
-        self.journal.put_roll(self.id, checkpoint, sizes.collect(), done);
+        self.journal
+            .put_roll(self.id, checkpoint, sizes.collect(), done);
         Ok(())
     }
 
-    /// Records that entries up to `id` are committed. The journal's next frame persists this, capped at the last flushed entry.
+    /// Records that entries up to `id` are committed. The journal's next frame persists this,
+    /// capped at the last flushed entry.
     pub fn save_committed(&self, id: LogId) {
         let mut shared = self.shared_mut();
         shared.committed = shared.committed.max(Some(id));
@@ -282,27 +324,43 @@ impl Log {
             let shared = self.shared();
             (shared.committed, shared.purged)
         };
-        [told, remembered, purged].into_iter().flatten().max_by_key(|id| id.index)
+        [told, remembered, purged]
+            .into_iter()
+            .flatten()
+            .max_by_key(|id| id.index)
     }
 
     /// Returns whether this log contains the given committed entry, or has already purged past it.
     #[must_use]
     pub fn holds(&self, committed: LogId) -> bool {
-        let is_purged = self.state().purged.is_some_and(|purged| purged.index > committed.index);
+        let is_purged = self
+            .state()
+            .purged
+            .is_some_and(|purged| purged.index > committed.index);
         is_purged || self.id_at(committed.index) == Some(committed)
     }
 
     pub(super) fn put_committed(&self, shared: &SharedLogState) {
-        let (Some(committed), Some(flushed)) = (shared.committed, shared.flushed) else { return };
+        let (Some(committed), Some(flushed)) = (shared.committed, shared.flushed) else {
+            return;
+        };
         if self.is_closed() {
             return;
         }
-        let id = if committed.index <= flushed.index { committed } else { flushed };
+        let id = if committed.index <= flushed.index {
+            committed
+        } else {
+            flushed
+        };
         self.journal.put_committed(self.id, id);
     }
 
     pub(super) fn check_not_failed(&self) -> Result<(), LogError> {
-        if self.failed.load(Ordering::Acquire) { Err(LogError::Failed) } else { Ok(()) }
+        if self.failed.load(Ordering::Acquire) {
+            Err(LogError::Failed)
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn writer(&self) -> MutexGuard<'_, Writer, order::Writer> {
@@ -314,16 +372,20 @@ impl Log {
         self.writer.try_lock()
     }
 
-    /// Closes the log. After this returns, no thread writes to or removes the log's files, so a reopened log or another replica can use them. Blocks.
+    /// Closes the log. After this returns, no thread writes to or removes the log's files, so a
+    /// reopened log or another replica can use them. Blocks.
     pub fn close(&self) {
         let _writer = self.writer();
         self.background.end();
         self.mark_closed();
     }
 
-    /// Like [`Log::close`], but does not block. Returns `false` without closing the log if another thread is using its files.
+    /// Like [`Log::close`], but does not block. Returns `false` without closing the log if another
+    /// thread is using its files.
     pub fn try_close(&self) -> bool {
-        let Some(_writer) = self.writer_if_free() else { return false };
+        let Some(_writer) = self.writer_if_free() else {
+            return false;
+        };
         let has_ended = self.background.try_end();
         if has_ended {
             self.mark_closed();
@@ -331,7 +393,9 @@ impl Log {
         has_ended
     }
 
-    /// Marks the log as closed. The caller must hold `writer`. Flushed marks and committed indexes are passed to the journal under `shared`, so acquiring that lock ensures that none is in flight on return.
+    /// Marks the log as closed. The caller must hold `writer`. Flushed marks and committed indexes
+    /// are passed to the journal under `shared`, so acquiring that lock ensures that none is in
+    /// flight on return.
     pub(super) fn mark_closed(&self) {
         let _shared = self.shared_mut();
         self.has_ended.store(true, Ordering::Release);
@@ -345,7 +409,11 @@ impl Log {
 
     /// Returns an error if the log is closed or has failed. The caller must hold `writer`.
     pub(super) fn check_writable(&self, _writer: &Writer) -> Result<(), LogError> {
-        if self.is_closed() { Err(LogError::Closed) } else { self.check_not_failed() }
+        if self.is_closed() {
+            Err(LogError::Closed)
+        } else {
+            self.check_not_failed()
+        }
     }
 
     pub(super) fn shared(&self) -> ReadGuard<'_, SharedLogState, order::Log> {
@@ -358,11 +426,19 @@ impl Log {
 
     pub(super) fn active(&self) -> Option<Arc<Segment>> {
         let shared = self.shared();
-        shared.segments.last().filter(|_| shared.has_active).cloned()
+        shared
+            .segments
+            .last()
+            .filter(|_| shared.has_active)
+            .cloned()
     }
 
-    /// Loads a segment's complete index and returns newly found corrupt ranges. If too many indexes are in memory, evicts the least recently loaded one. Blocks.
-    pub(super) fn load_index(&self, segment: &Arc<Segment>) -> Result<Vec<CorruptRange>, std::io::Error> {
+    /// Loads a segment's complete index and returns newly found corrupt ranges. If too many indexes
+    /// are in memory, evicts the least recently loaded one. Blocks.
+    pub(super) fn load_index(
+        &self,
+        segment: &Arc<Segment>,
+    ) -> Result<Vec<CorruptRange>, std::io::Error> {
         let found = segment.load_index(self.disk.as_ref())?;
         self.report_corruption(&found);
 
@@ -379,9 +455,11 @@ impl Log {
         Ok(found)
     }
 
-    /// Drops references to segments that were removed from the log. A file's disk space is not freed while it is open or mapped.
+    /// Drops references to segments that were removed from the log. A file's disk space is not
+    /// freed while it is open or mapped.
     pub(super) fn unload(&self, gone: &[Arc<Segment>]) {
-        gone.iter().for_each(|segment| segment.lock().removed = true);
+        gone.iter()
+            .for_each(|segment| segment.lock().removed = true);
         self.loaded.lock().retain(|loaded| !loaded.is_removed());
     }
 
@@ -389,7 +467,8 @@ impl Log {
     pub(super) fn write_index_later(&self, segment: &Arc<Segment>) {
         let (disk, segment) = (Arc::clone(&self.disk), Arc::clone(segment));
         // Errors are ignored, because the index file is only a cache.
-        self.background.schedule(&self.disk, move || drop(segment.write_index(disk.as_ref())));
+        self.background
+            .schedule(&self.disk, move || drop(segment.write_index(disk.as_ref())));
     }
 }
 
@@ -436,15 +515,21 @@ impl SharedLogState {
 
     /// Returns the segment that contains the entry at `index`.
     pub(super) fn segment_of_index(&self, index: RaftIndex) -> Option<&Arc<Segment>> {
-        let after = self.segments.partition_point(|segment| segment.name.first_index <= index);
+        let after = self
+            .segments
+            .partition_point(|segment| segment.name.first_index <= index);
         self.segments.get(after.checked_sub(1)?)
     }
 
-    /// Returns the segment that contains `offset` and all later segments. Cleaned segments come first, up to the cleaned end offset. They are followed by the Raft log segments, the first of which may start below the cleaned end offset.
+    /// Returns the segment that contains `offset` and all later segments. Cleaned segments come
+    /// first, up to the cleaned end offset. They are followed by the Raft log segments, the first
+    /// of which may start below the cleaned end offset.
     pub(super) fn readable_from(&self, offset: Offset) -> impl Iterator<Item = &Arc<Segment>> {
         let (cleaned, end) = (&self.cleaned.segments, self.cleaned.state.end);
         let holding = |segments: &[Arc<Segment>], offset: Offset, end: Offset| match offset < end {
-            true => segments.partition_point(|segment| segment.name.first_offset <= offset).saturating_sub(1),
+            true => segments
+                .partition_point(|segment| segment.name.first_offset <= offset)
+                .saturating_sub(1),
             false => segments.len(),
         };
         let dirty = &self.segments[holding(&self.segments, offset.max(end), self.next_offset)..];
@@ -453,30 +538,47 @@ impl SharedLogState {
 
     /// Returns the first readable offset.
     pub(super) fn first_offset(&self) -> Offset {
-        let dirty = self.segments.first().map_or(self.next_offset, |segment| segment.name.first_offset);
-        self.cleaned.segments.first().map_or(dirty.max(self.cleaned.state.end), |segment| segment.name.first_offset)
+        let dirty = self
+            .segments
+            .first()
+            .map_or(self.next_offset, |segment| segment.name.first_offset);
+        self.cleaned
+            .segments
+            .first()
+            .map_or(dirty.max(self.cleaned.state.end), |segment| {
+                segment.name.first_offset
+            })
     }
 
     /// Returns the first readable Raft index.
     pub(super) fn first_index(&self) -> RaftIndex {
-        let kept = self
-            .segments
-            .first()
-            .map_or_else(|| self.next_index().unwrap_or(RaftIndex(0)), |segment| segment.name.first_index);
-        self.purged.map_or(kept, |purged| kept.max(purged.index.next()))
+        let kept = self.segments.first().map_or_else(
+            || self.next_index().unwrap_or(RaftIndex(0)),
+            |segment| segment.name.first_index,
+        );
+        self.purged
+            .map_or(kept, |purged| kept.max(purged.index.next()))
     }
 
-    /// Returns the id of the entry before `index`, or the last purged id if that entry is purged. Returns `None` if the entry's term is unknown.
+    /// Returns the id of the entry before `index`, or the last purged id if that entry is purged.
+    /// Returns `None` if the entry's term is unknown.
     pub(super) fn id_before(&self, index: RaftIndex) -> Option<LogId> {
         let before = RaftIndex(index.0.checked_sub(1)?);
         if self.purged.is_some_and(|purged| purged.index >= before) {
             return self.purged;
         }
-        self.epochs.term_at(before).map(|term| LogId { term, index: before })
+        self.epochs.term_at(before).map(|term| LogId {
+            term,
+            index: before,
+        })
     }
 
     /// Returns the name for a new segment that starts with the next entry.
     pub(super) fn next_name(&self, first: RaftIndex, generation: u32) -> SegmentName {
-        SegmentName { first_index: first, first_offset: self.next_offset, generation }
+        SegmentName {
+            first_index: first,
+            first_offset: self.next_offset,
+            generation,
+        }
     }
 }

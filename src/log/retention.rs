@@ -1,11 +1,15 @@
-//! Computes the log start offset that retention requires, from a log's segments and the topic's configs.
+//! Computes the log start offset that retention requires, from a log's segments and the topic's
+//! configs.
 //!
-//! As in Kafka, retention deletes whole segments, oldest first, and never past the high watermark. Time-based retention deletes a segment when its newest record has expired. Size-based retention deletes a segment if the remaining segments are still at least as large as the limit.
+//! As in Kafka, retention deletes whole segments, oldest first, and never past the high watermark.
+//! Time-based retention deletes a segment when its newest record has expired. Size-based retention
+//! deletes a segment if the remaining segments are still at least as large as the limit.
 
 use std::fmt;
 
-use super::partition_log::SegmentInfo;
-use crate::ids::Offset;
+use ottla_base::ids::Offset;
+
+use crate::partition_log::SegmentInfo;
 
 /// A new log start offset required by retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +20,8 @@ pub struct NewLogStart {
     pub by: RetentionRules,
 }
 
-/// The retention rules that caused records to be deleted. Displayed as the names of the corresponding topic configs.
+/// The retention rules that caused records to be deleted. Displayed as the names of the
+/// corresponding topic configs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionRules {
     /// The log exceeds `retention.bytes`.
@@ -38,7 +43,10 @@ impl fmt::Display for RetentionRules {
 
 /// Returns the log start offset that retention requires, if it is higher than the current one.
 ///
-/// `bytes` is the topic's size limit, if any. `is_old` returns whether all records of a segment have expired, and is called only when needed. The result may be in the active segment if that segment has expired or the limit is 0. In that case, call [`super::Log::roll`] so that the segment can be deleted.
+/// `bytes` is the topic's size limit, if any. `is_old` returns whether all records of a segment
+/// have expired, and is called only when needed. The result may be in the active segment if that
+/// segment has expired or the limit is 0. In that case, call [`crate::Log::roll`] so that the
+/// segment can be deleted.
 ///
 /// # Errors
 /// Returns any error from `is_old`.
@@ -49,13 +57,22 @@ pub fn new_log_start<E>(
     bytes: Option<u64>,
     mut is_old: impl FnMut(&SegmentInfo) -> Result<bool, E>,
 ) -> Result<Option<NewLogStart>, E> {
-    // Advance to the high watermark even if a write is in flight. Otherwise a busy log would never be emptied.
+    // Advance to the high watermark even if a write is in flight. Otherwise a busy log would never
+    // be emptied.
     if bytes == Some(0) {
-        let by = RetentionRules { size: true, time: false };
-        return Ok((high_watermark > log_start).then_some(NewLogStart { log_start: high_watermark, by }));
+        let by = RetentionRules {
+            size: true,
+            time: false,
+        };
+        return Ok((high_watermark > log_start).then_some(NewLogStart {
+            log_start: high_watermark,
+            by,
+        }));
     }
     // Ignore segments below the log start offset, which clients already see as deleted.
-    let counted = segments.iter().filter(|segment| segment.next_offset > log_start);
+    let counted = segments
+        .iter()
+        .filter(|segment| segment.next_offset > log_start);
     let mut size: u64 = counted.clone().map(|segment| segment.size_bytes).sum();
     let (mut start, mut by) = (log_start, RetentionRules::default());
     for segment in counted {
@@ -67,19 +84,26 @@ pub fn new_log_start<E>(
         if !too_large && !is_old(segment)? {
             break;
         }
-        by = RetentionRules { size: by.size || too_large, time: by.time || !too_large };
+        by = RetentionRules {
+            size: by.size || too_large,
+            time: by.time || !too_large,
+        };
         size = rest;
         start = segment.next_offset;
     }
-    Ok((start > log_start).then_some(NewLogStart { log_start: start, by }))
+    Ok((start > log_start).then_some(NewLogStart {
+        log_start: start,
+        by,
+    }))
 }
 
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
 
+    use ottla_base::ids::RaftIndex;
+
     use super::*;
-    use crate::ids::RaftIndex;
 
     fn segments() -> Vec<SegmentInfo> {
         let segment = |number: u64, sealed| {
@@ -93,20 +117,39 @@ mod tests {
                 sealed,
             }
         };
-        vec![segment(0, true), segment(1, true), segment(2, true), segment(3, false)]
+        vec![
+            segment(0, true),
+            segment(1, true),
+            segment(2, true),
+            segment(3, false),
+        ]
     }
 
     fn start(old: usize, bytes: Option<u64>, log_start: i64, high_watermark: i64) -> Option<i64> {
         due(old, bytes, log_start, high_watermark).map(|due| due.log_start.0)
     }
 
-    fn due(old: usize, bytes: Option<u64>, log_start: i64, high_watermark: i64) -> Option<NewLogStart> {
+    fn due(
+        old: usize,
+        bytes: Option<u64>,
+        log_start: i64,
+        high_watermark: i64,
+    ) -> Option<NewLogStart> {
         let segments = segments();
         let is_old = |segment: &SegmentInfo| {
-            let number = segments.iter().position(|it| it == segment).expect("one of them");
+            let number = segments
+                .iter()
+                .position(|it| it == segment)
+                .expect("one of them");
             Ok::<_, Infallible>(number < old)
         };
-        let Ok(due) = new_log_start(&segments, Offset(log_start), Offset(high_watermark), bytes, is_old);
+        let Ok(due) = new_log_start(
+            &segments,
+            Offset(log_start),
+            Offset(high_watermark),
+            bytes,
+            is_old,
+        );
         due
     }
 
@@ -122,8 +165,16 @@ mod tests {
     fn segments_whose_newest_record_is_too_old_go() {
         assert_eq!(start(0, None, 0, 400), None);
         assert_eq!(start(1, None, 0, 400), Some(100));
-        assert_eq!(start(4, None, 0, 400), Some(400), "the active segment expires too");
-        assert_eq!(start(4, None, 0, 399), Some(300), "uncommitted records are not deleted");
+        assert_eq!(
+            start(4, None, 0, 400),
+            Some(400),
+            "the active segment expires too"
+        );
+        assert_eq!(
+            start(4, None, 0, 399),
+            Some(300),
+            "uncommitted records are not deleted"
+        );
         assert_eq!(start(1, None, 150, 400), None);
         assert_eq!(start(2, None, 100, 400), Some(200));
     }
@@ -133,9 +184,21 @@ mod tests {
         assert_eq!(start(0, Some(4000), 0, 400), None);
         assert_eq!(start(0, Some(3001), 0, 400), None);
         assert_eq!(start(0, Some(3000), 0, 400), Some(100));
-        assert_eq!(start(0, Some(0), 0, 400), Some(400), "a limit of 0 also deletes the active segment");
-        assert_eq!(start(0, Some(0), 0, 390), Some(390), "a limit of 0 applies while a write is in flight");
+        assert_eq!(
+            start(0, Some(0), 0, 400),
+            Some(400),
+            "a limit of 0 also deletes the active segment"
+        );
+        assert_eq!(
+            start(0, Some(0), 0, 390),
+            Some(390),
+            "a limit of 0 applies while a write is in flight"
+        );
         assert_eq!(start(0, Some(1), 0, 400), Some(300));
-        assert_eq!(start(0, Some(1000), 250, 400), Some(300), "segments below the log start offset are not counted");
+        assert_eq!(
+            start(0, Some(1000), 250, 400),
+            Some(300),
+            "segments below the log start offset are not counted"
+        );
     }
 }

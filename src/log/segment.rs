@@ -1,7 +1,9 @@
-//! A log segment: its file, its visible end, its index, and the record of which bytes have been verified.
+//! A log segment: its file, its visible end, its index, and the record of which bytes have been
+//! verified.
 //!
 //! # Invariants
-//! - Bytes before `end` never change while the segment belongs to a log, except when corrupt bytes are repaired.
+//! - Bytes before `end` never change while the segment belongs to a log, except when corrupt bytes
+//!   are repaired.
 //! - The state lock is held only briefly, and never during file I/O.
 
 mod check;
@@ -13,35 +15,36 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use super::aborted_index::AbortedIndex;
-use super::cleaned::manifest::CleanedFile;
-use super::disk::{Disk, DiskFile, Open};
-use super::entry::{EntryFault, SegmentPoint, RAFT_MAGIC, StampedEntry};
-use super::error::CorruptRange;
-use super::index::{Index, NO_TIMESTAMP};
-use super::name::{ABORTED, INDEX, LOG, SegmentName};
-use crate::ids::{Offset, RaftIndex, Timestamp};
-use crate::protocol::batch::BatchHeader;
-use crate::sync::{Mutex, MutexGuard, order};
 use checked_chunks::{CheckedChunks, chunks};
+use ottla_base::ids::{Offset, RaftIndex, Timestamp};
+use ottla_base::sync::{Mutex, MutexGuard, order};
+use ottla_protocol::batch::BatchHeader;
 
-/// The maximum number of entries to scan for a segment's first batch before falling back to loading the index.
+use crate::aborted_index::AbortedIndex;
+use crate::cleaned::manifest::CleanedFile;
+use crate::disk::{Disk, DiskFile, Open};
+use crate::entry::{EntryFault, RAFT_MAGIC, SegmentPoint, StampedEntry};
+use crate::error::CorruptRange;
+use crate::index::{Index, NO_TIMESTAMP};
+use crate::name::{ABORTED, INDEX, LOG, SegmentName};
+
+/// The maximum number of entries to scan for a segment's first batch before falling back to loading
+/// the index.
 const ENTRIES_BEFORE_FIRST_BATCH: usize = 64;
 
 pub(super) struct Segment {
-    pub(in crate::log) name: SegmentName,
+    pub(crate) name: SegmentName,
     dir: String,
-    pub(in crate::log) file: Arc<dyn DiskFile>,
+    pub(crate) file: Arc<dyn DiskFile>,
     /// The segment's entry in the journal's manifest, if this is a cleaned segment.
-    pub(in crate::log) cleaned: Option<Box<CleanedFile>>,
+    pub(crate) cleaned: Option<Box<CleanedFile>>,
     state: Mutex<State, order::Segment>,
 }
 
 /// The mutable state of a segment.
 pub(super) struct State {
     /// The end of the data that is visible to readers.
-    pub(in crate::log) end: SegmentPoint,
+    pub(crate) end: SegmentPoint,
     /// Whether the segment is closed for appends.
     pub(super) sealed: bool,
     /// The sparse index, or `None` if it is not loaded. It may cover only the tail of the segment.
@@ -65,16 +68,18 @@ pub(super) struct State {
     has_untimed: Option<bool>,
     /// The time of the first `Log::roll_due` call. Set only if the first batch has no timestamp.
     pub(super) first_age_check: Option<Timestamp>,
-    /// Whether the segment file is removed or about to be removed. If so, its index file is not written.
+    /// Whether the segment file is removed or about to be removed. If so, its index file is not
+    /// written.
     pub(super) removed: bool,
-    /// Incremented whenever a corrupt range is narrowed or repaired, so that a thread can detect that its earlier reads are stale.
+    /// Incremented whenever a corrupt range is narrowed or repaired, so that a thread can detect
+    /// that its earlier reads are stale.
     mended: u64,
 }
 
 /// A corrupt range of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CorruptSpan {
-    pub(in crate::log) from: SegmentPoint,
+    pub(crate) from: SegmentPoint,
     pub(super) to: SegmentPoint,
     pub(super) fault: EntryFault,
 }
@@ -95,28 +100,50 @@ impl CorruptSpan {
 /// The start and end of a scan over entry headers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ScanRange {
-    pub(in crate::log) from: SegmentPoint,
-    pub(in crate::log) end: SegmentPoint,
+    pub(crate) from: SegmentPoint,
+    pub(crate) end: SegmentPoint,
 }
 
 impl std::fmt::Debug for Segment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Segment").field("path", &self.path()).finish_non_exhaustive()
+        f.debug_struct("Segment")
+            .field("path", &self.path())
+            .finish_non_exhaustive()
     }
 }
 
 impl Segment {
-    pub(super) fn new(dir: &str, name: SegmentName, file: Arc<dyn DiskFile>, state: State) -> Arc<Self> {
+    pub(super) fn new(
+        dir: &str,
+        name: SegmentName,
+        file: Arc<dyn DiskFile>,
+        state: State,
+    ) -> Arc<Self> {
         if state.sealed {
             file.close_when_idle();
         }
-        Arc::new(Self { name, dir: dir.to_owned(), file, cleaned: None, state: Mutex::new(state) })
+        Arc::new(Self {
+            name,
+            dir: dir.to_owned(),
+            file,
+            cleaned: None,
+            state: Mutex::new(state),
+        })
     }
 
     pub(super) fn cleaned(dir: &str, listed: CleanedFile, file: Arc<dyn DiskFile>) -> Arc<Self> {
         file.close_when_idle();
-        let state = Mutex::new(State { sealed: true, ..State::at(listed.end) });
-        Arc::new(Self { name: listed.name, dir: dir.to_owned(), file, cleaned: Some(Box::new(listed)), state })
+        let state = Mutex::new(State {
+            sealed: true,
+            ..State::at(listed.end)
+        });
+        Arc::new(Self {
+            name: listed.name,
+            dir: dir.to_owned(),
+            file,
+            cleaned: Some(Box::new(listed)),
+            state,
+        })
     }
 
     /// Creates an empty segment and preallocates `allocate` bytes.
@@ -132,7 +159,9 @@ impl Segment {
         if allocate > 0
             && let Err(error) = file.allocate(0, allocate)
         {
-            // The removal is best effort. A leftover empty file is harmless to recovery, which treats it as the log's last segment, but it makes the next attempt to create this segment fail.
+            // The removal is best effort. A leftover empty file is harmless to recovery, which
+            // treats it as the log's last segment, but it makes the next attempt to create this
+            // segment fail.
             drop(disk.remove_file(&path));
             return Err(error);
         }
@@ -155,12 +184,18 @@ impl Segment {
         bad.in_file(&self.dir, self.name)
     }
 
-    /// Returns the corrupt range to report when the entries between `from` and `to` are missing from the file.
+    /// Returns the corrupt range to report when the entries between `from` and `to` are missing
+    /// from the file.
     pub(super) fn missing(&self, from: SegmentPoint, to: SegmentPoint) -> CorruptRange {
-        self.corrupt_range(CorruptSpan { from, to, fault: EntryFault::Missing })
+        self.corrupt_range(CorruptSpan {
+            from,
+            to,
+            fault: EntryFault::Missing,
+        })
     }
 
-    /// Loads the complete index from the index file, or rebuilds it from the entry headers if the file is missing or invalid. Returns newly found corrupt ranges. Blocks.
+    /// Loads the complete index from the index file, or rebuilds it from the entry headers if the
+    /// file is missing or invalid. Returns newly found corrupt ranges. Blocks.
     pub(super) fn load_index(&self, disk: &dyn Disk) -> io::Result<Vec<CorruptRange>> {
         let start = SegmentPoint::start_of(self.name);
         let (upto, partial, mended) = {
@@ -172,7 +207,9 @@ impl Segment {
             }
         };
 
-        let from_file = self.read_index_file(disk, INDEX)?.and_then(|bytes| Index::decode(self.name, bytes).ok());
+        let from_file = self
+            .read_index_file(disk, INDEX)?
+            .and_then(|bytes| Index::decode(self.name, bytes).ok());
         let from_file = from_file.filter(|(_, end)| end.pos <= upto.pos);
         let (mut index, mut at) = from_file.unwrap_or_else(|| (Index::new(start), start));
 
@@ -191,14 +228,22 @@ impl Segment {
                     at = next;
                 }
                 Err(fault) => {
-                    found.push(CorruptSpan { from: at, to: upto, fault });
+                    found.push(CorruptSpan {
+                        from: at,
+                        to: upto,
+                        fault,
+                    });
                     index.skip(upto);
                     at = upto;
                 }
             }
         }
         if at != upto {
-            found.push(CorruptSpan { from: at, to: upto, fault: EntryFault::Missing });
+            found.push(CorruptSpan {
+                from: at,
+                to: upto,
+                fault: EntryFault::Missing,
+            });
         }
 
         let mut state = self.lock();
@@ -206,7 +251,8 @@ impl Segment {
             return Ok(Vec::new());
         }
         found.retain(|bad| state.add_corruption(*bad));
-        // Install the index, unless the segment was truncated or another thread loaded the index in the meantime.
+        // Install the index, unless the segment was truncated or another thread loaded the index in
+        // the meantime.
         if partial {
             if let Some(later) = state.index.take_if(|later| later.from() == upto) {
                 state.index = Some(later.append_to(index));
@@ -214,11 +260,18 @@ impl Segment {
         } else if state.index.is_none() && state.end == upto {
             state.index = Some(index);
         }
-        Ok(found.into_iter().map(|bad| self.corrupt_range(bad)).collect())
+        Ok(found
+            .into_iter()
+            .map(|bad| self.corrupt_range(bad))
+            .collect())
     }
 
-    /// Returns the max timestamp of the first batch that has a timestamp, or -1. Blocks only briefly, because that batch is almost always at the start of the file.
-    pub(super) fn first_timestamp(&self, load: impl FnOnce() -> io::Result<()>) -> io::Result<Timestamp> {
+    /// Returns the max timestamp of the first batch that has a timestamp, or -1. Blocks only
+    /// briefly, because that batch is almost always at the start of the file.
+    pub(super) fn first_timestamp(
+        &self,
+        load: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<Timestamp> {
         let (known, end) = {
             let state = self.lock();
             (state.first_timestamp(), state.end)
@@ -234,7 +287,9 @@ impl Segment {
                 break;
             }
             match walker.header(at)? {
-                Ok((header, next)) if header.magic == RAFT_MAGIC || is_untimed(&header) => at = next,
+                Ok((header, next)) if header.magic == RAFT_MAGIC || is_untimed(&header) => {
+                    at = next
+                }
                 Ok((header, _)) => {
                     let first = Timestamp(header.max_timestamp);
                     self.lock().first_timestamp = Some(first);
@@ -249,8 +304,12 @@ impl Segment {
         Ok(self.lock().first_timestamp().unwrap_or(NO_TIMESTAMP))
     }
 
-    /// Returns the max timestamp of all batches, or -1 if there is none. Blocks if the index has to be loaded.
-    pub(super) fn max_timestamp(&self, load: impl FnOnce() -> io::Result<()>) -> io::Result<Timestamp> {
+    /// Returns the max timestamp of all batches, or -1 if there is none. Blocks if the index has to
+    /// be loaded.
+    pub(super) fn max_timestamp(
+        &self,
+        load: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<Timestamp> {
         let known = self.lock().max_timestamp();
         if let Some(known) = known {
             return Ok(known);
@@ -259,7 +318,8 @@ impl Segment {
         Ok(self.lock().max_timestamp().unwrap_or(NO_TIMESTAMP))
     }
 
-    /// Returns whether any batch has no timestamp (-1), as sent by some clients and stored by older brokers. The index does not record this, so the entry headers are scanned. Blocks.
+    /// Returns whether any batch has no timestamp (-1), as sent by some clients and stored by older
+    /// brokers. The index does not record this, so the entry headers are scanned. Blocks.
     pub(super) fn has_untimed(&self) -> io::Result<bool> {
         let (known, end) = {
             let state = self.lock();
@@ -279,7 +339,9 @@ impl Segment {
                 continue;
             }
             // Corruption must not prevent retention from deleting the segment.
-            let Ok((header, next)) = walker.header(at)? else { break };
+            let Ok((header, next)) = walker.header(at)? else {
+                break;
+            };
             found = is_untimed(&header);
             at = next;
         }
@@ -290,7 +352,11 @@ impl Segment {
     }
 
     /// Reads the index file with the given suffix, or returns `None` if it does not exist.
-    pub(super) fn read_index_file(&self, disk: &dyn Disk, suffix: &str) -> io::Result<Option<Bytes>> {
+    pub(super) fn read_index_file(
+        &self,
+        disk: &dyn Disk,
+        suffix: &str,
+    ) -> io::Result<Option<Bytes>> {
         let file = match disk.open(&path(&self.dir, self.name, suffix), Open::ReadOnly) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             other => other?,
@@ -306,7 +372,8 @@ impl Segment {
         Ok(Some(bytes.into()))
     }
 
-    /// Writes the index file. The file is only a cache, so it is not synced and the log works without it.
+    /// Writes the index file. The file is only a cache, so it is not synced and the log works
+    /// without it.
     pub(super) fn write_index(&self, disk: &dyn Disk) -> io::Result<()> {
         self.load_index(disk)?;
         let bytes = {
@@ -322,13 +389,19 @@ impl Segment {
     }
 
     /// Writes the index file with the given suffix, replacing any existing one.
-    pub(super) fn write_index_file(&self, disk: &dyn Disk, suffix: &str, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn write_index_file(
+        &self,
+        disk: &dyn Disk,
+        suffix: &str,
+        bytes: &[u8],
+    ) -> io::Result<()> {
         let path = path(&self.dir, self.name, suffix);
         match disk.remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        disk.open(&path, Open::New)?.write_at(0, &[io::IoSlice::new(bytes)])
+        disk.open(&path, Open::New)?
+            .write_at(0, &[io::IoSlice::new(bytes)])
     }
 
     /// Returns whether the segment's files are removed or about to be removed.
@@ -350,8 +423,9 @@ impl Segment {
 }
 
 impl State {
-    /// Creates the state of a segment whose data ends at `end`. All data counts as durable but not yet verified.
-    pub(in crate::log) fn at(end: SegmentPoint) -> Self {
+    /// Creates the state of a segment whose data ends at `end`. All data counts as durable but not
+    /// yet verified.
+    pub(crate) fn at(end: SegmentPoint) -> Self {
         Self {
             end,
             sealed: false,
@@ -372,12 +446,18 @@ impl State {
     }
 
     /// Makes entries that were just written at the end of the segment visible to readers.
-    pub(super) fn publish(&mut self, entries: &[StampedEntry], mut each: impl FnMut(&StampedEntry, SegmentPoint, SegmentPoint)) {
+    pub(super) fn publish(
+        &mut self,
+        entries: &[StampedEntry],
+        mut each: impl FnMut(&StampedEntry, SegmentPoint, SegmentPoint),
+    ) {
         let from = self.end;
         let index = self.index.get_or_insert_with(|| Index::new(from));
         for entry in entries {
             let at = self.end;
-            let next = at.step(&entry.header, u64::MAX).expect("a stamped entry is valid at the end of the segment");
+            let next = at
+                .step(&entry.header, u64::MAX)
+                .expect("a stamped entry is valid at the end of the segment");
             index.add(at, &entry.header, next);
             each(entry, at, next);
             self.end = next;
@@ -387,17 +467,26 @@ impl State {
 
     /// Returns the known corrupt range that contains `pos`.
     pub(super) fn corruption_at(&self, pos: u64) -> Option<CorruptSpan> {
-        self.bad.iter().copied().find(|bad| bad.from.pos <= pos && pos < bad.to.pos)
+        self.bad
+            .iter()
+            .copied()
+            .find(|bad| bad.from.pos <= pos && pos < bad.to.pos)
     }
 
     /// Returns the first known corrupt range that overlaps `from..to`.
     pub(super) fn first_corruption(&self, from: u64, to: u64) -> Option<CorruptSpan> {
-        self.bad.iter().copied().find(|bad| bad.from.pos < to && from < bad.to.pos)
+        self.bad
+            .iter()
+            .copied()
+            .find(|bad| bad.from.pos < to && from < bad.to.pos)
     }
 
     /// Records a corrupt range. Returns `false` if the range was already known.
     pub(super) fn add_corruption(&mut self, bad: CorruptSpan) -> bool {
-        let known = self.bad.iter().any(|it| it.from.pos <= bad.from.pos && bad.to.pos <= it.to.pos);
+        let known = self
+            .bad
+            .iter()
+            .any(|it| it.from.pos <= bad.from.pos && bad.to.pos <= it.to.pos);
         if !known {
             self.bad.push(bad);
             self.bad.sort_by_key(|it| it.from);
@@ -405,13 +494,15 @@ impl State {
         !known
     }
 
-    /// Replaces a corrupt range that was narrowed or repaired with the parts that are still corrupt.
+    /// Replaces a corrupt range that was narrowed or repaired with the parts that are still
+    /// corrupt.
     pub(super) fn replace_corruption(&mut self, bad: CorruptSpan, by: &[CorruptSpan]) {
         self.bad.retain(|it| *it != bad);
         self.bad.extend(by);
         self.bad.sort_by_key(|it| it.from);
         self.mended += 1;
-        // Drop the index, because it does not cover the corrupt range. In particular, it lacks the positions of Raft-internal entries, which Fetch must skip.
+        // Drop the index, because it does not cover the corrupt range. In particular, it lacks the
+        // positions of Raft-internal entries, which Fetch must skip.
         (self.index, self.first_timestamp, self.max_timestamp) = (None, None, None);
         chunks(bad.from.pos, bad.to.pos).for_each(|chunk| self.checked.set(chunk, false));
     }
@@ -427,23 +518,27 @@ impl State {
         self.sealed = true;
         self.synced = self.synced.min(end.pos);
         self.bad.retain(|bad| bad.from.pos < end.pos);
-        // The index cannot provide the max timestamp between its last entry and the truncation point, so it is dropped and rebuilt on demand.
+        // The index cannot provide the max timestamp between its last entry and the truncation
+        // point, so it is dropped and rebuilt on demand.
         (self.index, self.first_timestamp, self.max_timestamp) = (None, None, None);
     }
 
-    /// Unloads a sealed segment's indexes. The max timestamp is kept, because every retention check needs it.
+    /// Unloads a sealed segment's indexes. The max timestamp is kept, because every retention check
+    /// needs it.
     pub(super) fn drop_index(&mut self) {
         self.max_timestamp = self.max_timestamp();
         self.index = None;
         self.aborted = None;
     }
 
-    /// Returns the timestamp of the first batch that has one, if it is known without reading the file.
+    /// Returns the timestamp of the first batch that has one, if it is known without reading the
+    /// file.
     pub(super) fn first_batch_time(&self) -> Option<Timestamp> {
         self.first_timestamp().filter(|first| *first > NO_TIMESTAMP)
     }
 
-    /// Returns the max timestamp of the first batch, or -1 if there is none. Returns `None` if the file would have to be read.
+    /// Returns the max timestamp of the first batch, or -1 if there is none. Returns `None` if the
+    /// file would have to be read.
     fn first_timestamp(&self) -> Option<Timestamp> {
         match self.whole_index() {
             Some(index) => Some(index.first_timestamp()),
@@ -452,7 +547,8 @@ impl State {
         }
     }
 
-    /// Returns the max timestamp of all batches, or -1 if there is none. Returns `None` if the index would have to be loaded.
+    /// Returns the max timestamp of all batches, or -1 if there is none. Returns `None` if the
+    /// index would have to be loaded.
     fn max_timestamp(&self) -> Option<Timestamp> {
         match self.whole_index() {
             Some(index) => Some(index.max_timestamp()),
@@ -465,16 +561,24 @@ impl State {
         self.index.as_ref().filter(|index| index.from().pos == 0)
     }
 
-    /// Returns where to start scanning for the entry at `index`, or `None` if the segment index must be loaded first.
-    pub(in crate::log) fn seek_index(&self, index: RaftIndex) -> Option<ScanRange> {
+    /// Returns where to start scanning for the entry at `index`, or `None` if the segment index
+    /// must be loaded first.
+    pub(crate) fn seek_index(&self, index: RaftIndex) -> Option<ScanRange> {
         let from = self.index.as_ref()?.seek_index(index)?;
-        Some(ScanRange { from, end: self.end })
+        Some(ScanRange {
+            from,
+            end: self.end,
+        })
     }
 
-    /// Returns where to start scanning for the batch that contains `offset`, or `None` if the segment index must be loaded first.
+    /// Returns where to start scanning for the batch that contains `offset`, or `None` if the
+    /// segment index must be loaded first.
     pub(super) fn seek_offset(&self, offset: Offset) -> Option<ScanRange> {
         let from = self.index.as_ref()?.seek_offset(offset)?;
-        Some(ScanRange { from, end: self.end })
+        Some(ScanRange {
+            from,
+            end: self.end,
+        })
     }
 }
 

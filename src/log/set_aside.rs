@@ -1,12 +1,15 @@
-//! Manages the files that recovery and repair set aside for the operator. These files contain record data, so they expire.
+//! Manages the files that recovery and repair set aside for the operator. These files contain
+//! record data, so they expire.
 
 use std::io::{self, ErrorKind};
 
-use super::disk::{Disk, Open};
-use super::name::{CUT, DAMAGED, TOPICS, UNLISTED};
-use crate::ids::Timestamp;
+use ottla_base::ids::Timestamp;
 
-/// Sets a file aside by renaming it. Also sets its modification time to now, because expiry is measured from that time.
+use crate::disk::{Disk, Open};
+use crate::name::{CUT, DAMAGED, TOPICS, UNLISTED};
+
+/// Sets a file aside by renaming it. Also sets its modification time to now, because expiry is
+/// measured from that time.
 pub(super) fn rename(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
     let file = disk.open(from, Open::Existing)?;
     file.set_len(file.len()?)?;
@@ -14,15 +17,19 @@ pub(super) fn rename(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
 }
 
 /// Removes the files that were set aside before `before`, and returns their paths. Blocks.
-pub(crate) fn remove_expired(disk: &dyn Disk, before: Timestamp) -> io::Result<Vec<String>> {
+pub fn remove_expired(disk: &dyn Disk, before: Timestamp) -> io::Result<Vec<String>> {
     let (mut directories, mut removed) = (vec![TOPICS.to_owned()], Vec::new());
     while let Some(directory) = directories.pop() {
         for entry in ignore_not_found(disk.list(&directory))?.unwrap_or_default() {
             let path = format!("{directory}/{}", entry.name);
             if entry.is_dir {
                 directories.push(path);
-            } else if [CUT, DAMAGED, UNLISTED].iter().any(|suffix| path.ends_with(suffix))
-                && ignore_not_found(disk.modified(&path))?.flatten().is_some_and(|at| at < before)
+            } else if [CUT, DAMAGED, UNLISTED]
+                .iter()
+                .any(|suffix| path.ends_with(suffix))
+                && ignore_not_found(disk.modified(&path))?
+                    .flatten()
+                    .is_some_and(|at| at < before)
                 && ignore_not_found(disk.remove_file(&path))?.is_some()
             {
                 removed.push(path);

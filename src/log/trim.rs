@@ -1,23 +1,29 @@
-//! Shortens a log: truncates uncommitted entries from its end, purges Raft entries, and deletes its oldest segments.
+//! Shortens a log: truncates uncommitted entries from its end, purges Raft entries, and deletes its
+//! oldest segments.
 //!
 //! # Invariants
-//! - A truncation does not modify existing bytes, because readers may be using them. It creates a file of a higher generation, which supersedes the truncated entries. That file's directory entry is durable before the truncation returns, so no truncated entry can reappear after a crash.
-//! - A segment file is removed only after the journal has recorded a purge that covers the whole segment.
+//! - A truncation does not modify existing bytes, because readers may be using them. It creates a
+//!   file of a higher generation, which supersedes the truncated entries. That file's directory
+//!   entry is durable before the truncation returns, so no truncated entry can reappear after a
+//!   crash.
+//! - A segment file is removed only after the journal has recorded a purge that covers the whole
+//!   segment.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::append::SLACK_BYTES;
-use super::checkpoint::FlushedPoint;
-use super::disk::Disk;
-use super::entry::SegmentPoint;
-use super::error::LogError;
-use super::name::SegmentName;
-use super::partition_log::Log;
-use super::segment::Segment;
-use crate::ids::{LogId, Offset, RaftIndex};
-use crate::sync::Mutex;
+use ottla_base::ids::{LogId, Offset, RaftIndex};
+use ottla_base::sync::Mutex;
+
+use crate::append::SLACK_BYTES;
+use crate::checkpoint::FlushedPoint;
+use crate::disk::Disk;
+use crate::entry::SegmentPoint;
+use crate::error::LogError;
+use crate::name::SegmentName;
+use crate::partition_log::Log;
+use crate::segment::Segment;
 
 /// The amount of data that [`Log::delete_before`] removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,10 +35,12 @@ pub struct DeletedSegments {
 }
 
 impl Log {
-    /// Removes the entries at and after `from`, none of which may be committed. The truncation is durable on return. Blocks.
+    /// Removes the entries at and after `from`, none of which may be committed. The truncation is
+    /// durable on return. Blocks.
     ///
     /// # Errors
-    /// [`LogError::TruncateCommitted`] if an entry is committed, [`LogError::Damaged`] if corruption hides the position of `from`, or a disk error.
+    /// [`LogError::TruncateCommitted`] if an entry is committed, [`LogError::Damaged`] if
+    /// corruption hides the position of `from`, or a disk error.
     pub fn truncate_from(&self, from: RaftIndex) -> Result<(), LogError> {
         let mut writer = self.writer();
         self.check_writable(&writer)?;
@@ -41,28 +49,43 @@ impl Log {
             if shared.last.is_none_or(|last| last.index < from) {
                 return Ok(());
             }
-            if let Some(kept) = shared.purged.max(shared.committed).filter(|kept| kept.index >= from) {
+            if let Some(kept) = shared
+                .purged
+                .max(shared.committed)
+                .filter(|kept| kept.index >= from)
+            {
                 return Err(LogError::TruncateCommitted { from, kept });
             }
         }
 
-        // Look up the truncation position without holding `shared`, because the lookup may read from disk.
+        // Look up the truncation position without holding `shared`, because the lookup may read
+        // from disk.
         let holds = self.shared().segment_of_index(from).cloned();
         let cut = match holds {
-            Some(segment) if segment.name.first_index < from => Some((self.find_index(&segment, from)?, segment)),
+            Some(segment) if segment.name.first_index < from => {
+                Some((self.find_index(&segment, from)?, segment))
+            }
             Some(_) | None => None,
         };
-        let kept = self.shared().segments.partition_point(|segment| segment.name.first_index < from);
+        let kept = self
+            .shared()
+            .segments
+            .partition_point(|segment| segment.name.first_index < from);
         let first_offset = match &cut {
             Some((point, _)) => point.offset,
             None => self.shared().segments[kept].name.first_offset,
         };
 
         writer.generation += 1;
-        let name = SegmentName { first_index: from, first_offset, generation: writer.generation };
+        let name = SegmentName {
+            first_index: from,
+            first_offset,
+            generation: writer.generation,
+        };
         let segment = match self.create(&mut writer, name, SLACK_BYTES) {
             Err(LogError::Full) => {
-                // Later entries go to the new file, so release the space that was reserved for them in the old file.
+                // Later entries go to the new file, so release the space that was reserved for them
+                // in the old file.
                 self.release_allocated()?;
                 match self.create(&mut writer, name, SLACK_BYTES) {
                     // An empty file can be created even on a full disk.
@@ -80,10 +103,15 @@ impl Log {
         if let Some((point, segment)) = cut {
             segment.lock().truncate(point);
         }
-        shared.dirty.retain(|it| !gone.iter().any(|gone| Arc::ptr_eq(it, gone)));
+        shared
+            .dirty
+            .retain(|it| !gone.iter().any(|gone| Arc::ptr_eq(it, gone)));
         let last = shared.id_before(from);
         let begins = shared.segments.is_empty() && shared.purged.is_none();
-        assert!(last.is_some() || begins, "log-is-contiguous: the term of the entry before {from} is known");
+        assert!(
+            last.is_some() || begins,
+            "log-is-contiguous: the term of the entry before {from} is known"
+        );
         shared.last = last;
         shared.activate(&segment);
         shared.files_created_synced = shared.files_created;
@@ -99,7 +127,9 @@ impl Log {
 
     /// Releases the preallocated space past the end of the active segment.
     fn release_allocated(&self) -> Result<(), LogError> {
-        let Some(active) = self.active() else { return Ok(()) };
+        let Some(active) = self.active() else {
+            return Ok(());
+        };
         let end = {
             let mut state = active.lock();
             state.allocated = state.end.pos;
@@ -108,12 +138,16 @@ impl Log {
         active.file.set_len(end).map_err(|error| self.stop(error))
     }
 
-    /// Purges the entries up to `upto`, so that they can no longer be read by index. Does not wait for the journal.
+    /// Purges the entries up to `upto`, so that they can no longer be read by index. Does not wait
+    /// for the journal.
     ///
-    /// If `upto` is in the log, no file is removed. If it is past the end of the log, all files are removed and the log is reset to start after `upto`. This requires a durable checkpoint at exactly that entry.
+    /// If `upto` is in the log, no file is removed. If it is past the end of the log, all files are
+    /// removed and the log is reset to start after `upto`. This requires a durable checkpoint at
+    /// exactly that entry.
     ///
     /// # Errors
-    /// [`LogError::PurgeWithoutCheckpoint`] or [`LogError::Closed`]. In both cases nothing was changed.
+    /// [`LogError::PurgeWithoutCheckpoint`] or [`LogError::Closed`]. In both cases nothing was
+    /// changed.
     pub fn purge(&self, upto: LogId) -> Result<(), LogError> {
         let mut writer = self.writer();
         if self.is_closed() {
@@ -145,7 +179,7 @@ impl Log {
             // The checkpoint is durable, and no entries follow it.
             shared.flushed = Some(upto);
             shared.next_offset = checkpoint.next_offset;
-            shared.epochs = super::epochs::EpochTable::new(checkpoint.epochs).unwrap_or_default();
+            shared.epochs = crate::epochs::EpochTable::new(checkpoint.epochs).unwrap_or_default();
             shared.recent.clear();
             shared.dirty.clear();
             shared.has_active = false;
@@ -156,46 +190,76 @@ impl Log {
         };
 
         self.journal.put_purged(self.id, upto);
-        // Record the new flushed mark before removing the files. Otherwise recovery would see the old mark and conclude that durable entries were lost.
+        // Record the new flushed mark before removing the files. Otherwise recovery would see the
+        // old mark and conclude that durable entries were lost.
         self.journal.put_mark(self.id, beginning);
         self.remove_later(removed);
         Ok(())
     }
 
-    /// Removes the oldest segments that are fully purged and entirely below `log_start`. The active segment is never removed. The files are deleted later, once the journal has recorded the purge.
+    /// Removes the oldest segments that are fully purged and entirely below `log_start`. The active
+    /// segment is never removed. The files are deleted later, once the journal has recorded the
+    /// purge.
     pub fn delete_before(&self, log_start: Offset) -> DeletedSegments {
         let _writer = self.writer();
         let removed = {
             let mut guard = self.shared_mut();
             let shared = &mut *guard;
-            let Some(purged) = shared.purged else { return DeletedSegments::default() };
+            let Some(purged) = shared.purged else {
+                return DeletedSegments::default();
+            };
             let gone = |segment: &Arc<Segment>| {
                 let state = segment.lock();
-                state.sealed && state.end.offset <= log_start && state.end.index <= purged.index.next()
+                state.sealed
+                    && state.end.offset <= log_start
+                    && state.end.index <= purged.index.next()
             };
-            // The removed segments no longer need a sync, but later ones do, so the order of `dirty` is preserved.
-            let count = shared.segments.iter().take_while(|segment| gone(segment)).count();
-            // Keep the last segment even if it is sealed, because recovery uses it to find the end of the log.
+            // The removed segments no longer need a sync, but later ones do, so the order of
+            // `dirty` is preserved.
+            let count = shared
+                .segments
+                .iter()
+                .take_while(|segment| gone(segment))
+                .count();
+            // Keep the last segment even if it is sealed, because recovery uses it to find the end
+            // of the log.
             let count = count.min(shared.segments.len().saturating_sub(1));
             let removed: Vec<_> = shared.segments.drain(..count).collect();
-            shared.dirty.retain(|it| !removed.iter().any(|gone| Arc::ptr_eq(it, gone)));
-            // Keep the terms of the remaining entries, because a truncation needs the term of the preceding entry.
+            shared
+                .dirty
+                .retain(|it| !removed.iter().any(|gone| Arc::ptr_eq(it, gone)));
+            // Keep the terms of the remaining entries, because a truncation needs the term of the
+            // preceding entry.
             if let Some(first) = shared.segments.first() {
                 shared.recent.forget_before(first.name.first_index);
-                // Also keep the epochs of the cleaned segments, whose end offsets consumers may still request.
-                let cleaned = shared.cleaned.segments.first().map(|it| shared.epochs.start_of(it.name.first_offset));
-                shared.epochs.forget_before(first.name.first_index.min(cleaned.unwrap_or(first.name.first_index)));
+                // Also keep the epochs of the cleaned segments, whose end offsets consumers may
+                // still request.
+                let cleaned = shared
+                    .cleaned
+                    .segments
+                    .first()
+                    .map(|it| shared.epochs.start_of(it.name.first_offset));
+                shared.epochs.forget_before(
+                    first
+                        .name
+                        .first_index
+                        .min(cleaned.unwrap_or(first.name.first_index)),
+                );
             }
             removed
         };
 
         let bytes = removed.iter().map(|segment| segment.lock().end.pos).sum();
-        let deleted = DeletedSegments { segments: removed.len(), bytes };
+        let deleted = DeletedSegments {
+            segments: removed.len(),
+            bytes,
+        };
         self.remove_later(removed);
         deleted
     }
 
-    /// Deletes the segments' files once all earlier journal updates are durable. Files left over from earlier attempts are deleted first.
+    /// Deletes the segments' files once all earlier journal updates are durable. Files left over
+    /// from earlier attempts are deleted first.
     pub(super) fn remove_later(&self, segments: Vec<Arc<Segment>>) {
         self.unload(&segments);
         let segments = {
@@ -211,18 +275,25 @@ impl Log {
             let shared = self.shared();
             shared.files_created > shared.files_created_synced
         };
-        let (disk, dir, background) = (Arc::clone(&self.disk), self.dir.clone(), Arc::clone(&self.background));
+        let (disk, dir, background) = (
+            Arc::clone(&self.disk),
+            self.dir.clone(),
+            Arc::clone(&self.background),
+        );
         let (failed, doomed) = (Arc::clone(&self.failed), Arc::clone(&self.to_remove));
         self.journal.sync(Box::new(move |synced| match synced {
             Ok(()) => {
                 let from = Arc::clone(&disk);
-                background.schedule(&disk, move || match remove_all(from.as_ref(), &dir, &segments, has_new_names) {
-                    Ok(()) => {}
-                    Err(RemovalError::Yet) => put_back(&doomed, segments),
-                    Err(RemovalError::Unsynced) => failed.store(true, Ordering::Release),
+                background.schedule(&disk, move || {
+                    match remove_all(from.as_ref(), &dir, &segments, has_new_names) {
+                        Ok(()) => {}
+                        Err(RemovalError::Yet) => put_back(&doomed, segments),
+                        Err(RemovalError::Unsynced) => failed.store(true, Ordering::Release),
+                    }
                 });
             }
-            // The disk is too full for the journal to record that the files are obsolete, so retry later.
+            // The disk is too full for the journal to record that the files are obsolete, so retry
+            // later.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => put_back(&doomed, segments),
             // The journal has failed, and the process is about to exit.
             Err(_) => {}
@@ -235,7 +306,11 @@ impl Log {
     }
 
     /// Returns the start position of the entry at `index`, which must be in `segment`.
-    fn find_index(&self, segment: &Arc<Segment>, index: RaftIndex) -> Result<SegmentPoint, LogError> {
+    fn find_index(
+        &self,
+        segment: &Arc<Segment>,
+        index: RaftIndex,
+    ) -> Result<SegmentPoint, LogError> {
         let (mut at, end) = self.seek_index(segment, index)?;
         let mut walker = segment.headers(end.pos);
         while at.index < index && at.pos < end.pos {
@@ -248,11 +323,16 @@ impl Log {
                 },
             };
         }
-        if at.index == index { Ok(at) } else { Err(LogError::Damaged(Box::new(segment.missing(at, end)))) }
+        if at.index == index {
+            Ok(at)
+        } else {
+            Err(LogError::Damaged(Box::new(segment.missing(at, end))))
+        }
     }
 }
 
-/// Requeues segments for deletion ahead of any that were queued since, so that the oldest files are deleted first.
+/// Requeues segments for deletion ahead of any that were queued since, so that the oldest files are
+/// deleted first.
 fn put_back(doomed: &Mutex<Vec<Arc<Segment>>>, mut segments: Vec<Arc<Segment>>) {
     let mut doomed = doomed.lock();
     segments.append(&mut doomed);
@@ -267,9 +347,17 @@ enum RemovalError {
     Unsynced,
 }
 
-/// Deletes segment files, oldest first, so that a power failure can only leave the start of the log missing.
-fn remove_all(disk: &dyn Disk, dir: &str, segments: &[Arc<Segment>], has_new_names: bool) -> Result<(), RemovalError> {
-    // The WAL stops tracking a removed segment immediately. If a power failure restores that segment without its tail, recovery must be able to find the next file, so sync new directory entries first.
+/// Deletes segment files, oldest first, so that a power failure can only leave the start of the log
+/// missing.
+fn remove_all(
+    disk: &dyn Disk,
+    dir: &str,
+    segments: &[Arc<Segment>],
+    has_new_names: bool,
+) -> Result<(), RemovalError> {
+    // The WAL stops tracking a removed segment immediately. If a power failure restores that
+    // segment without its tail, recovery must be able to find the next file, so sync new directory
+    // entries first.
     if has_new_names {
         disk.sync_dir(dir).map_err(|_| RemovalError::Unsynced)?;
     }

@@ -1,10 +1,13 @@
-//! Buffers a copy of the bytes appended to a log since its last flush started, for the write-ahead log. Only small amounts are buffered.
+//! Buffers a copy of the bytes appended to a log since its last flush started, for the write-ahead
+//! log. Only small amounts are buffered.
 
-use super::entry::StampedEntry;
-use crate::flaws::{Flaw, Flaws};
-use crate::ids::RaftIndex;
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::RaftIndex;
 
-/// The maximum size of a flush that goes through the WAL. Larger flushes sync their segment, which is cheaper than writing the bytes twice.
+use crate::entry::StampedEntry;
+
+/// The maximum size of a flush that goes through the WAL. Larger flushes sync their segment, which
+/// is cheaper than writing the bytes twice.
 pub const SMALL_FLUSH_BYTES: u64 = 32 << 10;
 
 #[derive(Debug, Default)]
@@ -18,15 +21,20 @@ pub(super) struct UnflushedBuffer {
 }
 
 impl UnflushedBuffer {
-    /// Copies newly appended entries. If the copy would grow too large, it is discarded and restarts after these entries.
+    /// Copies newly appended entries. If the copy would grow too large, it is discarded and
+    /// restarts after these entries.
     pub(super) fn push(&mut self, entries: &[StampedEntry]) {
         let bytes: u64 = entries.iter().map(StampedEntry::size).sum();
         if !self.is_kept || self.bytes.len() as u64 + bytes > SMALL_FLUSH_BYTES {
             return self.clear();
         }
         self.first = self.first.or(entries.first().map(|entry| entry.id.index));
-        self.bytes.reserve(usize::try_from(bytes).expect("the size is at most SMALL_FLUSH_BYTES"));
-        entries.iter().flat_map(StampedEntry::slices).for_each(|slice| self.bytes.extend_from_slice(&slice));
+        self.bytes
+            .reserve(usize::try_from(bytes).expect("the size is at most SMALL_FLUSH_BYTES"));
+        entries
+            .iter()
+            .flat_map(StampedEntry::slices)
+            .for_each(|slice| self.bytes.extend_from_slice(&slice));
     }
 
     pub(super) fn clear(&mut self) {

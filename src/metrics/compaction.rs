@@ -48,16 +48,56 @@ pub struct CompactionMetrics {
 
 impl CompactionMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let (new, registry) = (Self::default(), registry.sub_registry_with_prefix("compaction"));
-        registry.register("passes", "Passes that the cleaner has completed", new.passes.clone());
-        registry.register_with_unit("read", "Bytes that the cleaner has read", Unit::Bytes, new.read.clone());
-        registry.register_with_unit("written", "Bytes that the cleaner has written", Unit::Bytes, new.written.clone());
-        registry.register_with_unit("time", "Time spent in passes, including pauses", Unit::Seconds, new.time.clone());
-        registry.register_with_unit("dirty", "Bytes awaiting compaction", Unit::Bytes, new.dirty.clone());
-        registry.register("dirty_ratio_max", "The highest dirty ratio of a log", new.dirty_ratio.clone());
+        let (new, registry) = (
+            Self::default(),
+            registry.sub_registry_with_prefix("compaction"),
+        );
+        registry.register(
+            "passes",
+            "Passes that the cleaner has completed",
+            new.passes.clone(),
+        );
+        registry.register_with_unit(
+            "read",
+            "Bytes that the cleaner has read",
+            Unit::Bytes,
+            new.read.clone(),
+        );
+        registry.register_with_unit(
+            "written",
+            "Bytes that the cleaner has written",
+            Unit::Bytes,
+            new.written.clone(),
+        );
+        registry.register_with_unit(
+            "time",
+            "Time spent in passes, including pauses",
+            Unit::Seconds,
+            new.time.clone(),
+        );
+        registry.register_with_unit(
+            "dirty",
+            "Bytes awaiting compaction",
+            Unit::Bytes,
+            new.dirty.clone(),
+        );
+        registry.register(
+            "dirty_ratio_max",
+            "The highest dirty ratio of a log",
+            new.dirty_ratio.clone(),
+        );
         let what = "Age of the oldest record that has not been compacted";
-        registry.register_with_unit("oldest_dirty", what, Unit::Seconds, new.oldest_dirty.clone());
-        registry.register("blocked", "Logs whose compaction is waiting for disk space or a repair", new.blocked.clone());
+        registry.register_with_unit(
+            "oldest_dirty",
+            what,
+            Unit::Seconds,
+            new.oldest_dirty.clone(),
+        );
+        registry.register(
+            "blocked",
+            "Logs whose compaction is waiting for disk space or a repair",
+            new.blocked.clone(),
+        );
         new
     }
 
@@ -79,7 +119,8 @@ impl CompactionMetrics {
 
     /// Updates the exported compaction gauges.
     pub fn show(&self, figures: CompactionStats) {
-        self.dirty.set(i64::try_from(figures.dirty_bytes).unwrap_or(i64::MAX));
+        self.dirty
+            .set(i64::try_from(figures.dirty_bytes).unwrap_or(i64::MAX));
         self.dirty_ratio.set(f64::from(figures.dirty_ratio) / 1e6);
         self.oldest_dirty.set(figures.oldest_dirty.as_secs_f64());
         self.blocked.set(figures.blocked.into());

@@ -1,22 +1,25 @@
 //! The broker's metrics history for the last hour: rates, consumer lag and slow requests.
 //!
-//! The history is kept only in memory, in fixed-size ring buffers. Clients read it through DescribeConfigs.
+//! The history is kept only in memory, in fixed-size ring buffers. Clients read it through
+//! DescribeConfigs.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_base::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::groups::GroupStats;
-use crate::sync::Mutex;
+use crate::groups::GroupStats;
 
 /// How long a sample is kept, in milliseconds.
 pub const KEPT_MS: i64 = 3_600_000;
-/// The broker config key for which DescribeConfigs returns the broker's [`Report`].
+/// The broker config key for which DescribeConfigs returns the broker's [`BrokerReport`].
 pub const REPORT_KEY: &str = "ottla.report";
-/// The prefix of the config keys for which DescribeConfigs returns a group's [`LagSample`]s. The group name follows the prefix.
+/// The prefix of the config keys for which DescribeConfigs returns a group's [`LagSample`]s. The
+/// group name follows the prefix.
 pub const LAG_KEY: &str = "ottla.lag.";
 
-/// The maximum number of samples per series. An hour normally yields fewer, but this limit also bounds memory if the clock stalls.
+/// The maximum number of samples per series. An hour normally yields fewer, but this limit also
+/// bounds memory if the clock stalls.
 const SAMPLES_MAX: usize = 400;
 const SLOW_MAX: usize = 100;
 const GROUPS_MAX: usize = 2000;
@@ -27,7 +30,8 @@ const GROUPS_MAX: usize = 2000;
 pub struct BrokerReport {
     /// The Ottla version that the broker runs.
     pub version: String,
-    /// The broker's wall-clock time when it created the report, in milliseconds since the Unix epoch.
+    /// The broker's wall-clock time when it created the report, in milliseconds since the Unix
+    /// epoch.
     pub time_ms: i64,
     /// The time the broker started, in milliseconds since the Unix epoch.
     pub started_ms: i64,
@@ -107,7 +111,8 @@ fn push<T>(ring: &mut VecDeque<T>, item: T, max: usize) {
     ring.push_back(item);
 }
 
-/// Returns whether a sample is recent enough to keep. A sample dated in the future is dropped, because it was taken before the clock was set back.
+/// Returns whether a sample is recent enough to keep. A sample dated in the future is dropped,
+/// because it was taken before the clock was set back.
 fn is_recent(time_ms: i64, now_ms: i64) -> bool {
     (0..=KEPT_MS).contains(&now_ms.saturating_sub(time_ms))
 }
@@ -118,15 +123,27 @@ impl History {
         self.0.lock().started_ms = now_ms;
     }
 
-    /// Records a rate sample from the current counter values. `seconds` is the time since the previous sample.
+    /// Records a rate sample from the current counter values. `seconds` is the time since the
+    /// previous sample.
     pub(super) fn record_totals(&self, now_ms: i64, seconds: f64, totals: CounterTotals) {
         let mut rings = self.0.lock();
-        let Some(last) = rings.last.replace(totals).filter(|_| seconds > 0.0) else { return };
-        let rate =
-            |of: fn(&CounterTotals) -> u64| (of(&totals).saturating_sub(of(&last)) as f64 / seconds * 10.0).round() / 10.0;
-        let (produced_bytes, fetched_bytes) = (rate(|it| it.produced_bytes), rate(|it| it.fetched_bytes));
-        let rates = Rates { time_ms: now_ms, produced_bytes, fetched_bytes, requests: rate(|it| it.requests) };
-        rings.rates.retain(|sample| is_recent(sample.time_ms, now_ms));
+        let Some(last) = rings.last.replace(totals).filter(|_| seconds > 0.0) else {
+            return;
+        };
+        let rate = |of: fn(&CounterTotals) -> u64| {
+            (of(&totals).saturating_sub(of(&last)) as f64 / seconds * 10.0).round() / 10.0
+        };
+        let (produced_bytes, fetched_bytes) =
+            (rate(|it| it.produced_bytes), rate(|it| it.fetched_bytes));
+        let rates = Rates {
+            time_ms: now_ms,
+            produced_bytes,
+            fetched_bytes,
+            requests: rate(|it| it.requests),
+        };
+        rings
+            .rates
+            .retain(|sample| is_recent(sample.time_ms, now_ms));
         push(&mut rings.rates, rates, SAMPLES_MAX);
     }
 
@@ -134,7 +151,11 @@ impl History {
     pub fn note_lags(&self, now_ms: i64, figures: &GroupStats) {
         let mut sums: BTreeMap<&str, LagSample> = BTreeMap::new();
         for ((group, _), position) in &figures.positions {
-            let sum = sums.entry(group).or_insert(LagSample { time_ms: now_ms, lag: 0, partitions: 0 });
+            let sum = sums.entry(group).or_insert(LagSample {
+                time_ms: now_ms,
+                lag: 0,
+                partitions: 0,
+            });
             sum.lag = sum.lag.saturating_add(position.lag);
             sum.partitions += position.partitions;
         }
@@ -149,7 +170,11 @@ impl History {
             lags.retain(|group, _| sums.contains_key(group.as_str()));
         }
         for (group, sample) in sums {
-            push(lags.entry(group.to_owned()).or_default(), sample, SAMPLES_MAX);
+            push(
+                lags.entry(group.to_owned()).or_default(),
+                sample,
+                SAMPLES_MAX,
+            );
         }
     }
 
@@ -167,30 +192,55 @@ impl History {
             time_ms: now_ms,
             started_ms: rings.started_ms,
             rates: rings.rates.iter().copied().collect(),
-            slow: rings.slow.iter().filter(|it| is_recent(it.time_ms, now_ms)).cloned().collect(),
+            slow: rings
+                .slow
+                .iter()
+                .filter(|it| is_recent(it.time_ms, now_ms))
+                .cloned()
+                .collect(),
         }
     }
 
     /// Returns the lag samples taken while this broker was the group's coordinator, oldest first.
     #[must_use]
     pub fn lag(&self, group: &str) -> Vec<LagSample> {
-        self.0.lock().lags.get(group).into_iter().flatten().copied().collect()
+        self.0
+            .lock()
+            .lags
+            .get(group)
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::GroupPosition;
+    use crate::GroupPosition;
 
     fn totals(count: u64) -> CounterTotals {
-        CounterTotals { produced_bytes: 100 * count, fetched_bytes: 10 * count, requests: count }
+        CounterTotals {
+            produced_bytes: 100 * count,
+            fetched_bytes: 10 * count,
+            requests: count,
+        }
     }
 
     fn figures(groups: impl Iterator<Item = String>) -> GroupStats {
-        let position = GroupPosition { partitions: 2, lag: 5, ..Default::default() };
-        let pairs = groups.flat_map(|group| ["a", "b"].map(|topic| ((group.clone(), topic.to_owned()), position)));
-        GroupStats { positions: pairs.collect(), ..Default::default() }
+        let position = GroupPosition {
+            partitions: 2,
+            lag: 5,
+            ..Default::default()
+        };
+        let pairs = groups.flat_map(|group| {
+            ["a", "b"].map(|topic| ((group.clone(), topic.to_owned()), position))
+        });
+        GroupStats {
+            positions: pairs.collect(),
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -201,9 +251,21 @@ mod tests {
         }
         let rates = history.report(9_990_000).rates;
         assert_eq!(rates.len(), 361);
-        assert_eq!(rates[360], Rates { time_ms: 9_990_000, produced_bytes: 50.0, fetched_bytes: 5.0, requests: 0.5 });
+        assert_eq!(
+            rates[360],
+            Rates {
+                time_ms: 9_990_000,
+                produced_bytes: 50.0,
+                fetched_bytes: 5.0,
+                requests: 0.5
+            }
+        );
         history.record_totals(5_000_000, 10.0, totals(5000));
-        assert_eq!(history.report(5_000_000).rates.len(), 1, "the clock was set back");
+        assert_eq!(
+            history.report(5_000_000).rates.len(),
+            1,
+            "the clock was set back"
+        );
     }
 
     #[test]
@@ -215,7 +277,14 @@ mod tests {
             assert!(history.0.lock().lags.len() <= GROUPS_MAX);
         }
         assert_eq!(history.lag("stays").len(), 10);
-        assert_eq!(history.lag("9-0"), [LagSample { time_ms: 9, lag: 10, partitions: 4 }]);
+        assert_eq!(
+            history.lag("9-0"),
+            [LagSample {
+                time_ms: 9,
+                lag: 10,
+                partitions: 4
+            }]
+        );
         history.note_lags(KEPT_MS + 10, &GroupStats::default());
         assert!(history.0.lock().lags.is_empty());
     }
@@ -223,8 +292,16 @@ mod tests {
     #[test]
     fn only_the_latest_slow_requests_are_told() {
         let history = History::default();
-        (0..300).for_each(|time_ms| history.note_slow(SlowRequest { time_ms, ..Default::default() }));
-        assert_eq!(history.report(300).slow.first().map(|it| it.time_ms), Some(200));
+        (0..300).for_each(|time_ms| {
+            history.note_slow(SlowRequest {
+                time_ms,
+                ..Default::default()
+            })
+        });
+        assert_eq!(
+            history.report(300).slow.first().map(|it| it.time_ms),
+            Some(200)
+        );
         assert_eq!(history.report(KEPT_MS + 299).slow.len(), 1);
     }
 }

@@ -36,23 +36,48 @@ pub struct SecurityMetrics {
 impl SecurityMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         let (all, security) = (self.clone(), registry.sub_registry_with_prefix("security"));
-        security.register("logins", "Authentications with SASL or a client certificate", all.logins);
+        security.register(
+            "logins",
+            "Authentications with SASL or a client certificate",
+            all.logins,
+        );
         security.register("logins_failed", "Failed authentications", all.logins_failed);
-        security.register("handshakes_failed", "Failed TLS handshakes", all.handshakes_failed);
-        security.register("denials", "Authorization checks that denied access", all.denials);
+        security.register(
+            "handshakes_failed",
+            "Failed TLS handshakes",
+            all.handshakes_failed,
+        );
+        security.register(
+            "denials",
+            "Authorization checks that denied access",
+            all.denials,
+        );
         let what = "Inter-broker connections without TLS while TLS is optional";
         security.register("plain_peer_connections", what, all.plain_peer_connections);
         let what = "Expiry time of this broker's certificate, or 0 if it has none";
-        security.register_with_unit("certificate_expiry_timestamp", what, Unit::Seconds, all.certificate_expiry);
+        security.register_with_unit(
+            "certificate_expiry_timestamp",
+            what,
+            Unit::Seconds,
+            all.certificate_expiry,
+        );
         security.register(
             "files_unusable",
             "Certificates, secrets and keys whose files cannot be used",
             all.files_unusable,
         );
-        security.register("keys_unreachable", "1 if the last fetch of oauth.jwks has failed", all.keys_unreachable);
+        security.register(
+            "keys_unreachable",
+            "1 if the last fetch of oauth.jwks has failed",
+            all.keys_unreachable,
+        );
         let what = "Time for which quotas throttled connections";
         registry.register_with_unit("quota_throttled", what, Unit::Seconds, all.throttled);
         registry.register("audit_written", "Audit lines written", all.audit_written);
-        registry.register("audit_dropped", "Audit lines dropped because the queue was full", all.audit_dropped);
+        registry.register(
+            "audit_dropped",
+            "Audit lines dropped because the queue was full",
+            all.audit_dropped,
+        );
     }
 }

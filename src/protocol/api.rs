@@ -1,6 +1,9 @@
-//! The table of supported Kafka APIs: the versions that the broker advertises and accepts, and the request size limits.
+//! The table of supported Kafka APIs: the versions that the broker advertises and accepts, and the
+//! request size limits.
 //!
-//! The minimum and maximum versions match Kafka 4.4, because clients infer the broker version from the maximum API versions. All other properties of a version (header format, flexible encoding) are derived from this table.
+//! The minimum and maximum versions match Kafka 4.4, because clients infer the broker version from
+//! the maximum API versions. All other properties of a version (header format, flexible encoding)
+//! are derived from this table.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -9,7 +12,8 @@ use std::ops::RangeInclusive;
 pub const SMALL_REQUEST_MAX_BYTES: usize = 1 << 20;
 /// The maximum request size for APIs whose requests list topics, partitions or configs.
 pub const LIST_REQUEST_MAX_BYTES: usize = 8 << 20;
-/// The maximum request size for APIs that carry records. This is Kafka's default for `socket.request.max.bytes`.
+/// The maximum request size for APIs that carry records. This is Kafka's default for
+/// `socket.request.max.bytes`.
 pub const RECORDS_REQUEST_MAX_BYTES: usize = 100 << 20;
 
 /// The supported versions and limits of one API.
@@ -21,7 +25,8 @@ pub struct Api {
     pub versions: RangeInclusive<i16>,
     /// The versions listed in the ApiVersions response, or `None` if the API is not advertised.
     pub advertised: Option<RangeInclusive<i16>>,
-    /// The first flexible version (KIP-482). Flexible versions use request header v2 and response header v1.
+    /// The first flexible version (KIP-482). Flexible versions use request header v2 and response
+    /// header v1.
     pub flexible_from: i16,
     /// The maximum size of a request frame, in bytes.
     pub request_max_bytes: usize,
@@ -78,7 +83,8 @@ macro_rules! apis {
 }
 
 apis! {
-    /// Appends record batches. Versions 0 to 2 are rejected but still advertised, because old librdkafka versions otherwise disable compression (KAFKA-18659).
+    /// Appends record batches. Versions 0 to 2 are rejected but still advertised, because old
+    /// librdkafka versions otherwise disable compression (KAFKA-18659).
     Produce = 0: 3..=13, advertised Some(0..=13), flexible 9, max RECORDS_REQUEST_MAX_BYTES;
     /// Reads record batches, with support for fetch sessions (KIP-227).
     Fetch = 1: 4..=18, advertised Some(4..=18), flexible 12, max LIST_REQUEST_MAX_BYTES;
@@ -106,7 +112,8 @@ apis! {
     ListGroups = 16: 0..=5, advertised Some(0..=5), flexible 3, max SMALL_REQUEST_MAX_BYTES;
     /// Starts SASL authentication by selecting a mechanism.
     SaslHandshake = 17: 0..=1, advertised Some(0..=1), flexible 32767, max SMALL_REQUEST_MAX_BYTES;
-    /// Lists the broker's APIs. The response always uses header v0, so that any client can parse it.
+    /// Lists the broker's APIs. The response always uses header v0, so that any client can parse
+    /// it.
     ApiVersions = 18: 0..=5, advertised Some(0..=5), flexible 3, max SMALL_REQUEST_MAX_BYTES;
     /// Creates topics.
     CreateTopics = 19: 2..=7, advertised Some(2..=7), flexible 5, max LIST_REQUEST_MAX_BYTES;
@@ -124,7 +131,8 @@ apis! {
     AddOffsetsToTxn = 25: 0..=4, advertised Some(0..=4), flexible 3, max SMALL_REQUEST_MAX_BYTES;
     /// Commits or aborts a transaction.
     EndTxn = 26: 0..=5, advertised Some(0..=5), flexible 3, max SMALL_REQUEST_MAX_BYTES;
-    /// Aborts a hanging transaction. Coordinators do not use this API, and send their markers over the inter-broker port instead.
+    /// Aborts a hanging transaction. Coordinators do not use this API, and send their markers over
+    /// the inter-broker port instead.
     WriteTxnMarkers = 27: 1..=2, advertised Some(1..=2), flexible 1, max SMALL_REQUEST_MAX_BYTES;
     /// Commits a group's offsets as part of a transaction.
     TxnOffsetCommit = 28: 0..=6, advertised Some(0..=6), flexible 3, max LIST_REQUEST_MAX_BYTES;
@@ -186,9 +194,28 @@ apis! {
     ConsumerGroupDescribe = 69: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Describes topics and partitions, with pagination (KIP-966).
     DescribeTopicPartitions = 75: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Returns a broker's recent throughput and slow requests.
+    OttlaDescribeBroker = 20000: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Returns the recent lag of a group.
+    OttlaDescribeGroupLag = 20001: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Returns the compaction status of the partitions that a broker leads.
+    OttlaDescribeCompaction = 20002: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Starts compaction of the partitions that a broker leads.
+    OttlaCompactTopic = 20003: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Declares a broker permanently lost.
+    OttlaDeclareBrokerLost = 20004: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
+/// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.
+const FIRST_EXTENSION_KEY: i16 = 20_000;
+
 impl ApiKey {
+    /// Returns whether this API is part of Ottla's admin API, which Apache Kafka does not have.
+    #[must_use]
+    pub const fn is_extension(self) -> bool {
+        self.key() >= FIRST_EXTENSION_KEY
+    }
+
     /// Returns whether the broker accepts `version` of this API.
     #[must_use]
     pub fn accepts(self, version: i16) -> bool {
@@ -201,7 +228,8 @@ impl ApiKey {
         version >= self.spec().flexible_from
     }
 
-    /// Returns whether responses of `version` use the flexible header. All flexible versions do, except those of ApiVersions.
+    /// Returns whether responses of `version` use the flexible header. All flexible versions do,
+    /// except those of ApiVersions.
     #[must_use]
     pub const fn has_flexible_response_header(self, version: i16) -> bool {
         self.is_flexible(version) && !matches!(self, Self::ApiVersions)
@@ -209,7 +237,9 @@ impl ApiKey {
 
     /// Returns the advertised APIs and their advertised versions, in ascending key order.
     pub fn advertised() -> impl Iterator<Item = (Self, &'static RangeInclusive<i16>)> {
-        Self::ALL.iter().filter_map(|api| Some((*api, api.spec().advertised.as_ref()?)))
+        Self::ALL
+            .iter()
+            .filter_map(|api| Some((*api, api.spec().advertised.as_ref()?)))
     }
 }
 
@@ -225,20 +255,30 @@ mod tests {
 
     #[test]
     fn the_table_is_in_order_and_consistent() {
-        assert!(ApiKey::ALL.windows(2).all(|two| two[0].key() < two[1].key()));
+        assert!(
+            ApiKey::ALL
+                .windows(2)
+                .all(|two| two[0].key() < two[1].key())
+        );
         for api in ApiKey::ALL {
             let spec = api.spec();
             assert_eq!(ApiKey::from_key(api.key()), Some(*api));
             assert!(spec.versions.start() <= spec.versions.end());
-            assert!(spec.advertised.as_ref().is_none_or(|range| range.end() == spec.versions.end()));
+            assert!(
+                spec.advertised
+                    .as_ref()
+                    .is_none_or(|range| range.end() == spec.versions.end())
+            );
         }
         assert_eq!(ApiKey::from_key(4), None);
     }
 
     #[test]
     fn only_produce_advertises_versions_that_it_refuses() {
-        let wider: Vec<_> =
-            ApiKey::advertised().filter(|(api, range)| !api.accepts(*range.start())).map(|(api, _)| api).collect();
+        let wider: Vec<_> = ApiKey::advertised()
+            .filter(|(api, range)| !api.accepts(*range.start()))
+            .map(|(api, _)| api)
+            .collect();
         assert_eq!(wider, [ApiKey::Produce]);
         assert!(!ApiKey::Produce.accepts(2));
         assert!(ApiKey::Produce.accepts(3));

@@ -1,17 +1,23 @@
-//! Record batches in format version 2 (KIP-98): the batch header, its CRC, and the validation of client batches.
+//! Record batches in format version 2 (KIP-98): the batch header, its CRC, and the validation of
+//! client batches.
 //!
-//! A batch consists of a 61-byte header followed by the records. The CRC-32C covers all bytes from `attributes` onward. It does not cover the base offset, length, leader epoch or magic, so a broker can set the base offset and leader epoch in place.
+//! A batch consists of a 61-byte header followed by the records. The CRC-32C covers all bytes from
+//! `attributes` onward. It does not cover the base offset, length, leader epoch or magic, so a
+//! broker can set the base offset and leader epoch in place.
 //!
-//! Consumers would get stuck on a batch that has a valid CRC but wrong counts, offsets or lengths, or whose records cannot be decompressed. [`check_client_header`] and [`super::record_check`] reject such batches.
+//! Consumers would get stuck on a batch that has a valid CRC but wrong counts, offsets or lengths,
+//! or whose records cannot be decompressed. [`check_client_header`] and [`crate::record_check`]
+//! reject such batches.
 
 use bytes::Bytes;
 
-use super::compression::Compression;
+use crate::compression::Compression;
 
 /// The size of a batch header.
 pub const HEADER_BYTES: usize = 61;
 
-/// The size of the fields that `batch_length` does not count: the base offset and the length field itself.
+/// The size of the fields that `batch_length` does not count: the base offset and the length field
+/// itself.
 pub const LENGTH_OVERHEAD: usize = 12;
 
 /// The maximum accepted batch size. Larger batches cannot be replicated between brokers.
@@ -55,7 +61,8 @@ pub enum BatchError {
     /// More than one batch (Kafka: `INVALID_RECORD`).
     #[error("there must be exactly one record batch for each partition")]
     MoreThanOne,
-    /// The batch is followed by bytes that are not a batch (`INVALID_RECORD`; Kafka silently ignores them).
+    /// The batch is followed by bytes that are not a batch (`INVALID_RECORD`; Kafka silently
+    /// ignores them).
     #[error("{0} trailing bytes after the record batch")]
     Trailing(usize),
     /// The CRC does not match the bytes (Kafka: `CORRUPT_MESSAGE`).
@@ -73,7 +80,9 @@ pub enum BatchError {
     #[error("invalid record count {0}")]
     Count(i32),
     /// The last offset delta is not the count minus one (Kafka: `INVALID_RECORD`).
-    #[error("the last offset delta {last_offset_delta} does not match the record count {record_count}")]
+    #[error(
+        "the last offset delta {last_offset_delta} does not match the record count {record_count}"
+    )]
     OffsetRange {
         /// The last offset delta in the header.
         last_offset_delta: i32,
@@ -105,10 +114,12 @@ pub enum BatchError {
     /// The batch has trailing bytes after its last record (Kafka: `INVALID_RECORD`).
     #[error("{0} bytes follow the last record")]
     TrailingInBatch(usize),
-    /// The records cannot be decompressed with the batch's codec (`INVALID_RECORD`; Kafka returns `UNKNOWN_SERVER_ERROR`).
+    /// The records cannot be decompressed with the batch's codec (`INVALID_RECORD`; Kafka returns
+    /// `UNKNOWN_SERVER_ERROR`).
     #[error("failed to decompress the records: {0}")]
     Packed(String),
-    /// The decompressed records exceed the size limit (`MESSAGE_TOO_LARGE`, which makes the Java client retry with smaller batches).
+    /// The decompressed records exceed the size limit (`MESSAGE_TOO_LARGE`, which makes the Java
+    /// client retry with smaller batches).
     #[error("the decompressed records are larger than {0} bytes")]
     Unpacked(usize),
 }
@@ -133,7 +144,8 @@ pub enum RecordError {
     OffsetDelta(i32),
 }
 
-/// The raw fields of a record batch header. As in Kafka, `-1` means "none" in the leader epoch and producer fields.
+/// The raw fields of a record batch header. As in Kafka, `-1` means "none" in the leader epoch and
+/// producer fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// The offset of the first record.
@@ -146,7 +158,8 @@ pub struct BatchHeader {
     pub magic: i8,
     /// The CRC-32C of all bytes from `attributes` onward.
     pub crc: u32,
-    /// The attribute bits: 0-2 compression, 3 log append time, 4 transactional, 5 control, 6 delete horizon.
+    /// The attribute bits: 0-2 compression, 3 log append time, 4 transactional, 5 control, 6 delete
+    /// horizon.
     pub attributes: i16,
     /// The offset of the last record, relative to `base_offset`.
     pub last_offset_delta: i32,
@@ -165,10 +178,12 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Parses the header at the start of `bytes`. The caller must check the magic byte and that the batch is complete.
+    /// Parses the header at the start of `bytes`. The caller must check the magic byte and that the
+    /// batch is complete.
     ///
     /// # Errors
-    /// Returns [`BatchError::Missing`] if `bytes` is shorter than [`HEADER_BYTES`], and [`BatchError::Length`] if the length field is too small for a header.
+    /// Returns [`BatchError::Missing`] if `bytes` is shorter than [`HEADER_BYTES`], and
+    /// [`BatchError::Length`] if the length field is too small for a header.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let header: &[u8; HEADER_BYTES] = bytes.first_chunk().ok_or(BatchError::Missing)?;
         let batch_length = i32::from_be_bytes(field(header, 8));
@@ -215,17 +230,22 @@ impl BatchHeader {
     /// Returns the size of the whole batch, including the header.
     ///
     /// # Panics
-    /// Panics if the length is negative, which is never the case for a header from [`BatchHeader::parse`].
+    /// Panics if the length is negative, which is never the case for a header from
+    /// [`BatchHeader::parse`].
     #[must_use]
     pub fn size_bytes(&self) -> usize {
-        LENGTH_OVERHEAD + usize::try_from(self.batch_length).expect("a parsed batch length is positive")
+        LENGTH_OVERHEAD
+            + usize::try_from(self.batch_length).expect("a parsed batch length is positive")
     }
 
-    /// Returns the offset of the last record. An entry without records has a delta of -1, so for such an entry this is the last offset of the previous entry.
+    /// Returns the offset of the last record. An entry without records has a delta of -1, so for
+    /// such an entry this is the last offset of the previous entry.
     #[must_use]
     pub fn last_offset(&self) -> i64 {
-        // Saturate, because these fields may have been read from a corrupt disk. The log validates them later.
-        self.base_offset.saturating_add(i64::from(self.last_offset_delta))
+        // Saturate, because these fields may have been read from a corrupt disk. The log validates
+        // them later.
+        self.base_offset
+            .saturating_add(i64::from(self.last_offset_delta))
     }
 
     /// Returns the offset that follows the last record.
@@ -234,7 +254,8 @@ impl BatchHeader {
         self.last_offset().saturating_add(1)
     }
 
-    /// Returns the sequence number of the last record, wrapping from `i32::MAX` to 0. The result is meaningless if the batch has no producer ID.
+    /// Returns the sequence number of the last record, wrapping from `i32::MAX` to 0. The result is
+    /// meaningless if the batch has no producer ID.
     #[must_use]
     pub fn last_sequence(&self) -> i32 {
         advance_sequence(self.base_sequence, self.last_offset_delta)
@@ -252,28 +273,41 @@ impl BatchHeader {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Returns whether the timestamp type is `LogAppendTime`, in which case `max_timestamp` applies to every record.
+    /// Returns whether the timestamp type is `LogAppendTime`, in which case `max_timestamp` applies
+    /// to every record.
     #[must_use]
     pub const fn is_log_append_time(&self) -> bool {
         self.attributes & LOG_APPEND_TIME_BIT != 0
     }
 
-    /// Returns the header with timestamp type `LogAppendTime`, so that `timestamp` applies to every record (topic config `message.timestamp.type`).
+    /// Returns the header with timestamp type `LogAppendTime`, so that `timestamp` applies to every
+    /// record (topic config `message.timestamp.type`).
     #[must_use]
     pub const fn with_log_append_time(self, timestamp: i64) -> Self {
-        Self { attributes: self.attributes | LOG_APPEND_TIME_BIT, max_timestamp: timestamp, ..self }
+        Self {
+            attributes: self.attributes | LOG_APPEND_TIME_BIT,
+            max_timestamp: timestamp,
+            ..self
+        }
     }
 
     /// Returns the header with its compression codec set to `codec`.
     #[must_use]
     pub fn with_compression(self, codec: Compression) -> Self {
-        Self { attributes: (self.attributes & !COMPRESSION_MASK) | i16::from(codec.code()), ..self }
+        Self {
+            attributes: (self.attributes & !COMPRESSION_MASK) | i16::from(codec.code()),
+            ..self
+        }
     }
 
-    /// Returns the header with its length set for `bytes` bytes of stored records, or `None` if the length would overflow.
+    /// Returns the header with its length set for `bytes` bytes of stored records, or `None` if the
+    /// length would overflow.
     #[must_use]
     pub fn with_records(self, bytes: usize) -> Option<Self> {
-        Some(Self { batch_length: LENGTH_MIN.checked_add(bytes.try_into().ok()?)?, ..self })
+        Some(Self {
+            batch_length: LENGTH_MIN.checked_add(bytes.try_into().ok()?)?,
+            ..self
+        })
     }
 
     /// Returns whether the batch was written by an idempotent producer.
@@ -337,13 +371,15 @@ pub fn crc32c(parts: &[&[u8]]) -> u32 {
     u32::try_from(digest.finalize()).expect("a CRC of 32 bits")
 }
 
-/// Returns whether the stored CRC of a complete batch matches its contents. Returns `false` if the slice is shorter than a header.
+/// Returns whether the stored CRC of a complete batch matches its contents. Returns `false` if the
+/// slice is shorter than a header.
 #[must_use]
 pub fn crc_matches(batch: &[u8]) -> bool {
     crcs(batch).is_some_and(|(stored, computed)| stored == computed)
 }
 
-/// Recomputes the CRC of a complete batch and stores it in the header. Call this after changing any byte that the CRC covers.
+/// Recomputes the CRC of a complete batch and stores it in the header. Call this after changing any
+/// byte that the CRC covers.
 ///
 /// # Panics
 /// Panics if the slice is shorter than a header.
@@ -352,7 +388,8 @@ pub fn stamp_crc(batch: &mut [u8]) {
     batch[CRC_AT..CRC_FROM].copy_from_slice(&computed.to_be_bytes());
 }
 
-/// Builds a batch from a header and encoded records, setting the length and CRC. Returns `None` if the records are too large.
+/// Builds a batch from a header and encoded records, setting the length and CRC. Returns `None` if
+/// the records are too large.
 #[must_use]
 pub fn assemble(header: &BatchHeader, records: &[u8]) -> Option<Bytes> {
     let mut encoded = header.with_records(records.len())?.encode();
@@ -363,7 +400,10 @@ pub fn assemble(header: &BatchHeader, records: &[u8]) -> Option<Bytes> {
 
 /// Validates a client batch without parsing its records. The checks and their order match Kafka's.
 ///
-/// The input must be exactly one complete version 2 batch. It must have base offset 0, a valid CRC, consistent counts, a sequence number if it has a producer ID, and no control records. The caller must validate the records ([`crate::protocol::record_check::check_records`]) and anything that depends on the topic config or the request version (size, timestamps, zstd).
+/// The input must be exactly one complete version 2 batch. It must have base offset 0, a valid CRC,
+/// consistent counts, a sequence number if it has a producer ID, and no control records. The caller
+/// must validate the records ([`crate::record_check::check_records`]) and anything that depends on
+/// the topic config or the request version (size, timestamps, zstd).
 ///
 /// # Errors
 /// Returns the error of the first check that fails.
@@ -402,7 +442,8 @@ pub fn check_client_header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     Ok(header)
 }
 
-/// Returns the size of the batch at the start of `bytes`, or `None` if it is incomplete. Kafka treats an incomplete batch as absent.
+/// Returns the size of the batch at the start of `bytes`, or `None` if it is incomplete. Kafka
+/// treats an incomplete batch as absent.
 fn frame(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     if bytes.len() < LENGTH_OVERHEAD {
         return Ok(None);
@@ -411,7 +452,9 @@ fn frame(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     if length < LENGTH_MIN_ANY_VERSION {
         return Err(BatchError::Length(length));
     }
-    let Some(magic) = bytes.get(MAGIC_AT) else { return Ok(None) };
+    let Some(magic) = bytes.get(MAGIC_AT) else {
+        return Ok(None);
+    };
     let magic = i8::from_be_bytes([*magic]);
     if !(0..=MAGIC).contains(&magic) {
         return Err(BatchError::UnknownMagic(magic));
@@ -421,15 +464,27 @@ fn frame(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
 }
 
 fn check_header(header: &BatchHeader) -> Result<(), BatchError> {
-    let &BatchHeader { last_offset_delta, record_count, producer_id, base_sequence, .. } = header;
+    let &BatchHeader {
+        last_offset_delta,
+        record_count,
+        producer_id,
+        base_sequence,
+        ..
+    } = header;
     if record_count <= 0 {
         return Err(BatchError::Count(record_count));
     }
     if last_offset_delta != record_count - 1 {
-        return Err(BatchError::OffsetRange { last_offset_delta, record_count });
+        return Err(BatchError::OffsetRange {
+            last_offset_delta,
+            record_count,
+        });
     }
     if header.has_producer() && base_sequence < 0 {
-        return Err(BatchError::Sequence { producer_id, base_sequence });
+        return Err(BatchError::Sequence {
+            producer_id,
+            base_sequence,
+        });
     }
     if header.is_control() {
         return Err(BatchError::Control);
@@ -442,14 +497,18 @@ fn crcs(batch: &[u8]) -> Option<(u32, u32)> {
     if batch.len() < HEADER_BYTES {
         return None;
     }
-    Some((u32::from_be_bytes(field(batch, CRC_AT)), crc32c(&[&batch[CRC_FROM..]])))
+    Some((
+        u32::from_be_bytes(field(batch, CRC_AT)),
+        crc32c(&[&batch[CRC_FROM..]]),
+    ))
 }
 
 /// Returns the `N` bytes at position `at`. The caller must have checked the bounds.
 fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    *bytes[at..].first_chunk().expect("the caller checked the length")
+    *bytes[at..]
+        .first_chunk()
+        .expect("the caller checked the length")
 }
 
 #[cfg(test)]
-#[path = "batch_tests.rs"]
 mod tests;

@@ -1,20 +1,27 @@
 //! Compression and decompression of record batches (attribute bits 0-2 in KIP-98).
 //!
-//! The caller limits the decompressed size with `max_bytes`. Memory use depends on the actual output rather than on the size declared in a frame header, except for the zstd window (limited by [`ZSTD_WINDOW_LOG_MAX`]). The compressed output is readable by every known client: snappy uses the Java client's block framing, and lz4 uses frames with independent blocks.
+//! The caller limits the decompressed size with `max_bytes`. Memory use depends on the actual
+//! output rather than on the size declared in a frame header, except for the zstd window (limited
+//! by [`ZSTD_WINDOW_LOG_MAX`]). The compressed output is readable by every known client: snappy
+//! uses the Java client's block framing, and lz4 uses frames with independent blocks.
 
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 
-/// The base-2 logarithm of the largest accepted zstd window. This is 128 MiB, the window of the highest zstd level.
+/// The base-2 logarithm of the largest accepted zstd window. This is 128 MiB, the window of the
+/// highest zstd level.
 pub const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 /// The uncompressed size of each snappy block, which matches the Java client.
 const SNAPPY_BLOCK_BYTES: usize = 32 * 1024;
 
-/// The start of the Java client's snappy framing. In the header, this magic is followed by the version and the minimum compatible version, both 1.
+/// The start of the Java client's snappy framing. In the header, this magic is followed by the
+/// version and the minimum compatible version, both 1.
 const SNAPPY_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-const SNAPPY_HEADER: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
+const SNAPPY_HEADER: [u8; 16] = [
+    0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1,
+];
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -104,17 +111,25 @@ impl Compression {
         self.compress_at(None, plain)
     }
 
-    /// Compresses `plain` at `level`, which must be a level that Kafka allows for the codec. Only gzip and zstd use the level.
+    /// Compresses `plain` at `level`, which must be a level that Kafka allows for the codec. Only
+    /// gzip and zstd use the level.
     #[must_use]
     pub fn compress_at(self, level: Option<i32>, plain: &[u8]) -> Vec<u8> {
-        // Compression cannot fail, because the output goes to memory and the parameters are constants.
+        // Compression cannot fail, because the output goes to memory and the parameters are
+        // constants.
         match self {
             Self::None => plain.to_vec(),
             Self::Gzip => {
-                let level = level.and_then(|level| u32::try_from(level).ok()).map(|level| level.min(9));
-                let level = level.map_or_else(flate2::Compression::default, flate2::Compression::new);
+                let level = level
+                    .and_then(|level| u32::try_from(level).ok())
+                    .map(|level| level.min(9));
+                let level =
+                    level.map_or_else(flate2::Compression::default, flate2::Compression::new);
                 let mut writer = flate2::write::GzEncoder::new(Vec::new(), level);
-                writer.write_all(plain).and_then(|()| writer.finish()).expect("writing to memory cannot fail")
+                writer
+                    .write_all(plain)
+                    .and_then(|()| writer.finish())
+                    .expect("writing to memory cannot fail")
             }
             Self::Snappy => compress_snappy(plain),
             Self::Lz4 => compress_lz4(plain),
@@ -125,21 +140,29 @@ impl Compression {
         }
     }
 
-    /// Decompresses `packed` into at most `max_bytes`. Uncompressed input is returned without copying.
+    /// Decompresses `packed` into at most `max_bytes`. Uncompressed input is returned without
+    /// copying.
     ///
     /// # Errors
     /// Fails if the input is not valid for the codec or the output would exceed `max_bytes`.
     pub fn decompress(self, packed: &Bytes, max_bytes: usize) -> Result<Bytes, CompressionError> {
         if self == Self::None {
             let fits = packed.len() <= max_bytes;
-            return if fits { Ok(packed.clone()) } else { Err(CompressionError::TooLarge { max_bytes }) };
+            return if fits {
+                Ok(packed.clone())
+            } else {
+                Err(CompressionError::TooLarge { max_bytes })
+            };
         }
         let mut plain = Vec::new();
-        self.unpack(packed, max_bytes)?.read_to_end(&mut plain).map_err(|error| self.map_read_error(error, max_bytes))?;
+        self.unpack(packed, max_bytes)?
+            .read_to_end(&mut plain)
+            .map_err(|error| self.map_read_error(error, max_bytes))?;
         Ok(Bytes::from(plain))
     }
 
-    /// Returns a reader that decompresses `packed` and fails if the output exceeds `max_bytes`. Use [`Compression::failed`] to convert its errors.
+    /// Returns a reader that decompresses `packed` and fails if the output exceeds `max_bytes`. Use
+    /// [`Compression::map_read_error`] to convert its errors.
     ///
     /// # Errors
     /// Fails if the start of the input is not valid for the codec.
@@ -150,21 +173,30 @@ impl Compression {
             Self::Snappy => Box::new(SnappyBlocks::new(packed, max_bytes)),
             Self::Lz4 => Box::new(Lz4Frames::new(packed)),
             Self::Zstd => {
-                let mut reader =
-                    zstd::stream::read::Decoder::with_buffer(packed).map_err(|error| self.map_read_error(error, max_bytes))?;
-                reader.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(|error| self.map_read_error(error, max_bytes))?;
+                let mut reader = zstd::stream::read::Decoder::with_buffer(packed)
+                    .map_err(|error| self.map_read_error(error, max_bytes))?;
+                reader
+                    .window_log_max(ZSTD_WINDOW_LOG_MAX)
+                    .map_err(|error| self.map_read_error(error, max_bytes))?;
                 Box::new(reader)
             }
         };
-        Ok(BoundedReader { source, left: max_bytes })
+        Ok(BoundedReader {
+            source,
+            left: max_bytes,
+        })
     }
 
-    /// Converts an I/O error from the reader returned by [`Compression::unpack`] into a `CompressionError`.
+    /// Converts an I/O error from the reader returned by [`Compression::unpack`] into a
+    /// `CompressionError`.
     #[must_use]
     pub fn map_read_error(self, source: io::Error, max_bytes: usize) -> CompressionError {
         match source.kind() {
             io::ErrorKind::FileTooLarge => CompressionError::TooLarge { max_bytes },
-            _ => CompressionError::Invalid { codec: self, source },
+            _ => CompressionError::Invalid {
+                codec: self,
+                source,
+            },
         }
     }
 }
@@ -178,9 +210,13 @@ impl std::fmt::Display for Compression {
 fn compress_lz4(plain: &[u8]) -> Vec<u8> {
     use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
     // The Java client rejects linked blocks.
-    let info = FrameInfo::new().block_mode(BlockMode::Independent).block_size(BlockSize::Max64KB);
+    let info = FrameInfo::new()
+        .block_mode(BlockMode::Independent)
+        .block_size(BlockSize::Max64KB);
     let mut writer = FrameEncoder::with_frame_info(info, Vec::new());
-    writer.write_all(plain).expect("writing to memory cannot fail");
+    writer
+        .write_all(plain)
+        .expect("writing to memory cannot fail");
     writer.finish().expect("writing to memory cannot fail")
 }
 
@@ -188,8 +224,11 @@ fn compress_snappy(plain: &[u8]) -> Vec<u8> {
     let mut encoder = snap::raw::Encoder::new();
     let mut out = SNAPPY_HEADER.to_vec();
     for block in plain.chunks(SNAPPY_BLOCK_BYTES) {
-        let packed = encoder.compress_vec(block).expect("a block of 32 KiB is far below snappy's limit");
-        let length = i32::try_from(packed.len()).expect("the length of a compressed 32 KiB block fits in i32");
+        let packed = encoder
+            .compress_vec(block)
+            .expect("a block of 32 KiB is far below snappy's limit");
+        let length = i32::try_from(packed.len())
+            .expect("the length of a compressed 32 KiB block fits in i32");
         out.extend_from_slice(&length.to_be_bytes());
         out.extend_from_slice(&packed);
     }
@@ -207,7 +246,11 @@ impl<R: Read> Read for BoundedReader<R> {
         if self.left == 0 && !buffer.is_empty() {
             // Reading one more byte is enough to detect that the limit is exceeded.
             let more = self.source.read(&mut buffer[..1])?;
-            return if more == 0 { Ok(0) } else { Err(io::ErrorKind::FileTooLarge.into()) };
+            return if more == 0 {
+                Ok(0)
+            } else {
+                Err(io::ErrorKind::FileTooLarge.into())
+            };
         }
         let room = buffer.len().min(self.left);
         let read = self.source.read(&mut buffer[..room])?;
@@ -216,7 +259,8 @@ impl<R: Read> Read for BoundedReader<R> {
     }
 }
 
-/// A reader that decompresses snappy one block at a time. It accepts the Java client's block framing and librdkafka's single unframed block.
+/// A reader that decompresses snappy one block at a time. It accepts the Java client's block
+/// framing and librdkafka's single unframed block.
 struct SnappyBlocks<'a> {
     /// The input that has not been decompressed yet.
     rest: &'a [u8],
@@ -229,7 +273,13 @@ struct SnappyBlocks<'a> {
 
 impl<'a> SnappyBlocks<'a> {
     fn new(packed: &'a [u8], max_bytes: usize) -> Self {
-        Self { rest: packed, is_framed: packed.starts_with(&SNAPPY_MAGIC), block: Vec::new(), read: 0, max_bytes }
+        Self {
+            rest: packed,
+            is_framed: packed.starts_with(&SNAPPY_MAGIC),
+            block: Vec::new(),
+            read: 0,
+            max_bytes,
+        }
     }
 
     /// Splits the next compressed block off the input.
@@ -238,7 +288,8 @@ impl<'a> SnappyBlocks<'a> {
             return Ok(std::mem::take(&mut self.rest));
         }
         let cut_short = || io::Error::from(io::ErrorKind::UnexpectedEof);
-        // Concatenated streams each have their own header. The two version numbers after the magic are not checked, because they have always been 1.
+        // Concatenated streams each have their own header. The two version numbers after the magic
+        // are not checked, because they have always been 1.
         while self.rest.starts_with(&SNAPPY_MAGIC) {
             self.rest = self.rest.get(SNAPPY_HEADER.len()..).ok_or_else(cut_short)?;
         }
@@ -253,7 +304,8 @@ impl<'a> SnappyBlocks<'a> {
     }
 
     fn unpack(&mut self, packed: &[u8]) -> io::Result<()> {
-        /// An upper bound on snappy's compression ratio (a 64-byte copy takes at least 3 bytes). A block that declares a higher ratio is rejected before any memory is allocated for it.
+        /// An upper bound on snappy's compression ratio (a 64-byte copy takes at least 3 bytes). A
+        /// block that declares a higher ratio is rejected before any memory is allocated for it.
         const COMPRESSION_RATIO_MAX: usize = 64;
         let length = snap::raw::decompress_len(packed)?;
         if length > packed.len().saturating_mul(COMPRESSION_RATIO_MAX) {
@@ -284,7 +336,9 @@ impl Read for SnappyBlocks<'_> {
     }
 }
 
-/// A reader that decompresses concatenated LZ4 frames. Each frame gets a new decoder, because a reused decoder would assume that the previous frame's buffer sizes still apply. A frame without an end mark is an error, as in the Java client. The decoder does not detect this case itself.
+/// A reader that decompresses concatenated LZ4 frames. Each frame gets a new decoder, because a
+/// reused decoder would assume that the previous frame's buffer sizes still apply. A frame without
+/// an end mark is an error, as in the Java client. The decoder does not detect this case itself.
 struct Lz4Frames<'a> {
     decoder: lz4_flex::frame::FrameDecoder<Input<'a>>,
     has_ended: bool,
@@ -305,11 +359,17 @@ impl Read for Input<'_> {
 
 impl<'a> Lz4Frames<'a> {
     fn new(packed: &'a [u8]) -> Self {
-        Self { decoder: Self::decoder(packed), has_ended: false }
+        Self {
+            decoder: Self::decoder(packed),
+            has_ended: false,
+        }
     }
 
     fn decoder(rest: &'a [u8]) -> lz4_flex::frame::FrameDecoder<Input<'a>> {
-        lz4_flex::frame::FrameDecoder::new(Input { rest, is_short: false })
+        lz4_flex::frame::FrameDecoder::new(Input {
+            rest,
+            is_short: false,
+        })
     }
 }
 
@@ -324,7 +384,8 @@ impl Read for Lz4Frames<'_> {
             if is_short {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            // The frame has ended, but more may follow. The loop terminates because each iteration consumes at least a frame header or fails.
+            // The frame has ended, but more may follow. The loop terminates because each iteration
+            // consumes at least a frame header or fails.
             self.has_ended = rest.is_empty();
             self.decoder = Self::decoder(rest);
         }
@@ -334,8 +395,9 @@ impl Read for Lz4Frames<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn incompressible_and_not() -> impl Strategy<Value = Vec<u8>> {
         prop_oneof![
@@ -378,47 +440,97 @@ mod tests {
     fn a_bomb_stops_at_the_bound() {
         for codec in Compression::ALL {
             let packed = Bytes::from(codec.compress(&vec![0; 10_000_000]));
-            assert!(matches!(codec.decompress(&packed, 9_999_999), Err(CompressionError::TooLarge { .. })), "{codec}");
+            assert!(
+                matches!(
+                    codec.decompress(&packed, 9_999_999),
+                    Err(CompressionError::TooLarge { .. })
+                ),
+                "{codec}"
+            );
         }
     }
 
     #[test]
     fn a_higher_level_packs_more_and_every_level_comes_back() {
-        let line = |n: u32| format!("user-{} saw /pages/{}\n", n.wrapping_mul(0x9e37_79b1) >> 18, n * n % 1013);
+        let line = |n: u32| {
+            format!(
+                "user-{} saw /pages/{}\n",
+                n.wrapping_mul(0x9e37_79b1) >> 18,
+                n * n % 1013
+            )
+        };
         let plain: Vec<u8> = (0..5000).flat_map(|n| line(n).into_bytes()).collect();
-        for (codec, levels) in [(Compression::Gzip, [1, 9]), (Compression::Zstd, [-131_072, 22])] {
+        for (codec, levels) in [
+            (Compression::Gzip, [1, 9]),
+            (Compression::Zstd, [-131_072, 22]),
+        ] {
             let packed = levels.map(|level| Bytes::from(codec.compress_at(Some(level), &plain)));
             assert!(packed[1].len() < packed[0].len(), "{codec}");
-            assert!(packed.iter().all(|packed| codec.decompress(packed, plain.len()).unwrap() == plain), "{codec}");
+            assert!(
+                packed
+                    .iter()
+                    .all(|packed| codec.decompress(packed, plain.len()).unwrap() == plain),
+                "{codec}"
+            );
         }
-        assert_eq!(Compression::Gzip.compress_at(Some(-1), &plain), Compression::Gzip.compress(&plain));
+        assert_eq!(
+            Compression::Gzip.compress_at(Some(-1), &plain),
+            Compression::Gzip.compress(&plain)
+        );
     }
 
     #[test]
     fn snappy_without_framing_is_read() {
         let plain = b"a raw block, as librdkafka writes it, as librdkafka writes it".to_vec();
         let packed = Bytes::from(snap::raw::Encoder::new().compress_vec(&plain).unwrap());
-        assert_eq!(Compression::Snappy.decompress(&packed, 1000).unwrap(), plain);
+        assert_eq!(
+            Compression::Snappy.decompress(&packed, 1000).unwrap(),
+            plain
+        );
     }
 
     #[test]
     fn a_snappy_block_that_claims_gigabytes_allocates_nothing() {
         let claim = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0]);
-        assert!(matches!(Compression::Snappy.decompress(&claim, usize::MAX), Err(CompressionError::Invalid { .. })));
+        assert!(matches!(
+            Compression::Snappy.decompress(&claim, usize::MAX),
+            Err(CompressionError::Invalid { .. })
+        ));
     }
 
     #[test]
     fn members_and_frames_one_after_another_are_all_read() {
-        for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        for codec in [
+            Compression::Gzip,
+            Compression::Snappy,
+            Compression::Lz4,
+            Compression::Zstd,
+        ] {
             let packed = [codec.compress(b"one, "), codec.compress(b"two")].concat();
-            assert_eq!(codec.decompress(&Bytes::from(packed), 100).unwrap(), "one, two", "{codec}");
+            assert_eq!(
+                codec.decompress(&Bytes::from(packed), 100).unwrap(),
+                "one, two",
+                "{codec}"
+            );
         }
     }
 
     #[test]
     fn codes_and_names_are_kafkas() {
-        let table: Vec<_> = Compression::ALL.iter().map(|c| (c.code(), c.name())).collect();
-        assert_eq!(table, [(0, "none"), (1, "gzip"), (2, "snappy"), (3, "lz4"), (4, "zstd")]);
+        let table: Vec<_> = Compression::ALL
+            .iter()
+            .map(|c| (c.code(), c.name()))
+            .collect();
+        assert_eq!(
+            table,
+            [
+                (0, "none"),
+                (1, "gzip"),
+                (2, "snappy"),
+                (3, "lz4"),
+                (4, "zstd")
+            ]
+        );
         for codec in Compression::ALL {
             assert_eq!(Compression::from_code(codec.code()), Some(codec));
             assert_eq!(Compression::from_name(codec.name()), Some(codec));

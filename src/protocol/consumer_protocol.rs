@@ -1,12 +1,15 @@
-//! The subscriptions and assignments that members of a classic consumer group exchange through the coordinator.
+//! The subscriptions and assignments that members of a classic consumer group exchange through the
+//! coordinator.
 //!
-//! This is Kafka's "consumer" protocol, versions 0 to 3 (`ConsumerProtocolSubscription`, `ConsumerProtocolAssignment`). Each message is a version number followed by the fields. Newer versions only append fields, so they are decoded as version 3, as all clients do.
+//! This is Kafka's "consumer" protocol, versions 0 to 3 (`ConsumerProtocolSubscription`,
+//! `ConsumerProtocolAssignment`). Each message is a version number followed by the fields. Newer
+//! versions only append fields, so they are decoded as version 3, as all clients do.
 
 use bytes::Bytes;
 
-use super::primitive::{DecodeError, Reader, Source, WireContext, Writer};
-use super::value::Text;
-use super::wire::{Wire, message};
+use crate::primitive::{DecodeError, Reader, Source, WireContext, Writer};
+use crate::value::Text;
+use crate::wire::{Wire, message};
 
 /// The protocol type of consumer groups.
 pub const CONSUMER: &str = "consumer";
@@ -48,13 +51,19 @@ message! {
 }
 
 fn at(version: i16) -> WireContext {
-    WireContext { version, flexible: false, nullable: false }
+    WireContext {
+        version,
+        flexible: false,
+        nullable: false,
+    }
 }
 
 fn encode(version: i16, value: &impl Wire) -> Bytes {
     let mut writer = Writer::with_capacity(64);
     writer.i16(version);
-    value.write(&mut writer, at(version)).expect("all version-dependent fields are ignorable");
+    value
+        .write(&mut writer, at(version))
+        .expect("all version-dependent fields are ignorable");
     writer.into_bytes()
 }
 
@@ -64,7 +73,8 @@ fn decode<T: Wire>(bytes: Bytes) -> Result<T, DecodeError> {
     T::read(&mut reader, at(version))
 }
 
-/// Returns the version of an encoded subscription or assignment, capped at the highest supported version.
+/// Returns the version of an encoded subscription or assignment, capped at the highest supported
+/// version.
 ///
 /// # Errors
 /// Fails if `bytes` is too short to hold a version.
@@ -95,12 +105,17 @@ impl Assignment {
         encode(version.clamp(0, NEWEST), self)
     }
 
-    /// Decodes an assignment. Empty input, which means that the group leader omitted the member, yields an empty assignment.
+    /// Decodes an assignment. Empty input, which means that the group leader omitted the member,
+    /// yields an empty assignment.
     ///
     /// # Errors
     /// Fails if the assignment is malformed.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        if bytes.is_empty() { Ok(Self::default()) } else { decode(bytes) }
+        if bytes.is_empty() {
+            Ok(Self::default())
+        } else {
+            decode(bytes)
+        }
     }
 }
 
@@ -109,7 +124,10 @@ mod tests {
     use super::*;
 
     fn partitions(topic: &str, partitions: &[i32]) -> TopicPartitions {
-        TopicPartitions { topic: topic.into(), partitions: partitions.to_vec() }
+        TopicPartitions {
+            topic: topic.into(),
+            partitions: partitions.to_vec(),
+        }
     }
 
     #[test]
@@ -122,10 +140,24 @@ mod tests {
             rack: Some("r".into()),
         };
         assert_eq!(Subscription::decode(whole.encode(3)), Ok(whole.clone()));
-        assert_eq!(Subscription::decode(whole.encode(2)), Ok(Subscription { rack: None, ..whole.clone() }));
-        let plain = Subscription { owned: Vec::new(), generation: -1, rack: None, ..whole.clone() };
+        assert_eq!(
+            Subscription::decode(whole.encode(2)),
+            Ok(Subscription {
+                rack: None,
+                ..whole.clone()
+            })
+        );
+        let plain = Subscription {
+            owned: Vec::new(),
+            generation: -1,
+            rack: None,
+            ..whole.clone()
+        };
         assert_eq!(Subscription::decode(whole.encode(0)), Ok(plain));
-        let share = Assignment { topics: vec![partitions("a", &[1])], user_data: None };
+        let share = Assignment {
+            topics: vec![partitions("a", &[1])],
+            user_data: None,
+        };
         for version in 0..=NEWEST {
             assert_eq!(Assignment::decode(share.encode(version)), Ok(share.clone()));
         }
@@ -133,13 +165,26 @@ mod tests {
 
     #[test]
     fn a_newer_version_is_read_as_the_newest_known_and_damage_is_an_error() {
-        let whole = Subscription { topics: vec!["a".into()], ..Subscription::default() };
+        let whole = Subscription {
+            topics: vec!["a".into()],
+            ..Subscription::default()
+        };
         let newer = [&[0, 9], &whole.encode(3)[2..], b"more"].concat();
         assert_eq!(Subscription::decode(newer.into()), Ok(whole.clone()));
         assert_eq!(Assignment::decode(Bytes::new()), Ok(Assignment::default()));
-        for bytes in [&b"\0"[..], b"\0\0\x7f\xff\xff\xff", b"\0\0\0\0\0\x01\0\x05a"] {
-            assert!(Subscription::decode(Bytes::from_static(bytes)).is_err(), "{bytes:?}");
-            assert!(Assignment::decode(Bytes::from_static(bytes)).is_err(), "{bytes:?}");
+        for bytes in [
+            &b"\0"[..],
+            b"\0\0\x7f\xff\xff\xff",
+            b"\0\0\0\0\0\x01\0\x05a",
+        ] {
+            assert!(
+                Subscription::decode(Bytes::from_static(bytes)).is_err(),
+                "{bytes:?}"
+            );
+            assert!(
+                Assignment::decode(Bytes::from_static(bytes)).is_err(),
+                "{bytes:?}"
+            );
         }
     }
 }

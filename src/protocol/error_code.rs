@@ -1,4 +1,5 @@
-//! The table of Kafka error codes as of Kafka 4.3, with the name, retry behavior and description of each.
+//! The table of Kafka error codes as of Kafka 4.3, with the name, retry behavior and description of
+//! each.
 
 use std::fmt;
 
@@ -192,7 +193,10 @@ impl ErrorCode {
     /// Returns a one-sentence description of the error.
     #[must_use]
     pub fn meaning(self) -> &'static str {
-        self.row().map_or("The error code is unknown to this version of Ottla.", |(_, _, meaning)| meaning)
+        self.row().map_or(
+            "The error code is unknown to this version of Ottla.",
+            |(_, _, meaning)| meaning,
+        )
     }
 
     /// Returns whether a retry may succeed, on this broker or on another one.
@@ -204,7 +208,8 @@ impl ErrorCode {
     /// Returns whether a client should refresh its metadata before it retries.
     #[must_use]
     pub fn needs_metadata_refresh(self) -> bool {
-        self.row().is_some_and(|(_, again, _)| again == Retry::Elsewhere)
+        self.row()
+            .is_some_and(|(_, again, _)| again == Retry::Elsewhere)
     }
 }
 
@@ -233,12 +238,21 @@ mod tests {
     #[test]
     fn clients_retry_what_kafka_says_they_retry() {
         let retriable = |metadata: bool| -> Vec<i16> {
-            let picked =
-                ErrorCode::ALL.iter().filter(|code| code.is_retriable() && code.needs_metadata_refresh() == metadata);
+            let picked = ErrorCode::ALL
+                .iter()
+                .filter(|code| code.is_retriable() && code.needs_metadata_refresh() == metadata);
             picked.map(|code| code.0).collect()
         };
-        assert_eq!(retriable(false), [2, 7, 14, 15, 16, 19, 20, 41, 51, 70, 71, 75, 78, 88, 89, 106, 122, 123, 133]);
-        assert_eq!(retriable(true), [3, 5, 6, 9, 13, 56, 72, 74, 80, 83, 84, 100, 103]);
+        assert_eq!(
+            retriable(false),
+            [
+                2, 7, 14, 15, 16, 19, 20, 41, 51, 70, 71, 75, 78, 88, 89, 106, 122, 123, 133
+            ]
+        );
+        assert_eq!(
+            retriable(true),
+            [3, 5, 6, 9, 13, 56, 72, 74, 80, 83, 84, 100, 103]
+        );
     }
 
     #[test]
@@ -246,6 +260,9 @@ mod tests {
         let code = ErrorCode(999);
         assert_eq!(code.to_string(), "UNKNOWN (999)");
         assert!(code.is_error() && !code.is_retriable());
-        assert_eq!(format!("{:?}", ErrorCode::NOT_CONTROLLER), "NOT_CONTROLLER (41)");
+        assert_eq!(
+            format!("{:?}", ErrorCode::NOT_CONTROLLER),
+            "NOT_CONTROLLER (41)"
+        );
     }
 }

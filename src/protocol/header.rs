@@ -1,17 +1,23 @@
 //! Request headers (v1 and v2) and response headers (v0 and v1).
 //!
-//! The client ID is a classic (non-compact) nullable string in both request header versions (KIP-511). Request header v2 and response header v1 add a tagged field section, for which no fields are defined.
+//! The client ID is a classic (non-compact) nullable string in both request header versions
+//! (KIP-511). Request header v2 and response header v1 add a tagged field section, for which no
+//! fields are defined.
 
 use bytes::Bytes;
 
-use super::api::ApiKey;
-use super::primitive::{DecodeError, EncodeError, Reader, Source, WireContext, Writer};
-use super::value::Text;
+use crate::api::ApiKey;
+use crate::primitive::{DecodeError, EncodeError, Reader, Source, WireContext, Writer};
+use crate::value::Text;
 
 /// The size of the request header fields before the client ID: API key, version and correlation ID.
 const FIXED_BYTES: usize = 8;
 
-const CLIENT_ID: WireContext = WireContext { version: 1, flexible: false, nullable: true };
+const CLIENT_ID: WireContext = WireContext {
+    version: 1,
+    flexible: false,
+    nullable: true,
+};
 
 /// The header of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +32,8 @@ pub struct RequestHeader {
     pub client_id: Option<Text>,
 }
 
-/// An error while decoding a request header. The connection is closed, except in the case described at [`HeaderError::Version`].
+/// An error while decoding a request header. The connection is closed, except in the case described
+/// at [`HeaderError::Version`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// The header is truncated or malformed.
@@ -35,7 +42,8 @@ pub enum HeaderError {
     /// The API key is not supported.
     #[error("unknown API key {0}")]
     UnknownApi(i16),
-    /// The API version is not supported. An ApiVersions request still gets a response, in version 0, with the error UNSUPPORTED_VERSION and the supported versions (KIP-511).
+    /// The API version is not supported. An ApiVersions request still gets a response, in version
+    /// 0, with the error UNSUPPORTED_VERSION and the supported versions (KIP-511).
     #[error("{api} has no version {version} on this broker; supported versions are {} to {}", .api.spec().versions.start(), .api.spec().versions.end())]
     Version {
         /// The requested API.
@@ -59,13 +67,25 @@ impl RequestHeader {
         let correlation_id = reader.i32()?;
         let api = ApiKey::from_key(key).ok_or(HeaderError::UnknownApi(key))?;
         if !api.accepts(version) {
-            return Err(HeaderError::Version { api, version, correlation_id });
+            return Err(HeaderError::Version {
+                api,
+                version,
+                correlation_id,
+            });
         }
         let client_id = reader.text(CLIENT_ID)?;
         if api.is_flexible(version) {
             reader.tags(|_, _| Ok(false))?;
         }
-        Ok((Self { api, version, correlation_id, client_id }, reader.rest()))
+        Ok((
+            Self {
+                api,
+                version,
+                correlation_id,
+                client_id,
+            },
+            reader.rest(),
+        ))
     }
 
     /// Writes the header.
@@ -94,7 +114,11 @@ impl RequestHeader {
 ///
 /// # Errors
 /// Fails if the header is truncated.
-pub fn decode_response_header(frame: Bytes, api: ApiKey, version: i16) -> Result<(i32, Bytes), DecodeError> {
+pub fn decode_response_header(
+    frame: Bytes,
+    api: ApiKey,
+    version: i16,
+) -> Result<(i32, Bytes), DecodeError> {
     let mut reader = Reader::new(frame, 0);
     let correlation_id = reader.i32()?;
     if api.has_flexible_response_header(version) {
@@ -116,7 +140,12 @@ mod tests {
     use super::*;
 
     fn header(api: ApiKey, version: i16, client_id: Option<&str>) -> RequestHeader {
-        RequestHeader { api, version, correlation_id: 7, client_id: client_id.map(Text::from) }
+        RequestHeader {
+            api,
+            version,
+            correlation_id: 7,
+            client_id: client_id.map(Text::from),
+        }
     }
 
     #[test]
@@ -129,7 +158,10 @@ mod tests {
                 assert!(writer.len() <= header.max_bytes());
                 writer.raw(b"body");
                 let frame = Bytes::from(writer.into_chunks().concat());
-                assert_eq!(RequestHeader::decode(frame), Ok((header, Bytes::from_static(b"body"))));
+                assert_eq!(
+                    RequestHeader::decode(frame),
+                    Ok((header, Bytes::from_static(b"body")))
+                );
             }
         }
     }
@@ -144,21 +176,36 @@ mod tests {
 
     #[test]
     fn what_is_not_supported_is_named() {
-        let decode = |frame: &'static [u8]| RequestHeader::decode(Bytes::from_static(frame)).unwrap_err();
+        let decode =
+            |frame: &'static [u8]| RequestHeader::decode(Bytes::from_static(frame)).unwrap_err();
         assert_eq!(decode(b"\0\x63\0\0\0\0\0\0"), HeaderError::UnknownApi(99));
-        let version = HeaderError::Version { api: ApiKey::ApiVersions, version: 99, correlation_id: 7 };
+        let version = HeaderError::Version {
+            api: ApiKey::ApiVersions,
+            version: 99,
+            correlation_id: 7,
+        };
         assert_eq!(decode(b"\0\x12\0\x63\0\0\0\x07rubbish"), version);
-        assert_eq!(decode(b"\0\x12\0"), HeaderError::Malformed(DecodeError::Truncated { missing: 1 }));
+        assert_eq!(
+            decode(b"\0\x12\0"),
+            HeaderError::Malformed(DecodeError::Truncated { missing: 1 })
+        );
     }
 
     #[test]
     fn response_headers_are_flexible_except_for_api_versions() {
-        for (api, version, bytes) in [(ApiKey::Fetch, 11, 4), (ApiKey::Fetch, 12, 5), (ApiKey::ApiVersions, 3, 4)] {
+        for (api, version, bytes) in [
+            (ApiKey::Fetch, 11, 4),
+            (ApiKey::Fetch, 12, 5),
+            (ApiKey::ApiVersions, 3, 4),
+        ] {
             let mut writer = Writer::default();
             write_response_header(&mut writer, api, version, 9);
             assert_eq!(writer.len(), bytes);
             let frame = Bytes::from(writer.into_chunks().concat());
-            assert_eq!(decode_response_header(frame, api, version), Ok((9, Bytes::new())));
+            assert_eq!(
+                decode_response_header(frame, api, version),
+                Ok((9, Bytes::new()))
+            );
         }
     }
 }

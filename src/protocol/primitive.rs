@@ -1,16 +1,21 @@
-//! The primitive types of the wire protocol: a bounds-checked frame reader, and a writer that splices in records without copying them.
+//! The primitive types of the wire protocol: a bounds-checked frame reader, and a writer that
+//! splices in records without copying them.
 //!
-//! Invariants: a read never goes past the end of the frame or of the enclosing tagged field. Every length or count from the wire is checked against the remaining bytes before it is used. The vectors of one message together stay within the reader's heap limit. No input causes a panic.
+//! Invariants: a read never goes past the end of the frame or of the enclosing tagged field. Every
+//! length or count from the wire is checked against the remaining bytes before it is used. The
+//! vectors of one message together stay within the reader's heap limit. No input causes a panic.
 //!
-//! Integers are big-endian. Flexible versions (KIP-482) use compact lengths: a varint of the length plus 1, or 0 for null.
+//! Integers are big-endian. Flexible versions (KIP-482) use compact lengths: a varint of the length
+//! plus 1, or 0 for null.
 
 use bytes::Bytes;
 
-use super::value::{Records, Text};
+use crate::value::{Records, Text};
 
 /// The maximum number of tagged fields in one struct. Known messages have at most four.
 pub const MAX_TAGS: u32 = 256;
-/// Record slices shorter than this are copied into the frame, because a separate slice would cost more than the copy.
+/// Record slices shorter than this are copied into the frame, because a separate slice would cost
+/// more than the copy.
 pub const SPLICE_MIN_BYTES: usize = 512;
 
 /// An error while decoding a message.
@@ -23,7 +28,10 @@ pub enum DecodeError {
         missing: usize,
     },
     /// An array declares more elements than the rest of the frame can hold.
-    #[error("an array declares {count} elements of at least {element_bytes} bytes, but only {remaining} bytes remain")]
+    #[error(
+        "an array declares {count} elements of at least {element_bytes} bytes, but only \
+         {remaining} bytes remain"
+    )]
     Count {
         /// The declared number of elements.
         count: usize,
@@ -60,7 +68,8 @@ pub enum DecodeError {
     },
 }
 
-/// An error while encoding a message in the requested version. It always indicates a bug in the caller.
+/// An error while encoding a message in the requested version. It always indicates a bug in the
+/// caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// The API does not support the version.
@@ -92,7 +101,8 @@ pub enum EncodeError {
     TooLong(usize),
 }
 
-/// The context in which a value is encoded or decoded: the message version, and whether the value is nullable.
+/// The context in which a value is encoded or decoded: the message version, and whether the value
+/// is nullable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WireContext {
     /// The message's version.
@@ -103,7 +113,8 @@ pub struct WireContext {
     pub nullable: bool,
 }
 
-/// A source of message fields: either a frame ([`Reader`]) or, in tests, a generator of valid messages.
+/// A source of message fields: either a frame ([`Reader`]) or, in tests, a generator of valid
+/// messages.
 ///
 /// A method returns null only if `at` is nullable.
 pub trait Source: Sized {
@@ -125,7 +136,8 @@ pub trait Source: Sized {
     fn text(&mut self, at: WireContext) -> Result<Option<Text>, DecodeError>;
     /// Reads a field of record batches.
     fn records(&mut self, at: WireContext) -> Result<Option<Records>, DecodeError>;
-    /// Reads the length of an array. Each element takes at least `element_bytes` on the wire and `element_heap` in memory.
+    /// Reads the length of an array. Each element takes at least `element_bytes` on the wire and
+    /// `element_heap` in memory.
     fn count(
         &mut self,
         at: WireContext,
@@ -134,8 +146,12 @@ pub trait Source: Sized {
     ) -> Result<Option<usize>, DecodeError>;
     /// Reads whether a nullable struct is present.
     fn present(&mut self, at: WireContext) -> Result<bool, DecodeError>;
-    /// Reads the tagged field section, calling `read` for each tag. `read` returns `false` if the tag is unknown.
-    fn tags(&mut self, read: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>) -> Result<(), DecodeError>;
+    /// Reads the tagged field section, calling `read` for each tag. `read` returns `false` if the
+    /// tag is unknown.
+    fn tags(
+        &mut self,
+        read: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
+    ) -> Result<(), DecodeError>;
 }
 
 /// A sequential, bounds-checked reader of a frame.
@@ -148,10 +164,16 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Creates a reader for `frame` that allows the message's vectors to allocate up to `max_heap_bytes`.
+    /// Creates a reader for `frame` that allows the message's vectors to allocate up to
+    /// `max_heap_bytes`.
     #[must_use]
     pub fn new(frame: Bytes, max_heap_bytes: usize) -> Self {
-        Self { at: 0, end: frame.len(), frame, heap_left: max_heap_bytes }
+        Self {
+            at: 0,
+            end: frame.len(),
+            frame,
+            heap_left: max_heap_bytes,
+        }
     }
 
     /// Returns the number of bytes read so far.
@@ -174,7 +196,9 @@ impl Reader {
     #[inline]
     fn skip(&mut self, n: usize) -> Result<usize, DecodeError> {
         if n > self.remaining() {
-            return Err(DecodeError::Truncated { missing: n - self.remaining() });
+            return Err(DecodeError::Truncated {
+                missing: n - self.remaining(),
+            });
         }
         let start = self.at;
         self.at += n;
@@ -184,7 +208,9 @@ impl Reader {
     #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let start = self.skip(N)?;
-        Ok(self.frame[start..start + N].try_into().expect("the slice has N bytes"))
+        Ok(self.frame[start..start + N]
+            .try_into()
+            .expect("the slice has N bytes"))
     }
 
     fn slice(&mut self, n: usize) -> Result<Bytes, DecodeError> {
@@ -209,7 +235,9 @@ impl Reader {
         Err(DecodeError::Varint)
     }
 
-    /// Reads a length prefix, returning `None` for null. Flexible versions use a compact length, where 0 is null. Other versions use 16 bits for strings and 32 bits for everything else, where a negative value is null.
+    /// Reads a length prefix, returning `None` for null. Flexible versions use a compact length,
+    /// where 0 is null. Other versions use 16 bits for strings and 32 bits for everything else,
+    /// where a negative value is null.
     #[inline]
     fn length(&mut self, at: WireContext, short: bool) -> Result<Option<usize>, DecodeError> {
         let length = if at.flexible {
@@ -225,7 +253,8 @@ impl Reader {
         Ok(length)
     }
 
-    /// Reads the value of a tagged field whose tag and size have already been read. `read` cannot read past the end of the field.
+    /// Reads the value of a tagged field whose tag and size have already been read. `read` cannot
+    /// read past the end of the field.
     fn tagged(
         &mut self,
         tag: u32,
@@ -233,14 +262,19 @@ impl Reader {
         read: &mut impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
         if size > self.remaining() {
-            return Err(DecodeError::Truncated { missing: size - self.remaining() });
+            return Err(DecodeError::Truncated {
+                missing: size - self.remaining(),
+            });
         }
         let outer_end = std::mem::replace(&mut self.end, self.at + size);
         let start = self.at;
         let known = read(self, tag)?;
         let field_end = std::mem::replace(&mut self.end, outer_end);
         if !known {
-            assert_eq!(self.at, start, "the callback must not consume bytes of an unknown tag");
+            assert_eq!(
+                self.at, start,
+                "the callback must not consume bytes of an unknown tag"
+            );
             self.at = field_end;
         }
         match field_end - self.at {
@@ -276,15 +310,21 @@ impl Source for Reader {
     }
 
     fn text(&mut self, at: WireContext) -> Result<Option<Text>, DecodeError> {
-        let Some(length) = self.length(at, true)? else { return Ok(None) };
+        let Some(length) = self.length(at, true)? else {
+            return Ok(None);
+        };
         if i16::try_from(length).is_err() {
             return Err(DecodeError::TextTooLong(length));
         }
-        Text::from_utf8(self.slice(length)?).map(Some).ok_or(DecodeError::NotUtf8)
+        Text::from_utf8(self.slice(length)?)
+            .map(Some)
+            .ok_or(DecodeError::NotUtf8)
     }
 
     fn records(&mut self, at: WireContext) -> Result<Option<Records>, DecodeError> {
-        let Some(length) = self.length(at, false)? else { return Ok(None) };
+        let Some(length) = self.length(at, false)? else {
+            return Ok(None);
+        };
         Ok(Some(Records::from(self.slice(length)?)))
     }
 
@@ -294,22 +334,37 @@ impl Source for Reader {
         element_bytes: usize,
         element_heap: usize,
     ) -> Result<Option<usize>, DecodeError> {
-        let Some(count) = self.length(at, false)? else { return Ok(None) };
+        let Some(count) = self.length(at, false)? else {
+            return Ok(None);
+        };
         let remaining = self.remaining();
         if count > remaining / element_bytes.max(1) {
-            return Err(DecodeError::Count { count, element_bytes, remaining });
+            return Err(DecodeError::Count {
+                count,
+                element_bytes,
+                remaining,
+            });
         }
-        let heap = count.checked_mul(element_heap).and_then(|heap| self.heap_left.checked_sub(heap));
+        let heap = count
+            .checked_mul(element_heap)
+            .and_then(|heap| self.heap_left.checked_sub(heap));
         self.heap_left = heap.ok_or(DecodeError::TooMuchMemory)?;
         Ok(Some(count))
     }
 
     fn present(&mut self, at: WireContext) -> Result<bool, DecodeError> {
         let present = self.i8()? >= 0;
-        if present || at.nullable { Ok(present) } else { Err(DecodeError::Null) }
+        if present || at.nullable {
+            Ok(present)
+        } else {
+            Err(DecodeError::Null)
+        }
     }
 
-    fn tags(&mut self, mut read: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>) -> Result<(), DecodeError> {
+    fn tags(
+        &mut self,
+        mut read: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
+    ) -> Result<(), DecodeError> {
         let count = self.varint()?;
         if count > MAX_TAGS {
             return Err(DecodeError::Tags(count));
@@ -323,7 +378,8 @@ impl Source for Reader {
     }
 }
 
-/// Builds a frame. Small values are written to one buffer, and records are kept as separate slices to avoid copying them.
+/// Builds a frame. Small values are written to one buffer, and records are kept as separate slices
+/// to avoid copying them.
 #[derive(Debug, Default)]
 pub struct Writer {
     buffer: Vec<u8>,
@@ -336,7 +392,10 @@ impl Writer {
     /// Creates a writer whose buffer for small values has a capacity of `bytes`.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
-        Self { buffer: Vec::with_capacity(bytes), ..Self::default() }
+        Self {
+            buffer: Vec::with_capacity(bytes),
+            ..Self::default()
+        }
     }
 
     /// Returns the total number of bytes written.
@@ -393,8 +452,17 @@ impl Writer {
 
     /// Writes the length prefix of a string, array or byte field. `None` is encoded as null.
     #[inline]
-    fn length(&mut self, at: WireContext, short: bool, length: Option<usize>) -> Result<(), EncodeError> {
-        let max = if short { i16::MAX.unsigned_abs().into() } else { i32::MAX.unsigned_abs() };
+    fn length(
+        &mut self,
+        at: WireContext,
+        short: bool,
+        length: Option<usize>,
+    ) -> Result<(), EncodeError> {
+        let max = if short {
+            i16::MAX.unsigned_abs().into()
+        } else {
+            i32::MAX.unsigned_abs()
+        };
         let length = match length.map(|n| (n, u32::try_from(n))) {
             Some((_, Ok(n))) if n <= max => Some(n),
             Some((n, _)) => return Err(EncodeError::TooLong(n)),
@@ -403,9 +471,13 @@ impl Writer {
         if at.flexible {
             self.varint(length.map_or(0, |n| n + 1));
         } else if short {
-            self.i16(length.map_or(-1, |n| i16::try_from(n).expect("compared with the maximum above")));
+            self.i16(length.map_or(-1, |n| {
+                i16::try_from(n).expect("compared with the maximum above")
+            }));
         } else {
-            self.i32(length.map_or(-1, |n| i32::try_from(n).expect("compared with the maximum above")));
+            self.i32(length.map_or(-1, |n| {
+                i32::try_from(n).expect("compared with the maximum above")
+            }));
         }
         Ok(())
     }
@@ -424,7 +496,11 @@ impl Writer {
     }
 
     /// Writes record batches. Only small slices are copied.
-    pub fn records(&mut self, at: WireContext, records: Option<&Records>) -> Result<(), EncodeError> {
+    pub fn records(
+        &mut self,
+        at: WireContext,
+        records: Option<&Records>,
+    ) -> Result<(), EncodeError> {
         self.length(at, false, records.map(Records::len))?;
         for slice in records.into_iter().flat_map(Records::slices) {
             if slice.len() < SPLICE_MIN_BYTES {
@@ -449,11 +525,16 @@ impl Writer {
         self.varint(tag);
         let (start, splices) = (self.buffer.len(), self.splices.len());
         write(self)?;
-        assert_eq!(self.splices.len(), splices, "a tagged field must not contain records");
+        assert_eq!(
+            self.splices.len(),
+            splices,
+            "a tagged field must not contain records"
+        );
         let end = self.buffer.len();
         let size = u32::try_from(end - start).map_err(|_| EncodeError::TooLong(end - start))?;
         self.varint(size);
-        // The size is only known after the value is written, so rotate it to the front of the value.
+        // The size is only known after the value is written, so rotate it to the front of the
+        // value.
         let size_bytes = self.buffer.len() - end;
         self.buffer[start..].rotate_right(size_bytes);
         Ok(())
@@ -470,7 +551,11 @@ impl Writer {
     /// Returns the written bytes as one contiguous buffer.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
-        if self.splices.is_empty() { self.buffer.into() } else { self.into_chunks().concat().into() }
+        if self.splices.is_empty() {
+            self.buffer.into()
+        } else {
+            self.into_chunks().concat().into()
+        }
     }
 
     /// Returns the written bytes, in order, as slices for one vectored write.
@@ -494,5 +579,4 @@ impl Writer {
 }
 
 #[cfg(test)]
-#[path = "primitive_tests.rs"]
 mod tests;

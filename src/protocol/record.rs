@@ -1,11 +1,16 @@
 //! Parses the records in a version 2 batch, and builds batches from records.
 //!
-//! The broker parses records for timestamp lookups and to read the group coordinators' logs. Produce only validates the record framing, and Fetch does not parse records at all. Parsing is lazy. Counts and lengths are checked against the available bytes before they are used.
+//! The broker parses records for timestamp lookups and to read the group coordinators' logs.
+//! Produce only validates the record framing, and Fetch does not parse records at all. Parsing is
+//! lazy. Counts and lengths are checked against the available bytes before they are used.
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::batch::{Attributes, BatchError, BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, RecordError, stamp_crc};
-use super::compression::{Compression, CompressionError};
+use crate::batch::{
+    Attributes, BatchError, BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, RecordError,
+    stamp_crc,
+};
+use crate::compression::{Compression, CompressionError};
 
 /// An error while reading the records of a batch.
 #[derive(Debug, thiserror::Error)]
@@ -21,12 +26,14 @@ pub enum ReadError {
     Record(#[from] RecordError),
 }
 
-/// One record of a batch. The key, value and headers share memory with the (decompressed) batch, so copy them if they are kept for long.
+/// One record of a batch. The key, value and headers share memory with the (decompressed) batch, so
+/// copy them if they are kept for long.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The record's offset.
     pub offset: i64,
-    /// The timestamp in milliseconds. It is set by the producer, or by the broker if the batch uses `LogAppendTime`.
+    /// The timestamp in milliseconds. It is set by the producer, or by the broker if the batch uses
+    /// `LogAppendTime`.
     pub timestamp: i64,
     /// The record key.
     pub key: Option<Bytes>,
@@ -45,10 +52,13 @@ pub struct Header {
     pub value: Option<Bytes>,
 }
 
-/// Returns an iterator over the records of a complete batch, decompressing at most `max_bytes`. The CRC is not checked.
+/// Returns an iterator over the records of a complete batch, decompressing at most `max_bytes`. The
+/// CRC is not checked.
 ///
 /// # Errors
-/// Fails if the header is not a valid version 2 batch header, or the records cannot be decompressed within the limit. Errors in individual records are yielded by the iterator, which ends after the first error.
+/// Fails if the header is not a valid version 2 batch header, or the records cannot be decompressed
+/// within the limit. Errors in individual records are yielded by the iterator, which ends after the
+/// first error.
 pub fn read_records(batch: &Bytes, max_bytes: usize) -> Result<Records, ReadError> {
     let header = BatchHeader::parse(batch)?;
     if header.magic != MAGIC {
@@ -59,7 +69,11 @@ pub fn read_records(batch: &Bytes, max_bytes: usize) -> Result<Records, ReadErro
     }
     let packed = batch.slice(HEADER_BYTES..header.size_bytes());
     let plain = header.compression()?.decompress(&packed, max_bytes)?;
-    Ok(Records { header, plain, left: header.record_count.max(0) })
+    Ok(Records {
+        header,
+        plain,
+        left: header.record_count.max(0),
+    })
 }
 
 /// Iterator over the records of a batch; see [`read_records`].
@@ -106,11 +120,15 @@ fn read_record(plain: &mut Bytes, header: &BatchHeader) -> Result<Record, Record
     let key = get_bytes(&mut body)?;
     let value = get_bytes(&mut body)?;
     let count = get_length(&mut body)?;
-    // Each header takes at least two bytes, so cap the capacity by the record size instead of trusting the count.
+    // Each header takes at least two bytes, so cap the capacity by the record size instead of
+    // trusting the count.
     let mut headers = Vec::with_capacity(count.min(body.len() / 2));
     for _ in 0..count {
         let key = get_bytes(&mut body)?.ok_or(RecordError::Length(-1))?;
-        headers.push(Header { key, value: get_bytes(&mut body)? });
+        headers.push(Header {
+            key,
+            value: get_bytes(&mut body)?,
+        });
     }
     if !body.is_empty() {
         return Err(RecordError::Size(size));
@@ -120,7 +138,13 @@ fn read_record(plain: &mut Bytes, header: &BatchHeader) -> Result<Record, Record
     } else {
         header.base_timestamp.saturating_add(timestamp_delta)
     };
-    Ok(Record { offset: header.base_offset.saturating_add(i64::from(offset_delta)), timestamp, key, value, headers })
+    Ok(Record {
+        offset: header.base_offset.saturating_add(i64::from(offset_delta)),
+        timestamp,
+        key,
+        value,
+        headers,
+    })
 }
 
 /// The metadata of a record, without its key, value or headers.
@@ -134,10 +158,12 @@ pub struct Framing {
     pub has_key: bool,
 }
 
-/// Splits off the first record. Returns the record without its length prefix, and the remaining bytes.
+/// Splits off the first record. Returns the record without its length prefix, and the remaining
+/// bytes.
 ///
 /// # Errors
-/// Returns [`RecordError::CutShort`] if the record is truncated, or another error if its length prefix is invalid.
+/// Returns [`RecordError::CutShort`] if the record is truncated, or another error if its length
+/// prefix is invalid.
 pub fn split(records: &[u8]) -> Result<(&[u8], &[u8]), RecordError> {
     let mut cursor = records;
     let size = get_length(&mut cursor)?;
@@ -161,8 +187,16 @@ pub fn check_framing(mut body: impl Buf) -> Result<Framing, RecordError> {
         skip_bytes(body, Nullable::No)?;
         skip_bytes(body, Nullable::Yes)?;
     }
-    let framing = Framing { timestamp_delta, offset_delta, has_key };
-    if body.has_remaining() { Err(RecordError::Size(size)) } else { Ok(framing) }
+    let framing = Framing {
+        timestamp_delta,
+        offset_delta,
+        has_key,
+    };
+    if body.has_remaining() {
+        Err(RecordError::Size(size))
+    } else {
+        Ok(framing)
+    }
 }
 
 /// The fields of a record that compaction needs.
@@ -198,10 +232,17 @@ pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<KeyedRecord<'a>, RecordE
     };
     let is_tombstone = !skip_bytes(&mut body, Nullable::Yes)?;
     *records = rest;
-    Ok(KeyedRecord { bytes, timestamp_delta, offset_delta, key, is_tombstone })
+    Ok(KeyedRecord {
+        bytes,
+        timestamp_delta,
+        offset_delta,
+        key,
+        is_tombstone,
+    })
 }
 
-/// Returns a copy of `records` with consecutive offset deltas starting at 0. This supports clients that do not set offset deltas.
+/// Returns a copy of `records` with consecutive offset deltas starting at 0. This supports clients
+/// that do not set offset deltas.
 ///
 /// # Errors
 /// Fails if a record is malformed.
@@ -218,7 +259,10 @@ pub fn renumbered(mut records: &[u8]) -> Result<Vec<u8>, RecordError> {
         let front = &record[..record.len() - body.len()];
         get_varint(&mut body)?;
 
-        put_varint(&mut out, i64::try_from(front.len() + varint_bytes(delta) + body.len()).expect("a length fits"));
+        put_varint(
+            &mut out,
+            i64::try_from(front.len() + varint_bytes(delta) + body.len()).expect("a length fits"),
+        );
         out.extend_from_slice(front);
         put_varint(&mut out, delta);
         out.extend_from_slice(body);
@@ -241,11 +285,16 @@ fn skip(body: &mut impl Buf, bytes: usize) -> Result<(), RecordError> {
     Ok(())
 }
 
-/// Skips a length-prefixed field. Returns `false` if the field is null, and `true` otherwise, even if it is empty.
+/// Skips a length-prefixed field. Returns `false` if the field is null, and `true` otherwise, even
+/// if it is empty.
 fn skip_bytes(body: &mut impl Buf, nullable: Nullable) -> Result<bool, RecordError> {
     match get_varint(body)? {
         -1 if nullable == Nullable::Yes => Ok(false),
-        length => skip(body, usize::try_from(length).map_err(|_| RecordError::Length(length))?).map(|()| true),
+        length => skip(
+            body,
+            usize::try_from(length).map_err(|_| RecordError::Length(length))?,
+        )
+        .map(|()| true),
     }
 }
 
@@ -254,7 +303,11 @@ fn get_bytes(body: &mut Bytes) -> Result<Option<Bytes>, RecordError> {
         -1 => return Ok(None),
         length => usize::try_from(length).map_err(|_| RecordError::Length(length))?,
     };
-    if length > body.len() { Err(RecordError::CutShort) } else { Ok(Some(body.split_to(length))) }
+    if length > body.len() {
+        Err(RecordError::CutShort)
+    } else {
+        Ok(Some(body.split_to(length)))
+    }
 }
 
 pub(super) fn get_length(body: &mut impl Buf) -> Result<usize, RecordError> {
@@ -273,7 +326,8 @@ fn get_varlong(body: &mut impl Buf) -> Result<i64, RecordError> {
     Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
 }
 
-/// Reads an unsigned varint: groups of seven bits, least significant first, with the top bit as the continuation flag.
+/// Reads an unsigned varint: groups of seven bits, least significant first, with the top bit as the
+/// continuation flag.
 fn get_unsigned(body: &mut impl Buf, bits: u32) -> Result<u64, RecordError> {
     let mut value = 0;
     for shift in (0..bits).step_by(7) {
@@ -354,7 +408,10 @@ impl BatchBuilder {
     /// Creates a builder for a batch that is compressed with `compression`.
     #[must_use]
     pub fn new(compression: Compression) -> Self {
-        Self::with_attributes(Attributes { compression, ..Attributes::default() })
+        Self::with_attributes(Attributes {
+            compression,
+            ..Attributes::default()
+        })
     }
 
     /// Creates a builder for a batch with the given attributes.
@@ -387,17 +444,35 @@ impl BatchBuilder {
     /// # Panics
     /// Panics if a field of the record is larger than 2 GiB.
     pub fn push(&mut self, record: &NewRecord<'_>) {
-        self.push_with(record, record.headers.iter().map(|(name, value)| (name.as_bytes(), *value)));
+        self.push_with(
+            record,
+            record
+                .headers
+                .iter()
+                .map(|(name, value)| (name.as_bytes(), *value)),
+        );
     }
 
-    /// Adds a record that was read from another batch. Its header names need not be UTF-8, and its offset is ignored.
+    /// Adds a record that was read from another batch. Its header names need not be UTF-8, and its
+    /// offset is ignored.
     ///
     /// # Panics
     /// Panics if a field of the record is larger than 2 GiB.
     pub fn push_record(&mut self, record: &Record) {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
-        self.push_with(&NewRecord { timestamp: record.timestamp, key, value, headers: &[] }, headers);
+        let headers = record
+            .headers
+            .iter()
+            .map(|header| (&*header.key, header.value.as_deref()));
+        self.push_with(
+            &NewRecord {
+                timestamp: record.timestamp,
+                key,
+                value,
+                headers: &[],
+            },
+            headers,
+        );
     }
 
     /// Adds a record, using `headers` instead of `record.headers`.
@@ -417,7 +492,10 @@ impl BatchBuilder {
             + field_bytes(record.key)
             + field_bytes(record.value)
             + varint_bytes(length(headers.len()))
-            + headers.clone().map(|(name, value)| field_bytes(Some(name)) + field_bytes(value)).sum::<usize>();
+            + headers
+                .clone()
+                .map(|(name, value)| field_bytes(Some(name)) + field_bytes(value))
+                .sum::<usize>();
 
         put_varint(&mut self.bytes, length(size));
         self.bytes.put_u8(0);
@@ -459,10 +537,15 @@ impl BatchBuilder {
             bytes.extend_from_slice(&packed);
         }
 
-        let producer = self.producer.unwrap_or(Producer { id: -1, epoch: -1, base_sequence: -1 });
+        let producer = self.producer.unwrap_or(Producer {
+            id: -1,
+            epoch: -1,
+            base_sequence: -1,
+        });
         let header = BatchHeader {
             base_offset: 0,
-            batch_length: i32::try_from(bytes.len() - LENGTH_OVERHEAD).expect("a batch is smaller than 2 GiB"),
+            batch_length: i32::try_from(bytes.len() - LENGTH_OVERHEAD)
+                .expect("a batch is smaller than 2 GiB"),
             leader_epoch: -1,
             magic: MAGIC,
             crc: 0,
@@ -495,5 +578,4 @@ fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
 }
 
 #[cfg(test)]
-#[path = "record_tests.rs"]
 mod tests;

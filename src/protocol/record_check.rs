@@ -1,14 +1,16 @@
-//! Validates the records of a client batch, so that the broker never stores a batch that consumers cannot read.
+//! Validates the records of a client batch, so that the broker never stores a batch that consumers
+//! cannot read.
 //!
-//! Records are not retained. Compressed records are streamed through a fixed-size window, so only the codec and the window use memory, regardless of the size of the records.
+//! Records are not retained. Compressed records are streamed through a fixed-size window, so only
+//! the codec and the window use memory, regardless of the size of the records.
 
 use std::io::{self, Read};
 
 use bytes::Buf;
 
-use super::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordError, check_client_header};
-use super::compression::{Compression, CompressionError};
-use super::record::{Framing, check_framing, get_length, split};
+use crate::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordError, check_client_header};
+use crate::compression::{Compression, CompressionError};
+use crate::record::{Framing, check_framing, get_length, split};
 
 /// The maximum size of the decompression window. Small batches use a smaller window.
 const WINDOW_BYTES: usize = 64 << 10;
@@ -19,7 +21,8 @@ const WINDOW_BYTES_MIN: usize = 16;
 /// The maximum decompressed batch size that [`check_client_batch`] accepts.
 const UNPACKED_MAX: usize = 64 << 20;
 
-/// Fully validates a client batch: runs [`check_client_header`] and then checks the framing of every record.
+/// Fully validates a client batch: runs [`check_client_header`] and then checks the framing of
+/// every record.
 ///
 /// # Errors
 /// Returns the error of the first check that fails.
@@ -33,14 +36,20 @@ pub fn check_client_batch(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     };
     check_records(&header, bytes, UNPACKED_MAX, see)?;
     match misplaced {
-        Some((index, delta)) => Err(BatchError::Record { index, error: RecordError::OffsetDelta(delta) }),
+        Some((index, delta)) => Err(BatchError::Record {
+            index,
+            error: RecordError::OffsetDelta(delta),
+        }),
         None => Ok(header),
     }
 }
 
-/// Validates the framing of every record in a complete batch, and calls `each` with the metadata of each record.
+/// Validates the framing of every record in a complete batch, and calls `each` with the metadata of
+/// each record.
 ///
-/// All lengths must be consistent, the record count must match the header, and no bytes may follow the last record. Compressed records may decompress to at most `max_bytes`. Returns the uncompressed size of the records.
+/// All lengths must be consistent, the record count must match the header, and no bytes may follow
+/// the last record. Compressed records may decompress to at most `max_bytes`. Returns the
+/// uncompressed size of the records.
 ///
 /// # Errors
 /// Returns the error of the first check that fails.
@@ -53,31 +62,57 @@ pub fn check_records(
     max_bytes: usize,
     mut each: impl FnMut(Framing),
 ) -> Result<usize, BatchError> {
-    let mut walked = RecordValidator { next: 0, count: header.record_count };
+    let mut walked = RecordValidator {
+        next: 0,
+        count: header.record_count,
+    };
     let records = &batch[HEADER_BYTES..];
     let codec = header.compression()?;
     if codec == Compression::None {
         let behind = walked.check_complete_records(records, true, &mut each)?;
-        return if behind.is_empty() { Ok(records.len()) } else { Err(BatchError::TrailingInBatch(behind.len())) };
+        return if behind.is_empty() {
+            Ok(records.len())
+        } else {
+            Err(BatchError::TrailingInBatch(behind.len()))
+        };
     }
 
     let failed = |error| BatchError::from(codec.map_read_error(error, max_bytes));
-    let mut source = CountingReader { source: codec.unpack(records, max_bytes)?, bytes: 0 };
-    let window = records.len().saturating_mul(WINDOW_PER_PACKED_BYTE).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
+    let mut source = CountingReader {
+        source: codec.unpack(records, max_bytes)?,
+        bytes: 0,
+    };
+    let window = records
+        .len()
+        .saturating_mul(WINDOW_PER_PACKED_BYTE)
+        .clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
     let mut window = vec![0; window];
     let mut filled = 0;
     loop {
         let read = source.read(&mut window[filled..]).map_err(failed)?;
         filled += read;
-        let rest = walked.check_complete_records(&window[..filled], read == 0, &mut each)?.len();
+        let rest = walked
+            .check_complete_records(&window[..filled], read == 0, &mut each)?
+            .len();
         if walked.next == walked.count && (read == 0 || rest > 0) {
-            return if rest == 0 { Ok(source.bytes) } else { Err(BatchError::TrailingInBatch(rest)) };
+            return if rest == 0 {
+                Ok(source.bytes)
+            } else {
+                Err(BatchError::TrailingInBatch(rest))
+            };
         }
 
         window.copy_within(filled - rest..filled, 0);
         filled = rest;
         if filled == window.len() {
-            let mut long = StreamedRecord { source: &mut source, window: &mut window, at: 0, filled, left: 0, ended: None };
+            let mut long = StreamedRecord {
+                source: &mut source,
+                window: &mut window,
+                at: 0,
+                filled,
+                left: 0,
+                ended: None,
+            };
             let walked = walked.check_large_record(&mut long);
             let (at, end) = (long.at, long.filled);
             if let Some(ended) = long.ended {
@@ -111,7 +146,8 @@ struct RecordValidator {
 }
 
 impl RecordValidator {
-    /// Validates the complete records in `records` and returns the remaining bytes. If `is_all` is set, no more input follows, so an incomplete record is an error.
+    /// Validates the complete records in `records` and returns the remaining bytes. If `is_all` is
+    /// set, no more input follows, so an incomplete record is an error.
     fn check_complete_records<'a>(
         &mut self,
         mut records: &'a [u8],
@@ -119,7 +155,10 @@ impl RecordValidator {
         each: &mut impl FnMut(Framing),
     ) -> Result<&'a [u8], BatchError> {
         while self.next < self.count {
-            let wrong = |error| BatchError::Record { index: self.next, error };
+            let wrong = |error| BatchError::Record {
+                index: self.next,
+                error,
+            };
             let (record, rest) = match split(records) {
                 Err(RecordError::CutShort) if !is_all => break,
                 split => split.map_err(wrong)?,
@@ -132,8 +171,14 @@ impl RecordValidator {
     }
 
     /// Validates one record that is larger than the window.
-    fn check_large_record<R: Read>(&mut self, record: &mut StreamedRecord<'_, R>) -> Result<Framing, BatchError> {
-        let wrong = |error| BatchError::Record { index: self.next, error };
+    fn check_large_record<R: Read>(
+        &mut self,
+        record: &mut StreamedRecord<'_, R>,
+    ) -> Result<Framing, BatchError> {
+        let wrong = |error| BatchError::Record {
+            index: self.next,
+            error,
+        };
         let mut front = &record.window[..record.filled];
         record.left = get_length(&mut front).map_err(wrong)?;
         record.at = record.filled - front.len();
@@ -202,29 +247,55 @@ impl From<CompressionError> for BatchError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::record::{BatchBuilder, NewRecord};
+    use crate::record::{BatchBuilder, NewRecord};
 
     #[test]
     fn records_of_every_size_are_seen_through_every_codec() {
         // Use record sizes close to the window size and far above it.
-        let sizes = [0, 1, 70, WINDOW_BYTES - 100, 9, WINDOW_BYTES - 8, 5 * WINDOW_BYTES, 3, WINDOW_BYTES, 200];
+        let sizes = [
+            0,
+            1,
+            70,
+            WINDOW_BYTES - 100,
+            9,
+            WINDOW_BYTES - 8,
+            5 * WINDOW_BYTES,
+            3,
+            WINDOW_BYTES,
+            200,
+        ];
         for codec in Compression::ALL {
             let mut builder = BatchBuilder::new(codec);
             for (number, size) in (0..).zip(sizes) {
-                let value: Vec<u8> = (0..size).map(|at| u8::try_from(at * at % 251).expect("small")).collect();
+                let value: Vec<u8> = (0..size)
+                    .map(|at| u8::try_from(at * at % 251).expect("small"))
+                    .collect();
                 let key = (number % 2 == 0).then_some(&b"k"[..]);
-                builder.push(&NewRecord { timestamp: 1000 - number, key, value: Some(&value), headers: &[] });
+                builder.push(&NewRecord {
+                    timestamp: 1000 - number,
+                    key,
+                    value: Some(&value),
+                    headers: &[],
+                });
             }
             let plain_bytes = builder.size_bytes() - HEADER_BYTES;
             let batch = builder.build();
             let header = BatchHeader::parse(&batch).expect("a header");
             let mut seen = Vec::new();
-            check_records(&header, &batch, plain_bytes, |record| seen.push(record)).expect("the records are valid");
-            let wanted =
-                (0..10).map(|n| Framing { timestamp_delta: -i64::from(n), offset_delta: n, has_key: n % 2 == 0 });
+            check_records(&header, &batch, plain_bytes, |record| seen.push(record))
+                .expect("the records are valid");
+            let wanted = (0..10).map(|n| Framing {
+                timestamp_delta: -i64::from(n),
+                offset_delta: n,
+                has_key: n % 2 == 0,
+            });
             assert_eq!(seen, wanted.collect::<Vec<_>>(), "{codec}");
             let bounded = check_records(&header, &batch, plain_bytes - 1, |_| {});
-            assert_eq!(bounded.is_err(), codec != Compression::None, "{codec}: {bounded:?}");
+            assert_eq!(
+                bounded.is_err(),
+                codec != Compression::None,
+                "{codec}: {bounded:?}"
+            );
         }
     }
 
@@ -232,13 +303,23 @@ mod tests {
     fn a_record_that_claims_gigabytes_takes_what_is_there() {
         for codec in Compression::ALL {
             let mut builder = BatchBuilder::new(codec);
-            builder.push(&NewRecord { timestamp: 1, ..Default::default() });
+            builder.push(&NewRecord {
+                timestamp: 1,
+                ..Default::default()
+            });
             let header = BatchHeader::parse(&builder.build()).expect("a header");
             // The length of the first record: 2^31 - 1.
             let records = codec.compress(&[0xfe, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0]);
             let batch = [&header.encode()[..], &records].concat();
-            let expected = BatchError::Record { index: 0, error: RecordError::CutShort };
-            assert_eq!(check_records(&header, &batch, usize::MAX, |_| {}), Err(expected), "{codec}");
+            let expected = BatchError::Record {
+                index: 0,
+                error: RecordError::CutShort,
+            };
+            assert_eq!(
+                check_records(&header, &batch, usize::MAX, |_| {}),
+                Err(expected),
+                "{codec}"
+            );
         }
     }
 }

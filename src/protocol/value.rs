@@ -1,6 +1,9 @@
-//! The two wire types that share memory with the frame they were decoded from: strings and record batches.
+//! The two wire types that share memory with the frame they were decoded from: strings and record
+//! batches.
 //!
-//! Both types keep their whole frame alive, so a value that outlives its request must be copied ([`Text::detached`]). Invariant: a [`Text`] always holds valid UTF-8, which every constructor ensures.
+//! Both types keep their whole frame alive, so a value that outlives its request must be copied
+//! ([`Text::detached`]). Invariant: a [`Text`] always holds valid UTF-8, which every constructor
+//! ensures.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -33,7 +36,8 @@ impl Text {
         std::str::from_utf8(&self.0).expect("the text was validated on construction")
     }
 
-    /// Returns the length in bytes. This is faster than `str::len` via [`Text::as_str`], which revalidates the UTF-8.
+    /// Returns the length in bytes. This is faster than `str::len` via [`Text::as_str`], which
+    /// revalidates the UTF-8.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.0.len()
@@ -127,7 +131,8 @@ impl fmt::Debug for Text {
     }
 }
 
-/// Record batches in wire format. A decoded value has one slice, while a response may have several slices of log segment files.
+/// Record batches in wire format. A decoded value has one slice, while a response may have several
+/// slices of log segment files.
 ///
 /// Equality compares the bytes, regardless of how they are split into slices.
 #[derive(Clone, Default)]
@@ -169,7 +174,10 @@ impl Records {
 
 impl From<Bytes> for Records {
     fn from(slice: Bytes) -> Self {
-        Self { first: slice, more: Vec::new() }
+        Self {
+            first: slice,
+            more: Vec::new(),
+        }
     }
 }
 
@@ -178,7 +186,10 @@ impl From<Vec<Bytes>> for Records {
         match slices.len() {
             0 => Self::default(),
             1 => Self::from(slices.swap_remove(0)),
-            _ => Self { first: Bytes::new(), more: slices },
+            _ => Self {
+                first: Bytes::new(),
+                more: slices,
+            },
         }
     }
 }
@@ -214,7 +225,11 @@ mod tests {
     #[test]
     fn records_are_equal_however_they_are_cut() {
         let whole = Records::from(Bytes::from_static(b"abcd"));
-        let cut = Records::from(vec![Bytes::from_static(b"a"), Bytes::new(), Bytes::from_static(b"bcd")]);
+        let cut = Records::from(vec![
+            Bytes::from_static(b"a"),
+            Bytes::new(),
+            Bytes::from_static(b"bcd"),
+        ]);
         assert_eq!(whole, cut);
         assert_eq!(cut.len(), 4);
         assert_eq!(cut.into_bytes(), "abcd");

@@ -1,21 +1,25 @@
 //! Generates the struct, decoder and encoder of a message from a single declaration.
 //!
-//! [`Wire`] is implemented by every type that can appear in a message. `message!` implements it for a struct from a list of fields. A field is declared as `name: Type [versions]`, followed by any of these attributes, in any order and at most once each:
+//! [`Wire`] is implemented by every type that can appear in a message. `message!` implements it for
+//! a struct from a list of fields. A field is declared as `name: Type [versions]`, followed by any
+//! of these attributes, in any order and at most once each:
 //!
 //! - `[null versions]`: the versions in which the field is nullable.
 //! - `[tag n]`: the field is a tagged field (KIP-482).
 //! - `[or value]`: the default value, if it differs from the type's default.
-//! - `[ignorable]`: the field is silently dropped in versions that do not have it. Without this attribute, a non-default value is an error in those versions.
+//! - `[ignorable]`: the field is silently dropped in versions that do not have it. Without this
+//!   attribute, a non-default value is an error in those versions.
 //!
-//! Tagged fields must be declared in ascending tag order. Declarations are not recursive, so the nesting depth is bounded.
+//! Tagged fields must be declared in ascending tag order. Declarations are not recursive, so the
+//! nesting depth is bounded.
 
 use bytes::Bytes;
+use ottla_base::ids::TopicId;
 
-use super::api::ApiKey;
-use super::error_code::ErrorCode;
-use super::primitive::{DecodeError, EncodeError, Source, WireContext, Writer};
-use super::value::{Records, Text};
-use crate::ids::TopicId;
+use crate::api::ApiKey;
+use crate::error_code::ErrorCode;
+use crate::primitive::{DecodeError, EncodeError, Source, WireContext, Writer};
+use crate::value::{Records, Text};
 
 /// A value that can appear in a message.
 pub trait Wire: Sized {
@@ -38,9 +42,16 @@ pub trait Nullable: Sized {
     /// Returns the minimum encoded size of a value or null in the context `at`.
     fn nullable_min_bytes(at: WireContext) -> usize;
     /// Reads a value or null. Null is accepted only if `at` is nullable.
-    fn read_nullable<S: Source>(source: &mut S, at: WireContext) -> Result<Option<Self>, DecodeError>;
+    fn read_nullable<S: Source>(
+        source: &mut S,
+        at: WireContext,
+    ) -> Result<Option<Self>, DecodeError>;
     /// Writes the value, or null.
-    fn write_nullable(value: Option<&Self>, writer: &mut Writer, at: WireContext) -> Result<(), EncodeError>;
+    fn write_nullable(
+        value: Option<&Self>,
+        writer: &mut Writer,
+        at: WireContext,
+    ) -> Result<(), EncodeError>;
 }
 
 /// The declared properties of a message field, other than its type and default.
@@ -84,7 +95,8 @@ impl Field {
         WireContext { nullable, ..at }
     }
 
-    /// Checks that the version can represent `value`, and writes it if the field exists in that version and is not tagged.
+    /// Checks that the version can represent `value`, and writes it if the field exists in that
+    /// version and is not tagged.
     #[inline]
     pub fn write_plain<T: Wire>(
         &self,
@@ -97,11 +109,17 @@ impl Field {
         if !self.is_in(at.version) {
             return match self.ignorable || is_default() {
                 true => Ok(()),
-                false => Err(EncodeError::Field { field: self.name, version: at.version }),
+                false => Err(EncodeError::Field {
+                    field: self.name,
+                    version: at.version,
+                }),
             };
         }
         if !at.nullable && value.is_null() {
-            return Err(EncodeError::Null { field: self.name, version: at.version });
+            return Err(EncodeError::Null {
+                field: self.name,
+                version: at.version,
+            });
         }
         match self.tag {
             None => value.write(writer, at),
@@ -248,12 +266,19 @@ impl Nullable for Text {
     }
 
     #[inline]
-    fn read_nullable<S: Source>(source: &mut S, at: WireContext) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable<S: Source>(
+        source: &mut S,
+        at: WireContext,
+    ) -> Result<Option<Self>, DecodeError> {
         source.text(at)
     }
 
     #[inline]
-    fn write_nullable(value: Option<&Self>, writer: &mut Writer, at: WireContext) -> Result<(), EncodeError> {
+    fn write_nullable(
+        value: Option<&Self>,
+        writer: &mut Writer,
+        at: WireContext,
+    ) -> Result<(), EncodeError> {
         writer.text(at, value.map(Self::as_str))
     }
 }
@@ -263,11 +288,18 @@ impl Nullable for Records {
         if at.flexible { 1 } else { 4 }
     }
 
-    fn read_nullable<S: Source>(source: &mut S, at: WireContext) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable<S: Source>(
+        source: &mut S,
+        at: WireContext,
+    ) -> Result<Option<Self>, DecodeError> {
         source.records(at)
     }
 
-    fn write_nullable(value: Option<&Self>, writer: &mut Writer, at: WireContext) -> Result<(), EncodeError> {
+    fn write_nullable(
+        value: Option<&Self>,
+        writer: &mut Writer,
+        at: WireContext,
+    ) -> Result<(), EncodeError> {
         writer.records(at, value)
     }
 }
@@ -278,12 +310,19 @@ impl Nullable for Bytes {
         if at.flexible { 1 } else { 4 }
     }
 
-    fn read_nullable<S: Source>(source: &mut S, at: WireContext) -> Result<Option<Self>, DecodeError> {
+    fn read_nullable<S: Source>(
+        source: &mut S,
+        at: WireContext,
+    ) -> Result<Option<Self>, DecodeError> {
         let slices = source.records(at)?;
         Ok(slices.map(|slices| slices.slices().next().cloned().unwrap_or_default()))
     }
 
-    fn write_nullable(value: Option<&Self>, writer: &mut Writer, at: WireContext) -> Result<(), EncodeError> {
+    fn write_nullable(
+        value: Option<&Self>,
+        writer: &mut Writer,
+        at: WireContext,
+    ) -> Result<(), EncodeError> {
         writer.count(at, value.map(Self::len))?;
         writer.raw(value.map_or(&[], |bytes| bytes));
         Ok(())
@@ -295,9 +334,17 @@ impl<T: Wire> Nullable for Vec<T> {
         if at.flexible { 1 } else { 4 }
     }
 
-    fn read_nullable<S: Source>(source: &mut S, at: WireContext) -> Result<Option<Self>, DecodeError> {
-        let element = WireContext { nullable: false, ..at };
-        let Some(count) = source.count(at, T::min_bytes(element), size_of::<T>())? else { return Ok(None) };
+    fn read_nullable<S: Source>(
+        source: &mut S,
+        at: WireContext,
+    ) -> Result<Option<Self>, DecodeError> {
+        let element = WireContext {
+            nullable: false,
+            ..at
+        };
+        let Some(count) = source.count(at, T::min_bytes(element), size_of::<T>())? else {
+            return Ok(None);
+        };
         let mut elements = Self::with_capacity(count);
         for _ in 0..count {
             elements.push(T::read(source, element)?);
@@ -305,10 +352,20 @@ impl<T: Wire> Nullable for Vec<T> {
         Ok(Some(elements))
     }
 
-    fn write_nullable(value: Option<&Self>, writer: &mut Writer, at: WireContext) -> Result<(), EncodeError> {
+    fn write_nullable(
+        value: Option<&Self>,
+        writer: &mut Writer,
+        at: WireContext,
+    ) -> Result<(), EncodeError> {
         writer.count(at, value.map(Self::len))?;
-        let element = WireContext { nullable: false, ..at };
-        value.into_iter().flatten().try_for_each(|value| value.write(writer, element))
+        let element = WireContext {
+            nullable: false,
+            ..at
+        };
+        value
+            .into_iter()
+            .flatten()
+            .try_for_each(|value| value.write(writer, element))
     }
 }
 
@@ -360,6 +417,8 @@ never_null!([] Bytes);
 never_null!([T: Wire] Vec<T>);
 
 /// Converts a range such as `3..` or `3..=5` to a pair of first and last version.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! versions {
     ($first:literal ..) => {
         ($first, i16::MAX)
@@ -370,12 +429,14 @@ macro_rules! versions {
 }
 
 /// Extracts one attribute from a field's bracketed attributes, or yields its default.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! attribute {
-    (null [null $($range:tt)+] $($rest:tt)*) => { Some($crate::protocol::wire::versions!($($range)+)) };
+    (null [null $($range:tt)+] $($rest:tt)*) => { Some($crate::wire::versions!($($range)+)) };
     (tag [tag $tag:literal] $($rest:tt)*) => { Some($tag) };
     (ignorable [ignorable] $($rest:tt)*) => { true };
     (or [or $value:expr] $($rest:tt)*) => { $value };
-    ($wanted:ident [$($other:tt)*] $($rest:tt)*) => { $crate::protocol::wire::attribute!($wanted $($rest)*) };
+    ($wanted:ident [$($other:tt)*] $($rest:tt)*) => { $crate::wire::attribute!($wanted $($rest)*) };
     (null) => { None };
     (tag) => { None };
     (ignorable) => { false };
@@ -383,23 +444,28 @@ macro_rules! attribute {
 }
 
 /// Builds the `Field` descriptor from a field declaration.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! field {
     ($name:ident [$($range:tt)+] $($attribute:tt)*) => {
-        $crate::protocol::wire::Field {
+        $crate::wire::Field {
             name: stringify!($name),
-            versions: $crate::protocol::wire::versions!($($range)+),
-            null: $crate::protocol::wire::attribute!(null $($attribute)*),
-            tag: $crate::protocol::wire::attribute!(tag $($attribute)*),
-            ignorable: $crate::protocol::wire::attribute!(ignorable $($attribute)*),
+            versions: $crate::wire::versions!($($range)+),
+            null: $crate::wire::attribute!(null $($attribute)*),
+            tag: $crate::wire::attribute!(tag $($attribute)*),
+            ignorable: $crate::wire::attribute!(ignorable $($attribute)*),
         }
     };
 }
 
-/// Generates [`Wire::set_throttle`] for the `throttle_time_ms` field, and nothing for any other field.
+/// Generates [`Wire::set_throttle`] for the `throttle_time_ms` field, and nothing for any other
+/// field.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! throttle {
     (throttle_time_ms $($range:tt)+) => {
         fn set_throttle(&mut self, version: i16, ms: i32) {
-            if version >= $crate::protocol::wire::versions!($($range)+).0 {
+            if version >= $crate::wire::versions!($($range)+).0 {
                 self.throttle_time_ms = ms;
             }
         }
@@ -407,28 +473,31 @@ macro_rules! throttle {
     ($($other:tt)+) => {};
 }
 
-/// Declares requests, responses and their nested structs. See the module documentation for the field syntax.
+/// Declares requests, responses and their nested structs. See the module documentation for the
+/// field syntax.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! message {
     () => {};
     ($(#[$meta:meta])* request $api:ident $name:ident -> $response:ident { $($body:tt)* } $($rest:tt)*) => {
-        $crate::protocol::wire::message! { $(#[$meta])* part $name { $($body)* } }
-        impl $crate::protocol::wire::Message for $name {
-            const API: $crate::protocol::api::ApiKey = $crate::protocol::api::ApiKey::$api;
+        $crate::wire::message! { $(#[$meta])* part $name { $($body)* } }
+        impl $crate::wire::Message for $name {
+            const API: $crate::api::ApiKey = $crate::api::ApiKey::$api;
             const NAME: &'static str = stringify!($name);
         }
-        impl $crate::protocol::wire::Request for $name {
+        impl $crate::wire::Request for $name {
             type Response = $response;
         }
-        $crate::protocol::wire::message! { $($rest)* }
+        $crate::wire::message! { $($rest)* }
     };
     ($(#[$meta:meta])* response $api:ident $name:ident { $($body:tt)* } $($rest:tt)*) => {
-        $crate::protocol::wire::message! { $(#[$meta])* part $name { $($body)* } }
-        impl $crate::protocol::wire::Message for $name {
-            const API: $crate::protocol::api::ApiKey = $crate::protocol::api::ApiKey::$api;
+        $crate::wire::message! { $(#[$meta])* part $name { $($body)* } }
+        impl $crate::wire::Message for $name {
+            const API: $crate::api::ApiKey = $crate::api::ApiKey::$api;
             const NAME: &'static str = stringify!($name);
         }
-        impl $crate::protocol::wire::Response for $name {}
-        $crate::protocol::wire::message! { $($rest)* }
+        impl $crate::wire::Response for $name {}
+        $crate::wire::message! { $($rest)* }
     };
     ($(#[$meta:meta])* part $name:ident {$(
         $(#[$field_meta:meta])*
@@ -442,23 +511,25 @@ macro_rules! message {
 
         impl Default for $name {
             fn default() -> Self {
-                Self { $($field: $crate::protocol::wire::attribute!(or $([$($attribute)+])*),)* }
+                Self { $($field: $crate::wire::attribute!(or $([$($attribute)+])*),)* }
             }
         }
 
-        $crate::protocol::wire::structure! { $name { $($field: $type [$($range)+] $([$($attribute)+])*,)* } }
-        $crate::protocol::wire::message! { $($rest)* }
+        $crate::wire::structure! { $name { $($field: $type [$($range)+] $([$($attribute)+])*,)* } }
+        $crate::wire::message! { $($rest)* }
     };
 }
 
 /// Implements `Wire` and `Nullable` for a declared struct.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! structure {
     ($name:ident {$( $field:ident : $type:ty [$($range:tt)+] $([$($attribute:tt)+])* , )*}) => {
-        impl $crate::protocol::wire::Wire for $name {
-            $($crate::protocol::wire::throttle! { $field $($range)+ })*
+        impl $crate::wire::Wire for $name {
+            $($crate::wire::throttle! { $field $($range)+ })*
 
-            fn min_bytes(at: $crate::protocol::primitive::WireContext) -> usize {
-                use $crate::protocol::wire::{field, Field, Wire};
+            fn min_bytes(at: $crate::primitive::WireContext) -> usize {
+                use $crate::wire::{field, Field, Wire};
                 let mut bytes = usize::from(at.flexible);
                 $({
                     const FIELD: Field = field!($field [$($range)+] $([$($attribute)+])*);
@@ -469,11 +540,11 @@ macro_rules! structure {
                 bytes
             }
 
-            fn read<S: $crate::protocol::primitive::Source>(
+            fn read<S: $crate::primitive::Source>(
                 source: &mut S,
-                at: $crate::protocol::primitive::WireContext,
-            ) -> Result<Self, $crate::protocol::primitive::DecodeError> {
-                use $crate::protocol::wire::{field, Field, Wire};
+                at: $crate::primitive::WireContext,
+            ) -> Result<Self, $crate::primitive::DecodeError> {
+                use $crate::wire::{field, Field, Wire};
                 let mut message = Self::default();
                 $({
                     const FIELD: Field = field!($field [$($range)+] $([$($attribute)+])*);
@@ -500,10 +571,10 @@ macro_rules! structure {
 
             fn write(
                 &self,
-                writer: &mut $crate::protocol::primitive::Writer,
-                at: $crate::protocol::primitive::WireContext,
-            ) -> Result<(), $crate::protocol::primitive::EncodeError> {
-                use $crate::protocol::wire::{attribute, field, Field, Wire};
+                writer: &mut $crate::primitive::Writer,
+                at: $crate::primitive::WireContext,
+            ) -> Result<(), $crate::primitive::EncodeError> {
+                use $crate::wire::{attribute, field, Field, Wire};
                 let mut tagged = 0u32;
                 $({
                     const FIELD: Field = field!($field [$($range)+] $([$($attribute)+])*);
@@ -535,25 +606,26 @@ macro_rules! structure {
             }
         }
 
-        /// A nullable struct is prefixed with one byte: 1 if it is present, or -1 if it is null (KIP-893).
-        impl $crate::protocol::wire::Nullable for $name {
-            fn nullable_min_bytes(_: $crate::protocol::primitive::WireContext) -> usize {
+        /// A nullable struct is prefixed with one byte: 1 if it is present, or -1 if it is null
+        /// (KIP-893).
+        impl $crate::wire::Nullable for $name {
+            fn nullable_min_bytes(_: $crate::primitive::WireContext) -> usize {
                 1
             }
 
-            fn read_nullable<S: $crate::protocol::primitive::Source>(
+            fn read_nullable<S: $crate::primitive::Source>(
                 source: &mut S,
-                at: $crate::protocol::primitive::WireContext,
-            ) -> Result<Option<Self>, $crate::protocol::primitive::DecodeError> {
-                source.present(at)?.then(|| $crate::protocol::wire::Wire::read(source, at)).transpose()
+                at: $crate::primitive::WireContext,
+            ) -> Result<Option<Self>, $crate::primitive::DecodeError> {
+                source.present(at)?.then(|| $crate::wire::Wire::read(source, at)).transpose()
             }
 
             fn write_nullable(
                 value: Option<&Self>,
-                writer: &mut $crate::protocol::primitive::Writer,
-                at: $crate::protocol::primitive::WireContext,
-            ) -> Result<(), $crate::protocol::primitive::EncodeError> {
-                use $crate::protocol::wire::Wire;
+                writer: &mut $crate::primitive::Writer,
+                at: $crate::primitive::WireContext,
+            ) -> Result<(), $crate::primitive::EncodeError> {
+                use $crate::wire::Wire;
                 writer.i8(if value.is_some() { 1 } else { -1 });
                 value.map_or(Ok(()), |value| value.write(writer, at))
             }
@@ -561,4 +633,5 @@ macro_rules! structure {
     };
 }
 
-pub(crate) use {attribute, field, message, structure, throttle, versions};
+#[doc(hidden)]
+pub use {attribute, field, message, structure, throttle, versions};

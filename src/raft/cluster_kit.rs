@@ -1,4 +1,5 @@
-//! A harness for replication tests that runs several brokers in one process over an in-memory network.
+//! A harness for replication tests that runs several brokers in one process over an in-memory
+//! network.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -7,36 +8,41 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::{
+    BrokerId, Incarnation, Offset, PartitionId, PartitionIndex, ReplicaId, Term, TopicId,
+};
+use ottla_base::sync::{Mutex, order};
+use ottla_flush::flusher::Flusher;
+use ottla_log::disk::Disk;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::journal::Journal;
+use ottla_log::{Log, LogConfig, PreviousShutdown};
+use ottla_metrics::Metrics;
+use ottla_net::{BoxFuture, Connection, Listener, Network};
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::{BatchBuilder, NewRecord};
+use ottla_state::StateMachine;
+use ottla_state::partition::PartitionState;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::applier::{AppliedState, Observer, SnapshotSource};
-use super::flusher::Flusher;
-use super::group::{Group, GroupConfig, ProposeError, Proposed};
-use super::transport::Peers;
-use super::transport::proto::liveness_server::LivenessServer;
-use super::transport::serve::serve_connection;
-use super::transport::service::Service;
-use super::types::Command;
-use crate::flaws::Flaws;
-use crate::ids::{BrokerId, Incarnation, Offset, PartitionId, PartitionIndex, ReplicaId, Term, TopicId};
-use crate::log::disk::Disk;
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::journal::Journal;
-use crate::log::{Log, LogConfig, PreviousShutdown};
-use crate::machine::StateMachine;
-use crate::machine::partition::PartitionState;
-use crate::metrics::Metrics;
-use crate::net::{BoxFuture, Connection, Listener, Network};
-use crate::protocol::compression::Compression;
-use crate::protocol::record::{BatchBuilder, NewRecord};
-use crate::sync::{Mutex, order};
+use crate::applier::{AppliedState, Observer, SnapshotSource};
+use crate::group::{Group, GroupConfig, ProposeError, Proposed};
+use crate::transport::Peers;
+use crate::transport::proto::liveness_server::LivenessServer;
+use crate::transport::serve::serve_connection;
+use crate::transport::service::Service;
+use crate::types::Command;
 
 /// The id of the test cluster's only Raft group.
-pub(super) const ID: PartitionId = PartitionId { topic: TopicId([8; 16]), partition: PartitionIndex(0) };
+pub(super) const ID: PartitionId = PartitionId {
+    topic: TopicId([8; 16]),
+    partition: PartitionIndex(0),
+};
 const CLUSTER: &str = "kit";
 const PIPE_BYTES: usize = 64 << 10;
 
@@ -82,7 +88,9 @@ impl Network for MemNetwork {
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         let (tell, ear) = mpsc::unbounded_channel();
         self.wires.lock().listeners.insert(address.to_owned(), tell);
-        Box::pin(async { Ok(Box::new(MemListener(tokio::sync::Mutex::new(ear))) as Box<dyn Listener>) })
+        Box::pin(async {
+            Ok(Box::new(MemListener(tokio::sync::Mutex::new(ear))) as Box<dyn Listener>)
+        })
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
@@ -90,24 +98,38 @@ impl Network for MemNetwork {
         Box::pin(async move {
             let mut wires = self.wires.lock();
             let peer = broker_at(address);
-            let listener = wires.listeners.get(address).filter(|_| !wires.cut.contains(&(self.me, peer))).cloned();
+            let listener = wires
+                .listeners
+                .get(address)
+                .filter(|_| !wires.cut.contains(&(self.me, peer)))
+                .cloned();
             let Some(listener) = listener else {
                 *wires.refused.entry((self.me, peer)).or_default() += 1;
                 return Err(refused());
             };
             let (here, there) = (tokio::io::duplex(PIPE_BYTES), tokio::io::duplex(PIPE_BYTES));
             let pairs = [(self.me, peer), (peer, self.me)];
-            // A task forwards the bytes in each direction, so that a network partition can drop them in flight.
+            // A task forwards the bytes in each direction, so that a network partition can drop
+            // them in flight.
             let ((my_out, out_pump), (my_in, in_pump)) = (here, there);
             let ((their_in, to_them), (their_out, from_them)) =
                 (tokio::io::duplex(PIPE_BYTES), tokio::io::duplex(PIPE_BYTES));
             wires.pumps.push((pairs[0], pump(out_pump, to_them)));
             wires.pumps.push((pairs[1], pump(from_them, in_pump)));
             let from = "127.0.0.1:1".parse().unwrap();
-            let theirs =
-                Connection { reader: Box::new(their_in), writer: Box::new(their_out), peer: from, probe: None };
+            let theirs = Connection {
+                reader: Box::new(their_in),
+                writer: Box::new(their_out),
+                peer: from,
+                probe: None,
+            };
             listener.send(theirs).map_err(|_| refused())?;
-            Ok(Connection { reader: Box::new(my_in), writer: Box::new(my_out), peer: from, probe: None })
+            Ok(Connection {
+                reader: Box::new(my_in),
+                writer: Box::new(my_out),
+                peer: from,
+                probe: None,
+            })
         })
     }
 }
@@ -124,12 +146,16 @@ fn address(broker: i32) -> String {
 }
 
 fn broker_at(address: &str) -> i32 {
-    address.trim_start_matches("broker-").trim_end_matches(":9192").parse().unwrap()
+    address
+        .trim_start_matches("broker-")
+        .trim_end_matches(":9192")
+        .parse()
+        .unwrap()
 }
 
 pub(super) struct RecordingObserver {
     state: Mutex<Option<AppliedState>>,
-    node: Arc<super::node::Node>,
+    node: Arc<crate::node::Node>,
 }
 
 impl Observer for RecordingObserver {
@@ -139,7 +165,10 @@ impl Observer for RecordingObserver {
 
     fn applied(&self, state: AppliedState) {
         let before = self.state.lock().replace(state);
-        if let Some(term) = state.blank_term.filter(|term| before.and_then(|before| before.blank_term) != Some(*term)) {
+        if let Some(term) = state
+            .blank_term
+            .filter(|term| before.and_then(|before| before.blank_term) != Some(*term))
+        {
             self.node.began_term(ID, term);
         }
     }
@@ -157,7 +186,7 @@ pub(super) struct RunningBroker {
     pub(super) group: Group,
     pub(super) machine: Arc<Mutex<PartitionState, order::Partition>>,
     seen: Arc<RecordingObserver>,
-    pub(super) node: Arc<super::node::Node>,
+    pub(super) node: Arc<crate::node::Node>,
     tasks: [AbortHandle; 2],
 }
 
@@ -175,23 +204,40 @@ pub(super) struct Cluster {
 }
 
 pub(super) fn replica(broker: i32) -> ReplicaId {
-    ReplicaId { broker: BrokerId(broker), incarnation: Incarnation(u64::try_from(broker).unwrap()) }
+    ReplicaId {
+        broker: BrokerId(broker),
+        incarnation: Incarnation(u64::try_from(broker).unwrap()),
+    }
 }
 
 /// A batch of one record.
 pub(super) fn batch_of(text: &str) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(&NewRecord { timestamp: 1, key: None, value: Some(text.as_bytes()), headers: &[] });
+    builder.push(&NewRecord {
+        timestamp: 1,
+        key: None,
+        value: Some(text.as_bytes()),
+        headers: &[],
+    });
     builder.build()
 }
 
 impl Cluster {
     /// Starts brokers 1 to `brokers`. The first `founders` brokers are the group's initial voters.
     pub(super) async fn start(brokers: i32, founders: i32) -> Self {
-        let node = |broker| Node { me: replica(broker), disk: MemDisk::inline(), life: None };
+        let node = |broker| Node {
+            me: replica(broker),
+            disk: MemDisk::inline(),
+            life: None,
+        };
         let nodes = (1..=brokers).map(|broker| (broker, node(broker))).collect();
         let founders = (1..=founders).map(replica).collect();
-        let mut cluster = Self { wires: Arc::default(), nodes, founders, random: StdRng::seed_from_u64(1) };
+        let mut cluster = Self {
+            wires: Arc::default(),
+            nodes,
+            founders,
+            random: StdRng::seed_from_u64(1),
+        };
         for broker in 1..=brokers {
             cluster.boot(broker).await;
         }
@@ -200,18 +246,34 @@ impl Cluster {
 
     /// Creates a broker's links to the other brokers, using `of` as the cluster id.
     pub(super) fn peers(&self, broker: i32, of: &str) -> Arc<Peers> {
-        let peers = Peers::new(Arc::new(MemNetwork { me: broker, wires: Arc::clone(&self.wires) }), of);
+        let peers = Peers::new(
+            Arc::new(MemNetwork {
+                me: broker,
+                wires: Arc::clone(&self.wires),
+            }),
+            of,
+        );
         for other in self.nodes.keys().filter(|other| **other != broker) {
-            peers.set_address(BrokerId(*other), &address(*other)).unwrap();
+            peers
+                .set_address(BrokerId(*other), &address(*other))
+                .unwrap();
         }
         peers
     }
 
     /// Starts a broker on its disk.
     pub(super) async fn boot(&mut self, broker: i32) {
-        let wire = MemNetwork { me: broker, wires: Arc::clone(&self.wires) };
+        let wire = MemNetwork {
+            me: broker,
+            wires: Arc::clone(&self.wires),
+        };
         let node_seed = self.random.random();
-        let among = super::node::Node::new(BrokerId(broker), self.peers(broker, CLUSTER), node_seed, Flaws::NONE);
+        let among = crate::node::Node::new(
+            BrokerId(broker),
+            self.peers(broker, CLUSTER),
+            node_seed,
+            Flaws::NONE,
+        );
         for other in self.nodes.keys().filter(|other| **other != broker) {
             among.add_peer(BrokerId(*other), &address(*other)).unwrap();
         }
@@ -230,15 +292,29 @@ impl Cluster {
         });
         let node = self.nodes.get_mut(&broker).unwrap();
         let disk: Arc<dyn Disk> = Arc::new(node.disk.clone());
-        let journal = Journal::open(Arc::clone(&disk)).or_else(|_| Journal::create(Arc::clone(&disk))).unwrap();
-        let config = LogConfig { segment_bytes: 4096, ..LogConfig::default() };
-        let (log, recovered) =
-            Log::open(Arc::clone(&disk), Arc::clone(&journal), ID, config, PreviousShutdown { clean: false }).unwrap();
+        let journal = Journal::open(Arc::clone(&disk))
+            .or_else(|_| Journal::create(Arc::clone(&disk)))
+            .unwrap();
+        let config = LogConfig {
+            segment_bytes: 4096,
+            ..LogConfig::default()
+        };
+        let (log, recovered) = Log::open(
+            Arc::clone(&disk),
+            Arc::clone(&journal),
+            ID,
+            config,
+            PreviousShutdown { clean: false },
+        )
+        .unwrap();
         let machine = match &recovered.checkpoint {
             Some(checkpoint) => PartitionState::restore(&checkpoint.machine).unwrap(),
             None => PartitionState::default(),
         };
-        let seen = Arc::new(RecordingObserver { state: Mutex::default(), node: Arc::clone(&among) });
+        let seen = Arc::new(RecordingObserver {
+            state: Mutex::default(),
+            node: Arc::clone(&among),
+        });
         let machine = Arc::new(Mutex::new(machine));
         let group = Group::start(GroupConfig {
             me: node.me,
@@ -247,7 +323,11 @@ impl Cluster {
             node: Arc::clone(&among),
             log: Arc::new(log),
             journal,
-            flusher: Flusher::new(disk, Arc::new(Metrics::new(&[], &[])), Arc::new(|fatal| panic!("{fatal:?}"))),
+            flusher: Flusher::new(
+                disk,
+                Arc::new(Metrics::new(&[], &[])),
+                Arc::new(|fatal| panic!("{fatal:?}")),
+            ),
             page_cache: false,
             machine: Arc::clone(&machine) as _,
             checkpoint: recovered.checkpoint,
@@ -259,8 +339,13 @@ impl Cluster {
         .unwrap();
         among.open(ID, group.member(), group.voters(), group.order());
         let beats = tokio::spawn(Arc::clone(&among).run());
-        node.life =
-            Some(RunningBroker { group, machine, seen, node: among, tasks: [server.abort_handle(), beats.abort_handle()] });
+        node.life = Some(RunningBroker {
+            group,
+            machine,
+            seen,
+            node: among,
+            tasks: [server.abort_handle(), beats.abort_handle()],
+        });
     }
 
     pub(super) async fn kill(&mut self, broker: i32) {
@@ -288,7 +373,8 @@ impl Cluster {
         self.drop_connections(|pair| pairs.contains(&pair));
     }
 
-    /// Unregisters a broker's replica, so that replication sessions from other brokers are rejected.
+    /// Unregisters a broker's replica, so that replication sessions from other brokers are
+    /// rejected.
     pub(super) fn unregister_replica(&self, broker: i32) {
         self.node(broker).close(ID);
         self.drop_connections(|(from, to)| from == broker || to == broker);
@@ -297,19 +383,25 @@ impl Cluster {
     /// Registers a broker's replica again, so that other brokers can reach it.
     pub(super) fn open(&self, broker: i32) {
         let group = self.group(broker);
-        self.node(broker).open(ID, group.member(), group.voters(), group.order());
+        self.node(broker)
+            .open(ID, group.member(), group.voters(), group.order());
     }
 
     /// Returns the number of refused connection attempts from one broker to another.
     pub(super) fn refused(&self, from: i32, to: i32) -> u32 {
-        self.wires.lock().refused.get(&(from, to)).copied().unwrap_or_default()
+        self.wires
+            .lock()
+            .refused
+            .get(&(from, to))
+            .copied()
+            .unwrap_or_default()
     }
 
     pub(super) fn heal(&self) {
         self.wires.lock().cut.clear();
     }
 
-    pub(super) fn node(&self, broker: i32) -> &super::node::Node {
+    pub(super) fn node(&self, broker: i32) -> &crate::node::Node {
         &self.nodes[&broker].life.as_ref().unwrap().node
     }
 
@@ -318,7 +410,13 @@ impl Cluster {
     }
 
     pub(super) fn log_start(&self, broker: i32) -> Offset {
-        self.nodes[&broker].life.as_ref().unwrap().machine.lock().log_start()
+        self.nodes[&broker]
+            .life
+            .as_ref()
+            .unwrap()
+            .machine
+            .lock()
+            .log_start()
     }
 
     /// Returns a broker's applied state.
@@ -351,7 +449,8 @@ impl Cluster {
     }
 
     pub(super) async fn elected(&self) -> (i32, Term) {
-        self.until("a leader is elected", |cluster| cluster.leader().is_some()).await;
+        self.until("a leader is elected", |cluster| cluster.leader().is_some())
+            .await;
         self.leader().unwrap()
     }
 
@@ -370,17 +469,24 @@ impl Cluster {
         panic!("broker {broker} was not elected");
     }
 
-    pub(super) async fn propose(&self, broker: i32, term: Term, text: &str) -> Result<Proposed, ProposeError> {
+    pub(super) async fn propose(
+        &self,
+        broker: i32,
+        term: Term,
+        text: &str,
+    ) -> Result<Proposed, ProposeError> {
         let (tell, outcome) = tokio::sync::oneshot::channel();
         let done = move |result| {
             let _ = tell.send(result);
         };
-        self.group(broker).propose(term, Command::Records(batch_of(text)), done).await;
+        self.group(broker)
+            .propose(term, Command::Records(batch_of(text)), done)
+            .await;
         outcome.await.unwrap()
     }
 
     /// Returns all unpurged entries of a broker's log.
-    pub(super) fn entries(&self, broker: i32) -> Vec<crate::log::entry::StoredEntry> {
+    pub(super) fn entries(&self, broker: i32) -> Vec<ottla_log::entry::StoredEntry> {
         let log = self.group(broker).log();
         let state = log.state();
         let first = state.purged.map_or(0, |id| id.index.0 + 1);
@@ -388,7 +494,7 @@ impl Cluster {
         let mut entries = Vec::new();
         let mut next = first;
         while next < end {
-            let range = crate::ids::RaftIndex(next)..crate::ids::RaftIndex(end);
+            let range = ottla_base::ids::RaftIndex(next)..ottla_base::ids::RaftIndex(end);
             entries.extend(log.read_entries(range, 1 << 20).unwrap());
             next = entries.last().unwrap().id.index.0 + 1;
         }

@@ -6,28 +6,38 @@ use std::time::Duration;
 
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::VoteRequest;
+use ottla_base::ids::{
+    BrokerId, Incarnation, Offset, PartitionId, RaftIndex, ReplicaId, Term, TopicId,
+};
+use ottla_protocol::batch::BATCH_BYTES_MAX;
+use ottla_state::partition::Command as PartitionCommand;
 
-use super::cluster_kit::{Cluster, ID, batch_of, replica};
-use super::group::ProposeError;
-use super::transport::client::GroupNetwork;
-use super::transport::{Peers, VoteKind, VotePolicy};
-use super::types::{Command, RaftVote};
-use crate::ids::{BrokerId, Incarnation, Offset, PartitionId, RaftIndex, ReplicaId, Term, TopicId};
-use crate::machine::partition::Command as PartitionCommand;
-use crate::protocol::batch::BATCH_BYTES_MAX;
+use crate::cluster_kit::{Cluster, ID, batch_of, replica};
+use crate::group::ProposeError;
+use crate::transport::client::GroupNetwork;
+use crate::transport::{Peers, VoteKind, VotePolicy};
+use crate::types::{Command, RaftVote};
 
 async fn produce(cluster: &Cluster, broker: i32, term: Term, records: std::ops::Range<i64>) {
     for offset in records {
-        let proposed = cluster.propose(broker, term, &format!("record {offset}")).await.unwrap();
+        let proposed = cluster
+            .propose(broker, term, &format!("record {offset}"))
+            .await
+            .unwrap();
         assert_eq!(proposed.applied.base_offset, Offset(offset));
     }
 }
 
 async fn all_have(cluster: &Cluster, brokers: &[i32], offset: i64) {
-    let has =
-        |cluster: &Cluster, broker: i32| cluster.applied_state(broker).is_some_and(|seen| seen.next_offset == Offset(offset));
+    let has = |cluster: &Cluster, broker: i32| {
+        cluster
+            .applied_state(broker)
+            .is_some_and(|seen| seen.next_offset == Offset(offset))
+    };
     let have = |cluster: &Cluster| brokers.iter().all(|broker| has(cluster, *broker));
-    cluster.until(&format!("{brokers:?} have {offset} records"), have).await;
+    cluster
+        .until(&format!("{brokers:?} have {offset} records"), have)
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -40,7 +50,10 @@ async fn what_a_leader_acknowledges_its_followers_hold_byte_for_byte() {
     assert_eq!(cluster.entries(1), entries);
     assert_eq!(cluster.entries(3), entries);
     assert_eq!(cluster.group(1).leader(), Some(replica(2)));
-    assert_eq!(cluster.propose(1, term, "from a follower").await, Err(ProposeError::NotLeader));
+    assert_eq!(
+        cluster.propose(1, term, "from a follower").await,
+        Err(ProposeError::NotLeader)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,10 +82,13 @@ async fn the_largest_batch_that_is_taken_reaches_every_broker() {
     all_have(&cluster, &[1, 2, 3], 1).await;
 }
 
-/// The time allowed for a replica to catch up once it is reachable again: a few heartbeats plus opening a session.
+/// The time allowed for a replica to catch up once it is reachable again: a few heartbeats plus
+/// opening a session.
 const CATCH_UP_MAX: Duration = Duration::from_millis(400);
 
-/// Returns the longest time that broker 3 needs to catch up after an outage. The outages vary in length, so that they end at different points between heartbeats and between the leader's retries.
+/// Returns the longest time that broker 3 needs to catch up after an outage. The outages vary in
+/// length, so that they end at different points between heartbeats and between the leader's
+/// retries.
 async fn longest_wait(
     cluster: &mut Cluster,
     goes: impl AsyncFn(&mut Cluster),
@@ -80,7 +96,9 @@ async fn longest_wait(
 ) -> Duration {
     let term = cluster.elect(1).await;
     let (mut next, mut longest) = (0, Duration::ZERO);
-    for away in [50, 300, 730, 1_310, 2_000, 2_470, 3_090, 4_640, 5_210, 6_850] {
+    for away in [
+        50, 300, 730, 1_310, 2_000, 2_470, 3_090, 4_640, 5_210, 6_850,
+    ] {
         goes(cluster).await;
         produce(cluster, 1, term, next..next + 3).await;
         next += 3;
@@ -97,14 +115,24 @@ async fn longest_wait(
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_is_opened_late_is_sent_at_once_what_it_lacks() {
     let mut cluster = Cluster::start(3, 3).await;
-    let waited = longest_wait(&mut cluster, async |it| it.unregister_replica(3), async |it| it.open(3)).await;
+    let waited = longest_wait(
+        &mut cluster,
+        async |it| it.unregister_replica(3),
+        async |it| it.open(3),
+    )
+    .await;
     assert!(waited < CATCH_UP_MAX, "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_has_started_again_is_sent_at_once_what_it_lacks() {
     let mut cluster = Cluster::start(3, 3).await;
-    let waited = longest_wait(&mut cluster, async |it| it.kill(3).await, async |it| it.boot(3).await).await;
+    let waited = longest_wait(
+        &mut cluster,
+        async |it| it.kill(3).await,
+        async |it| it.boot(3).await,
+    )
+    .await;
     assert!(waited < CATCH_UP_MAX, "{waited:?}");
 }
 
@@ -124,9 +152,13 @@ async fn a_broker_that_stays_away_is_not_tried_more_often_than_it_is_sent_beats(
     for (tenth, next) in (1..=100u32).zip(1..) {
         produce(&cluster, 1, term, next..next + 1).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
-        // Expect one connection attempt per heartbeat, plus the group's own retries, which back off.
+        // Expect one connection attempt per heartbeat, plus the group's own retries, which back
+        // off.
         let tried = cluster.refused(1, 3);
-        assert!(tried <= tenth + tenth / 10 + 6, "{tried} attempts in {tenth} tenths of a second");
+        assert!(
+            tried <= tenth + tenth / 10 + 6,
+            "{tried} attempts in {tenth} tenths of a second"
+        );
     }
 }
 
@@ -170,7 +202,10 @@ async fn a_leader_that_is_cut_off_acknowledges_nothing_and_follows_when_it_is_ba
         term
     };
     let (lost, new) = tokio::join!(lost, new);
-    assert!(matches!(lost, Err(ProposeError::Unknown | ProposeError::NotLeader)), "{lost:?}");
+    assert!(
+        matches!(lost, Err(ProposeError::Unknown | ProposeError::NotLeader)),
+        "{lost:?}"
+    );
     assert!(new > old);
     all_have(&cluster, &[1, 2, 3], 15).await;
     assert_eq!(cluster.entries(1), cluster.entries(3));
@@ -183,7 +218,11 @@ async fn a_leader_that_makes_room_is_followed_at_once() {
     produce(&cluster, 1, old, 0..5).await;
     cluster.node(1).withdraw(ID);
     cluster.group(1).transfer(replica(3)).await;
-    cluster.until("broker 3 leads", |cluster| cluster.group(3).term().is_some()).await;
+    cluster
+        .until("broker 3 leads", |cluster| {
+            cluster.group(3).term().is_some()
+        })
+        .await;
     let term = cluster.elect(3).await;
     produce(&cluster, 3, term, 5..10).await;
     all_have(&cluster, &[1, 2, 3], 10).await;
@@ -196,9 +235,13 @@ async fn a_leader_that_has_handed_over_does_not_claim_its_term_again() {
     let claims = |cluster: &Cluster| cluster.node(1).leader(ID) == Some((BrokerId(1), term));
     cluster.until("broker 1 claims the group", claims).await;
     cluster.node(1).withdraw(ID);
-    // If the followers were unreachable, the first entry of the term may be applied only after the claim is withdrawn.
+    // If the followers were unreachable, the first entry of the term may be applied only after the
+    // claim is withdrawn.
     cluster.node(1).began_term(ID, term);
-    assert!(!claims(&cluster), "the claim would block elections if the transfer target died");
+    assert!(
+        !claims(&cluster),
+        "the claim would block elections if the transfer target died"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -221,7 +264,10 @@ async fn a_replica_that_comes_later_is_sent_the_state_and_what_is_behind_it() {
     all_have(&cluster, &[4], 400).await;
     let start = cluster.log_start(4);
     assert_eq!(start, Offset(300));
-    assert!(cluster.group(4).log().state().purged.is_some(), "the new replica's log should start after the snapshot");
+    assert!(
+        cluster.group(4).log().state().purged.is_some(),
+        "the new replica's log should start after the snapshot"
+    );
     let voters = BTreeSet::from([replica(2), replica(3), replica(4)]);
     let at = cluster.group(1).members().at;
     cluster.group(1).change_voters(voters, at).await.unwrap();
@@ -242,24 +288,41 @@ async fn a_leader_waits_until_enough_replicas_hold_an_entry_or_it_cannot_know() 
     let (term, group) = (cluster.elect(1).await, cluster.group(1));
     cluster.unregister_replica(3);
     let index = cluster.propose(1, term, "a record").await.unwrap().id.index;
-    assert!(group.is_held_by(2, index).await, "a committed entry should be on two replicas");
+    assert!(
+        group.is_held_by(2, index).await,
+        "a committed entry should be on two replicas"
+    );
     let mut by_all = std::pin::pin!(group.is_held_by(3, index));
     let waited = tokio::time::timeout(Duration::from_secs(5), &mut by_all).await;
-    assert!(waited.is_err(), "the wait should not finish while broker 3 is unreachable");
+    assert!(
+        waited.is_err(),
+        "the wait should not finish while broker 3 is unreachable"
+    );
     cluster.open(3);
     assert!(by_all.await);
 
     let grows = async {
         group.add_learner(replica(4)).await.unwrap();
-        group.change_voters((1..=4).map(replica).collect(), group.members().at).await.unwrap();
+        group
+            .change_voters((1..=4).map(replica).collect(), group.members().at)
+            .await
+            .unwrap();
     };
-    assert_eq!(tokio::join!(group.is_held_by(4, index), grows), (true, ()), "the wait should count the new voter");
+    assert_eq!(
+        tokio::join!(group.is_held_by(4, index), grows),
+        (true, ()),
+        "the wait should count the new voter"
+    );
 
     let never = RaftIndex(u64::MAX);
     let (held, _) = tokio::join!(group.is_held_by(2, never), cluster.elect(2));
     assert!(!held, "the wait should fail when leadership is lost");
     let group = cluster.group(2);
-    assert_eq!(tokio::join!(group.is_held_by(2, never), group.stop()), (false, ()), "the wait should fail when the group stops");
+    assert_eq!(
+        tokio::join!(group.is_held_by(2, never), group.stop()),
+        (false, ()),
+        "the wait should fail when the group stops"
+    );
 }
 
 /// Allows every vote.
@@ -275,7 +338,13 @@ impl VotePolicy for AllowAllVotes {
         true
     }
 
-    fn may_vote(&self, _: PartitionId, _: ReplicaId, _: Term, _: VoteKind) -> Result<(), &'static str> {
+    fn may_vote(
+        &self,
+        _: PartitionId,
+        _: ReplicaId,
+        _: Term,
+        _: VoteKind,
+    ) -> Result<(), &'static str> {
         Ok(())
     }
 
@@ -284,10 +353,24 @@ impl VotePolicy for AllowAllVotes {
 
 /// Requests a vote from a replica on behalf of broker 3, and returns the response or error as text.
 async fn request_vote(peers: Arc<Peers>, group: PartitionId, to: ReplicaId) -> String {
-    let mut network = GroupNetwork::new(peers, Arc::new(AllowAllVotes), group).new_client(to, &()).await;
-    let leader = openraft::impls::leader_id_std::LeaderId { term: 9, voted_for: replica(3) };
-    let request = VoteRequest::new(RaftVote { leader_id: leader, committed: false }, None);
-    match network.vote(request, RPCOption::new(Duration::from_secs(1))).await {
+    let mut network = GroupNetwork::new(peers, Arc::new(AllowAllVotes), group)
+        .new_client(to, &())
+        .await;
+    let leader = openraft::impls::leader_id_std::LeaderId {
+        term: 9,
+        voted_for: replica(3),
+    };
+    let request = VoteRequest::new(
+        RaftVote {
+            leader_id: leader,
+            committed: false,
+        },
+        None,
+    );
+    match network
+        .vote(request, RPCOption::new(Duration::from_secs(1)))
+        .await
+    {
         Ok(answer) => format!("granted: {}", answer.vote_granted),
         Err(error) => error.to_string(),
     }
@@ -298,13 +381,25 @@ async fn a_peer_of_another_cluster_and_one_that_asks_for_a_replica_that_is_not_t
     let cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
     let told = request_vote(cluster.peers(3, "another"), ID, replica(1)).await;
-    assert!(told.contains("this broker belongs to cluster kit, not \"another\""), "{told}");
-    let other = PartitionId { topic: TopicId([1; 16]), ..ID };
+    assert!(
+        told.contains("this broker belongs to cluster kit, not \"another\""),
+        "{told}"
+    );
+    let other = PartitionId {
+        topic: TopicId([1; 16]),
+        ..ID
+    };
     let told = request_vote(cluster.peers(3, "kit"), other, replica(1)).await;
     assert!(told.contains("is not open on this broker"), "{told}");
-    let later = ReplicaId { incarnation: Incarnation(77), ..replica(1) };
+    let later = ReplicaId {
+        incarnation: Incarnation(77),
+        ..replica(1)
+    };
     let told = request_vote(cluster.peers(3, "kit"), ID, later).await;
-    assert!(told.contains("is not open on this broker"), "a different incarnation should be rejected: {told}");
+    assert!(
+        told.contains("is not open on this broker"),
+        "a different incarnation should be rejected: {told}"
+    );
     produce(&cluster, 1, term, 0..3).await;
 }
 
@@ -314,11 +409,16 @@ async fn idle_for(seconds: u64) {
 }
 
 async fn failover_time(began: tokio::time::Instant, cluster: &Cluster, not: i32) -> Duration {
-    cluster.until("a new leader is elected", |cluster| cluster.leader().is_some_and(|(leader, _)| leader != not)).await;
+    cluster
+        .until("a new leader is elected", |cluster| {
+            cluster.leader().is_some_and(|(leader, _)| leader != not)
+        })
+        .await;
     began.elapsed()
 }
 
-/// The maximum failover time, which covers failure detection, expiry of the vote promise, jitter and one election.
+/// The maximum failover time, which covers failure detection, expiry of the vote promise, jitter
+/// and one election.
 const FAILOVER_MAX: Duration = Duration::from_millis(1_200);
 
 #[tokio::test(start_paused = true)]
@@ -332,7 +432,11 @@ async fn a_group_that_rests_keeps_its_leader_and_takes_the_first_write_at_once()
         assert_eq!(cluster.leader(), Some((leader, term)));
         let began = tokio::time::Instant::now();
         produce(&cluster, leader, term, next..next + 1).await;
-        assert!(began.elapsed() < Duration::from_millis(50), "{:?} after {idle} s", began.elapsed());
+        assert!(
+            began.elapsed() < Duration::from_millis(50),
+            "{:?} after {idle} s",
+            began.elapsed()
+        );
         next += 1;
     }
     let follower = 1 + leader % 3;
@@ -366,9 +470,16 @@ async fn a_leader_that_is_back_before_it_is_suspected_does_not_go_on_as_one() {
     assert!(began.elapsed() < Duration::from_millis(100));
     for _ in 0..20 {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        assert!(cluster.serving().iter().all(|(_, term)| *term > old), "a broker is serving in the term from before the restart");
+        assert!(
+            cluster.serving().iter().all(|(_, term)| *term > old),
+            "a broker is serving in the term from before the restart"
+        );
     }
-    cluster.until("a leader is elected in a new term", |cluster| cluster.leader().is_some_and(|(_, term)| term > old)).await;
+    cluster
+        .until("a leader is elected in a new term", |cluster| {
+            cluster.leader().is_some_and(|(_, term)| term > old)
+        })
+        .await;
     assert!(began.elapsed() < FAILOVER_MAX * 2, "{:?}", began.elapsed());
     let (new, term) = cluster.leader().unwrap();
     produce(&cluster, new, term, 3..6).await;
@@ -416,7 +527,9 @@ async fn two_brokers_never_serve_reads_at_the_same_time() {
         produce(&cluster, leader, term, next..next + 2).await;
         next += 2;
         match round % 3 {
-            0 => (1..=3).filter(|other| *other != leader).for_each(|other| cluster.cut(leader, other)),
+            0 => (1..=3)
+                .filter(|other| *other != leader)
+                .for_each(|other| cluster.cut(leader, other)),
             1 => cluster.kill(leader).await,
             _ => cluster.cut(leader, 1 + leader % 3),
         }

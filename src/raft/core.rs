@@ -1,8 +1,10 @@
-//! Manages a replica's openraft instance, called its *core*. The core is shut down while the replica hibernates and is restarted on demand (decision 19).
+//! Manages a replica's openraft instance, called its *core*. The core is shut down while the
+//! replica hibernates and is restarted on demand (decision 19).
 //!
 //! # Invariants
 //! - A replica has at most one core at a time, and its successive cores share one applier.
-//! - A core hibernates only when no caller holds a reference to it. Its last metrics are reported in its place until the next core reaches the same state.
+//! - A core hibernates only when no caller holds a reference to it. Its last metrics are reported
+//!   in its place until the next core reaches the same state.
 //! - A core is restored as the leader only if it was the leader when it was shut down.
 
 use std::collections::BTreeMap;
@@ -13,25 +15,27 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
+use ottla_base::ids::{ReplicaId, Term};
+use ottla_base::sync::RwLock;
 
-use super::applier::Applier;
-use super::log_store::LogStore;
-use super::node::Node;
-use super::runtime::Health;
-use super::settings::raft_config;
-use super::transport::client::GroupNetwork;
-use super::types::{RaftLogId, Runtime, TypeConfig};
-use crate::ids::{ReplicaId, Term};
-use crate::sync::RwLock;
+use crate::applier::Applier;
+use crate::log_store::LogStore;
+use crate::node::Node;
+use crate::runtime::Health;
+use crate::settings::raft_config;
+use crate::transport::client::GroupNetwork;
+use crate::types::{RaftLogId, Runtime, TypeConfig};
 
 pub(super) type Raft = openraft::Raft<TypeConfig, Applier>;
 pub(super) type Metrics = RaftMetrics<TypeConfig>;
 pub(super) type Stopped = Fatal<TypeConfig>;
 
-/// How long a waking leader waits for its core to restore the followers' replication progress. This involves no requests to other brokers.
+/// How long a waking leader waits for its core to restore the followers' replication progress. This
+/// involves no requests to other brokers.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The components from which each of a replica's cores is built. The group owns them to avoid a reference cycle: they hold the node, which holds the [`Core`].
+/// The components from which each of a replica's cores is built. The group owns them to avoid a
+/// reference cycle: they hold the node, which holds the [`Core`].
 pub(super) struct CoreParts {
     pub(super) me: ReplicaId,
     pub(super) store: LogStore,
@@ -39,7 +43,8 @@ pub(super) struct CoreParts {
     pub(super) node: Arc<Node>,
     pub(super) seed: u64,
     pub(super) health: Arc<Health>,
-    /// The applier, parked while the replica hibernates. The lock is held while a core shuts down or starts.
+    /// The applier, parked while the replica hibernates. The lock is held while a core shuts down
+    /// or starts.
     pub(super) parked: tokio::sync::Mutex<Option<Box<Applier>>>,
 }
 
@@ -50,13 +55,15 @@ pub(super) struct Core {
     state: RwLock<State>,
 
     is_used: AtomicBool,
-    /// Whether the applier is parked. This is an atomic so that polling thousands of replicas is cheap.
+    /// Whether the applier is parked. This is an atomic so that polling thousands of replicas is
+    /// cheap.
     is_resting: AtomicBool,
 }
 
 enum State {
     Awake(Arc<Raft>),
-    /// The core is hibernating, shutting down or starting. A replica that is stopped while hibernating stays in this state.
+    /// The core is hibernating, shutting down or starting. A replica that is stopped while
+    /// hibernating stays in this state.
     Resting(Box<Metrics>),
 }
 
@@ -74,7 +81,8 @@ fn is_settled(metrics: &Metrics) -> bool {
     let is_done = match &metrics.replication {
         Some(held) => {
             let membership = metrics.membership_config.membership();
-            let is_changing = membership.get_joint_config().len() > 1 || membership.learner_ids().next().is_some();
+            let is_changing = membership.get_joint_config().len() > 1
+                || membership.learner_ids().next().is_some();
             let is_applied = applied.map(|id| id.index()) == metrics.last_log_index;
             !is_changing && is_applied && held.values().all(|held| *held == applied)
         }
@@ -83,19 +91,30 @@ fn is_settled(metrics: &Metrics) -> bool {
     is_done && metrics.running_state.is_ok()
 }
 
-/// Returns the last log id that each follower is known to have. The result is empty if the leader's whole log is purged, because openraft then sends snapshots instead of probes.
+/// Returns the last log id that each follower is known to have. The result is empty if the leader's
+/// whole log is purged, because openraft then sends snapshots instead of probes.
 fn follower_progress(metrics: &Metrics) -> BTreeMap<ReplicaId, RaftLogId> {
     let all = metrics.replication.iter().flatten();
     let probed = all.filter(|(replica, held)| **replica != metrics.id && **held > metrics.purged);
-    probed.filter_map(|(replica, held)| Some((*replica, (*held)?))).collect()
+    probed
+        .filter_map(|(replica, held)| Some((*replica, (*held)?)))
+        .collect()
 }
 
 impl CoreParts {
     async fn start(&self, applier: Applier, restores_leader: bool) -> Result<Raft, Stopped> {
-        let settings = raft_config(self.store.id(), restores_leader).validate().expect("the settings are constants");
+        let settings = raft_config(self.store.id(), restores_leader)
+            .validate()
+            .expect("the settings are constants");
         let store = self.store.with_applied(applier.last());
         // Box the future so that its size does not inflate the callers' futures.
-        let core = Box::pin(Raft::new(self.me, Arc::new(settings), self.network.clone(), store, applier));
+        let core = Box::pin(Raft::new(
+            self.me,
+            Arc::new(settings),
+            self.network.clone(),
+            store,
+            applier,
+        ));
         Runtime::scope(self.seed, Arc::clone(&self.health).watch(core)).await
     }
 
@@ -105,18 +124,26 @@ impl CoreParts {
         let waits = !held.is_empty();
         self.network.set_known(held);
 
-        let raft = self.start(applier, led_term(before, self.me).is_some()).await?;
+        let raft = self
+            .start(applier, led_term(before, self.me).is_some())
+            .await?;
         let started = tokio::time::Instant::now();
         // The core only handles this request after it has published its first metrics.
         raft.with_raft_state(|_| ()).await?;
         if !before.state.is_leader() && started.elapsed().is_zero() {
-            // A core neither campaigns nor votes at the exact instant it started. On a coarse or simulated clock that instant can persist, so wait for the clock to advance.
+            // A core neither campaigns nor votes at the exact instant it started. On a coarse or
+            // simulated clock that instant can persist, so wait for the clock to advance.
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
 
         if waits {
-            let is_there = |now: &Metrics| now.replication.is_none() || now.replication == before.replication;
-            drop(raft.wait(Some(PROGRESS_TIMEOUT)).metrics(is_there, "follower progress is restored").await);
+            let is_there =
+                |now: &Metrics| now.replication.is_none() || now.replication == before.replication;
+            drop(
+                raft.wait(Some(PROGRESS_TIMEOUT))
+                    .metrics(is_there, "follower progress is restored")
+                    .await,
+            );
         }
         // Clear the saved follower progress before any caller can start an election in a new term.
         self.network.set_known(BTreeMap::new());
@@ -131,9 +158,18 @@ impl Core {
         applier: Applier,
         restores_leader: bool,
     ) -> Result<Arc<Self>, Stopped> {
-        let state = RwLock::new(State::Awake(Arc::new(parts.start(applier, restores_leader).await?)));
+        let state = RwLock::new(State::Awake(Arc::new(
+            parts.start(applier, restores_leader).await?,
+        )));
         let (seed, health, parts) = (parts.seed, Arc::clone(&parts.health), Arc::downgrade(parts));
-        Ok(Arc::new(Self { parts, seed, health, state, is_used: true.into(), is_resting: false.into() }))
+        Ok(Arc::new(Self {
+            parts,
+            seed,
+            health,
+            state,
+            is_used: true.into(),
+            is_resting: false.into(),
+        }))
     }
 
     /// Reads the metrics without waking the core. `look` must not take a lock.
@@ -165,20 +201,27 @@ impl Core {
         }
     }
 
-    /// Returns the core, waking it if it is hibernating. The core stays awake while the caller holds the reference.
+    /// Returns the core, waking it if it is hibernating. The core stays awake while the caller
+    /// holds the reference.
     pub(super) async fn awake(self: &Arc<Self>) -> Result<Arc<Raft>, Stopped> {
         self.is_used.store(true, Ordering::Relaxed);
         if let Some(raft) = self.if_awake() {
             return Ok(raft);
         }
-        // Wake the core in a separate task, so that a canceled caller cannot leave it partially started.
+        // Wake the core in a separate task, so that a canceled caller cannot leave it partially
+        // started.
         let this = Arc::clone(self);
         let wake = async move { Runtime::scope(this.seed, this.wake()).await };
-        tokio::spawn(Arc::clone(&self.health).guard(wake)).await.unwrap_or(Err(Fatal::Stopped))
+        tokio::spawn(Arc::clone(&self.health).guard(wake))
+            .await
+            .unwrap_or(Err(Fatal::Stopped))
     }
 
     /// Runs `work` on the core, using the group's seeded random number generator.
-    pub(super) async fn run<T, F>(self: &Arc<Self>, work: impl FnOnce(Arc<Raft>) -> F) -> Result<T, Stopped>
+    pub(super) async fn run<T, F>(
+        self: &Arc<Self>,
+        work: impl FnOnce(Arc<Raft>) -> F,
+    ) -> Result<T, Stopped>
     where
         F: Future<Output = Result<T, Stopped>>,
     {
@@ -202,13 +245,22 @@ impl Core {
         Ok(raft)
     }
 
-    /// Shuts the core down if it has no pending work and has not been used since [`Core::take_used`]. Returns whether the replica is now hibernating.
+    /// Shuts the core down if it has no pending work and has not been used since
+    /// [`Core::take_used`]. Returns whether the replica is now hibernating.
     pub(super) async fn hibernate(&self, parts: &CoreParts) -> bool {
         let mut parked = parts.parked.lock().await;
-        let Some((raft, before)) = self.take_if_settled() else { return false };
+        let Some((raft, before)) = self.take_if_settled() else {
+            return false;
+        };
 
-        // The metrics may not reflect messages that are still queued. The core handles this request after all of those messages.
-        let now = raft.with_raft_state(|state| (state.vote_ref().leader_id, state.log_ids.last().map(|id| id.index())));
+        // The metrics may not reflect messages that are still queued. The core handles this request
+        // after all of those messages.
+        let now = raft.with_raft_state(|state| {
+            (
+                state.vote_ref().leader_id,
+                state.log_ids.last().map(|id| id.index()),
+            )
+        });
         if now.await != Ok((before.vote.leader_id, before.last_log_index)) {
             *self.state.write() = State::Awake(raft);
             return false;
@@ -216,7 +268,8 @@ impl Core {
 
         match Runtime::scope(self.seed, Self::shut_down(parts, raft, before)).await {
             Ok((applier, metrics)) => {
-                (*parked, *self.state.write()) = (Some(Box::new(applier)), State::Resting(Box::new(metrics)))
+                (*parked, *self.state.write()) =
+                    (Some(Box::new(applier)), State::Resting(Box::new(metrics)))
             }
             Err(error) => self.failed(parts, &error),
         }
@@ -227,19 +280,33 @@ impl Core {
 
     fn take_if_settled(&self) -> Option<(Arc<Raft>, Metrics)> {
         let mut state = self.state.write();
-        let State::Awake(raft) = &*state else { return None };
-        // Callers can only obtain the core under this lock, so no new reference can appear after this check.
-        if Arc::strong_count(raft) > 1 || self.is_used.load(Ordering::Relaxed) || !self.is_healthy() {
+        let State::Awake(raft) = &*state else {
+            return None;
+        };
+        // Callers can only obtain the core under this lock, so no new reference can appear after
+        // this check.
+        if Arc::strong_count(raft) > 1 || self.is_used.load(Ordering::Relaxed) || !self.is_healthy()
+        {
             return None;
         }
-        let (raft, metrics) = (Arc::clone(raft), Some(raft.metrics().borrow_watched().clone()).filter(is_settled)?);
+        let (raft, metrics) = (
+            Arc::clone(raft),
+            Some(raft.metrics().borrow_watched().clone()).filter(is_settled)?,
+        );
         *state = State::Resting(Box::new(metrics.clone()));
         Some((raft, metrics))
     }
 
-    /// Shuts the core down. Returns the applier and the metrics to report while the replica hibernates.
-    async fn shut_down(parts: &CoreParts, raft: Arc<Raft>, before: Metrics) -> Result<(Applier, Metrics), Stopped> {
-        let returned = raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.return_on_drop()))).await?;
+    /// Shuts the core down. Returns the applier and the metrics to report while the replica
+    /// hibernates.
+    async fn shut_down(
+        parts: &CoreParts,
+        raft: Arc<Raft>,
+        before: Metrics,
+    ) -> Result<(Applier, Metrics), Stopped> {
+        let returned = raft
+            .with_state_machine(|applier| Box::pin(std::future::ready(applier.return_on_drop())))
+            .await?;
         drop(raft.shutdown().await);
         let last = raft.metrics().borrow_watched().clone();
         if last.running_state != Err(Fatal::Stopped) {
@@ -249,14 +316,37 @@ impl Core {
         drop(raft);
         let applier = returned.await.map_err(|_| Fatal::Stopped)?;
         // The next core assumes that the whole log is flushed.
-        parts.store.await_flushed().await.map_err(|_| Fatal::Stopped)?;
+        parts
+            .store
+            .await_flushed()
+            .await
+            .map_err(|_| Fatal::Stopped)?;
 
-        // A late response may have moved the core to a later term or elected it. In that case it wakes as a follower, as it would after a restart.
-        let leads = before.state.is_leader() && last.current_term == before.current_term && last.vote == before.vote;
-        let (state, replication) =
-            if leads { (ServerState::Leader, before.replication) } else { (ServerState::Follower, None) };
-        let vote = parts.store.stored_vote().map_err(|_| Fatal::Stopped)?.unwrap_or(last.vote);
-        Ok((applier, Metrics { running_state: Ok(()), state, replication, vote, ..last }))
+        // A late response may have moved the core to a later term or elected it. In that case it
+        // wakes as a follower, as it would after a restart.
+        let leads = before.state.is_leader()
+            && last.current_term == before.current_term
+            && last.vote == before.vote;
+        let (state, replication) = if leads {
+            (ServerState::Leader, before.replication)
+        } else {
+            (ServerState::Follower, None)
+        };
+        let vote = parts
+            .store
+            .stored_vote()
+            .map_err(|_| Fatal::Stopped)?
+            .unwrap_or(last.vote);
+        Ok((
+            applier,
+            Metrics {
+                running_state: Ok(()),
+                state,
+                replication,
+                vote,
+                ..last
+            },
+        ))
     }
 
     fn failed(&self, parts: &CoreParts, error: &Stopped) {
@@ -270,7 +360,8 @@ impl Core {
         }
     }
 
-    /// Asks the applier to [capture a checkpoint](Applier::checkpoint), without waking the core or keeping it awake.
+    /// Asks the applier to [capture a checkpoint](Applier::checkpoint), without waking the core or
+    /// keeping it awake.
     pub(super) async fn checkpoint(&self, parts: &CoreParts) {
         let raft = match &mut *parts.parked.lock().await {
             Some(applier) => return applier.checkpoint(),

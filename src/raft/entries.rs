@@ -4,24 +4,31 @@ use std::io;
 
 use openraft::EntryPayload;
 use openraft::entry::RaftPayload;
+use ottla_base::ids::{LogId, Offset, ReplicaId};
+use ottla_log::entry::{EntryBody, EntrySummary, NewEntry, RaftEntryKind, StoredEntry};
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
-use super::types::{Command, ConditionalPayload, RaftEntry, decode_membership, encode_membership, log_id, raft_log_id};
-use crate::ids::{LogId, Offset, ReplicaId};
-use crate::log::entry::{EntryBody, EntrySummary, NewEntry, RaftEntryKind, StoredEntry};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
+use crate::types::{
+    Command, ConditionalPayload, RaftEntry, decode_membership, encode_membership, log_id,
+    raft_log_id,
+};
 
 pub(super) fn header(batch: &[u8]) -> io::Result<BatchHeader> {
     BatchHeader::parse(batch).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// Checks that a replicated batch gets the same offset on this replica as on the leader. An index must map to the same offset on every replica.
+/// Checks that a replicated batch gets the same offset on this replica as on the leader. An index
+/// must map to the same offset on every replica.
 pub(super) fn check_offset(entry: &RaftEntry, next_offset: Offset) -> io::Result<()> {
-    let EntryPayload::Normal(Command::Replicated(batch)) = &entry.payload else { return Ok(()) };
+    let EntryPayload::Normal(Command::Replicated(batch)) = &entry.payload else {
+        return Ok(());
+    };
     let header = header(batch)?;
     let term = **entry.log_id.committed_leader_id();
     if header.base_offset != next_offset.0 || u64::try_from(header.leader_epoch) != Ok(term) {
         let text = format!(
-            "entry {} has offset {} and epoch {} on the leader, but would have offset {next_offset} on this replica",
+            "entry {} has offset {} and epoch {} on the leader, but would have offset \
+             {next_offset} on this replica",
             log_id(&entry.log_id),
             header.base_offset,
             header.leader_epoch,
@@ -36,9 +43,15 @@ pub(super) fn new_entry(entry: RaftEntry, next_offset: Offset) -> io::Result<New
     let id = log_id(&entry.log_id);
     let body = match entry.payload {
         EntryPayload::Blank => raft_body(RaftEntryKind::Blank, bytes::Bytes::new()),
-        EntryPayload::Membership(membership) => raft_body(RaftEntryKind::Membership, encode_membership(&membership)),
-        EntryPayload::Normal(Command::Records(batch) | Command::Replicated(batch)) => EntryBody::Records(batch),
-        EntryPayload::Normal(Command::Machine(command)) => raft_body(RaftEntryKind::Command, command),
+        EntryPayload::Membership(membership) => {
+            raft_body(RaftEntryKind::Membership, encode_membership(&membership))
+        }
+        EntryPayload::Normal(Command::Records(batch) | Command::Replicated(batch)) => {
+            EntryBody::Records(batch)
+        }
+        EntryPayload::Normal(Command::Machine(command)) => {
+            raft_body(RaftEntryKind::Command, command)
+        }
         EntryPayload::Normal(Command::Conditional(index, base_offset, placed)) => match placed {
             _ if (index, base_offset) != (id.index, next_offset) => {
                 raft_body(RaftEntryKind::Blank, bytes::Bytes::new())
@@ -47,7 +60,9 @@ pub(super) fn new_entry(entry: RaftEntry, next_offset: Offset) -> io::Result<New
             ConditionalPayload::Machine(command) => raft_body(RaftEntryKind::Command, command),
         },
         EntryPayload::Normal(Command::Stored(_)) => {
-            return Err(io::Error::other("cannot append an entry that was read back for applying"));
+            return Err(io::Error::other(
+                "cannot append an entry that was read back for applying",
+            ));
         }
     };
     Ok(NewEntry { id, body })
@@ -66,15 +81,21 @@ fn raft_body(kind: RaftEntryKind, body: bytes::Bytes) -> EntryBody {
 }
 
 pub(super) fn entry(id: LogId, payload: EntryPayload<Command, ReplicaId, ()>) -> RaftEntry {
-    RaftEntry { log_id: raft_log_id(id), payload }
+    RaftEntry {
+        log_id: raft_log_id(id),
+        payload,
+    }
 }
 
-/// Converts an entry summary to the form that the applier uses: the batch header, plus the body for Raft-internal entries.
+/// Converts an entry summary to the form that the applier uses: the batch header, plus the body for
+/// Raft-internal entries.
 pub(super) fn summary_entry(summary: EntrySummary) -> io::Result<RaftEntry> {
     let id = summary.id;
     let payload = match &summary.raft_body {
         Some((RaftEntryKind::Blank, _)) => EntryPayload::blank(),
-        Some((RaftEntryKind::Membership, body)) => EntryPayload::Membership(decode_membership(body)?),
+        Some((RaftEntryKind::Membership, body)) => {
+            EntryPayload::Membership(decode_membership(body)?)
+        }
         Some((RaftEntryKind::Command | RaftEntryKind::Lost, _)) | None => {
             EntryPayload::Normal(Command::Stored(Box::new(summary)))
         }
@@ -83,17 +104,38 @@ pub(super) fn summary_entry(summary: EntrySummary) -> io::Result<RaftEntry> {
 }
 
 pub(super) fn is_lost(stored: &StoredEntry) -> bool {
-    matches!(stored.body, EntryBody::Raft { kind: RaftEntryKind::Lost, .. })
+    matches!(
+        stored.body,
+        EntryBody::Raft {
+            kind: RaftEntryKind::Lost,
+            ..
+        }
+    )
 }
 
 pub(super) fn stored_entry(stored: StoredEntry) -> io::Result<RaftEntry> {
     let payload = match stored.body {
         EntryBody::Records(batch) => EntryPayload::Normal(Command::Records(batch)),
-        EntryBody::Raft { kind: RaftEntryKind::Blank, .. } => EntryPayload::blank(),
-        EntryBody::Raft { kind: RaftEntryKind::Membership, body } => EntryPayload::Membership(decode_membership(&body)?),
-        EntryBody::Raft { kind: RaftEntryKind::Command, body } => EntryPayload::Normal(Command::Machine(body)),
-        EntryBody::Raft { kind: RaftEntryKind::Lost, .. } => {
-            return Err(io::Error::other(format!("entry {} was lost and cannot be replicated", stored.id)));
+        EntryBody::Raft {
+            kind: RaftEntryKind::Blank,
+            ..
+        } => EntryPayload::blank(),
+        EntryBody::Raft {
+            kind: RaftEntryKind::Membership,
+            body,
+        } => EntryPayload::Membership(decode_membership(&body)?),
+        EntryBody::Raft {
+            kind: RaftEntryKind::Command,
+            body,
+        } => EntryPayload::Normal(Command::Machine(body)),
+        EntryBody::Raft {
+            kind: RaftEntryKind::Lost,
+            ..
+        } => {
+            return Err(io::Error::other(format!(
+                "entry {} was lost and cannot be replicated",
+                stored.id
+            )));
         }
     };
     Ok(entry(stored.id, payload))

@@ -10,30 +10,31 @@ use openraft::impls::leader_id_std;
 use openraft::raft::Precondition;
 use openraft::vote::RaftLeaderId;
 use openraft::{Instant, ReadPolicy};
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{BrokerId, LogId, PartitionId, RaftIndex, ReplicaId, Term};
+use ottla_flush::blocking::on_disk;
+use ottla_flush::flusher::{Flusher, LogFlusher};
+use ottla_log::disk::Lane;
+use ottla_log::journal::Journal;
+use ottla_log::{Checkpoint, Log};
 
-use super::applier::{Applier, ApplierConfig, Observer, SnapshotSource};
-use super::blocking::on_disk;
-use super::core::{Core, Metrics, CoreParts, Raft, led_term};
-use super::flusher::{Flusher, LogFlusher};
-use super::log_store::LogStore;
-use super::member::GroupMember;
-use super::node::Node;
-use super::settings::RENEW_AFTER;
-use super::shared_machine::SharedMachine;
-use super::transport::ReplicaHandle;
-use super::transport::client::GroupNetwork;
-use super::types::{Applied, Callback, Command, Runtime, TypeConfig, log_id, raft_log_id};
-use crate::flaws::Flaw;
-use crate::ids::{BrokerId, LogId, PartitionId, RaftIndex, ReplicaId, Term};
-use crate::log::disk::Lane;
-use crate::log::journal::Journal;
-use crate::log::{Checkpoint, Log};
+use crate::applier::{Applier, ApplierConfig, Observer, SnapshotSource};
+use crate::core::{Core, CoreParts, Metrics, Raft, led_term};
+use crate::log_store::LogStore;
+use crate::member::GroupMember;
+use crate::node::Node;
+use crate::settings::RENEW_AFTER;
+use crate::shared_machine::SharedMachine;
+use crate::transport::ReplicaHandle;
+use crate::transport::client::GroupNetwork;
+use crate::types::{Applied, Callback, Command, Runtime, TypeConfig, log_id, raft_log_id};
 
 /// The configuration and dependencies needed to start a Raft group.
 pub struct GroupConfig {
     /// The id of the local replica, which is its Raft node id.
     pub me: ReplicaId,
-    /// The voters with which an empty log is bootstrapped. Ignored unless `me` is one of them: a replica that was added later or has lost its data learns the voters from the leader.
+    /// The voters with which an empty log is bootstrapped. Ignored unless `me` is one of them: a
+    /// replica that was added later or has lost its data learns the voters from the leader.
     pub initial_voters: BTreeSet<ReplicaId>,
     /// The group's brokers in order of leader preference. The order is only a hint.
     pub order: Vec<BrokerId>,
@@ -69,20 +70,24 @@ pub enum StartError {
     #[error("failed to start the Raft core: {0}")]
     Core(String),
     /// The term exceeds the range of a Kafka leader epoch.
-    #[error("term {0} exceeds the maximum Kafka leader epoch, so this replica cannot become the leader")]
+    #[error(
+        "term {0} exceeds the maximum Kafka leader epoch, so this replica cannot become the leader"
+    )]
     TermTooHigh(Term),
 }
 
 /// Why a proposal was not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// The command was not stored. Either this replica is not the leader in the given term, or a [`Command::Conditional`] did not land at its expected position.
+    /// The command was not stored. Either this replica is not the leader in the given term, or a
+    /// [`Command::Conditional`] did not land at its expected position.
     #[error("this replica is not the leader of the group")]
     NotLeader,
     /// The entry was appended, but it is unknown whether it will be committed.
     #[error("leadership was lost before the entry was committed")]
     Unknown,
-    /// The Raft core has stopped because its storage failed or the broker is shutting down. The entry may have been appended.
+    /// The Raft core has stopped because its storage failed or the broker is shutting down. The
+    /// entry may have been appended.
     #[error("the group has stopped")]
     Stopped,
 }
@@ -128,7 +133,8 @@ pub struct Members {
     pub last: Option<RaftIndex>,
     /// The log id of the entry that set this membership.
     pub at: Option<LogId>,
-    /// Whether the membership entry is committed. If it is not, the group may revert to the previous membership.
+    /// Whether the membership entry is committed. If it is not, the group may revert to the
+    /// previous membership.
     pub is_committed: bool,
 }
 
@@ -137,22 +143,42 @@ impl Members {
     #[must_use]
     pub fn is_caught_up(&self, replica: ReplicaId, behind: u64) -> bool {
         let last = self.last.map_or(0, |last| last.0);
-        self.held.get(&replica).copied().flatten().is_some_and(|held| held.0 + behind >= last)
+        self.held
+            .get(&replica)
+            .copied()
+            .flatten()
+            .is_some_and(|held| held.0 + behind >= last)
     }
 }
 
-/// Returns whether the leader knows that at least `count` voters have synced all entries up to `index`.
+/// Returns whether the leader knows that at least `count` voters have synced all entries up to
+/// `index`.
 fn is_held_by(metrics: &Metrics, count: usize, index: RaftIndex) -> bool {
-    let Some(held) = &metrics.replication else { return false };
-    let holds =
-        |voter: &ReplicaId| held.get(voter).and_then(Option::as_ref).is_some_and(|last| last.index() >= index.0);
+    let Some(held) = &metrics.replication else {
+        return false;
+    };
+    let holds = |voter: &ReplicaId| {
+        held.get(voter)
+            .and_then(Option::as_ref)
+            .is_some_and(|last| last.index() >= index.0)
+    };
     metrics.membership_config.voter_ids().filter(holds).count() >= count
 }
 
-/// Returns whether the leader must renew openraft's lease before proposing. openraft rejects proposals once no majority has responded for the lease duration, and an idle group sends no requests that would renew the lease.
+/// Returns whether the leader must renew openraft's lease before proposing. openraft rejects
+/// proposals once no majority has responded for the lease duration, and an idle group sends no
+/// requests that would renew the lease.
 fn must_renew_lease(metrics: &Metrics) -> bool {
-    metrics.membership_config.membership().get_joint_config().iter().flatten().any(|voter| *voter != metrics.id)
-        && metrics.last_quorum_acked.is_none_or(|acked| acked.into_inner().elapsed() > RENEW_AFTER)
+    metrics
+        .membership_config
+        .membership()
+        .get_joint_config()
+        .iter()
+        .flatten()
+        .any(|voter| *voter != metrics.id)
+        && metrics
+            .last_quorum_acked
+            .is_none_or(|acked| acked.into_inner().elapsed() > RENEW_AFTER)
 }
 
 /// A running Raft group.
@@ -170,7 +196,9 @@ pub struct Group {
     seed: u64,
 }
 
-fn membership_change_error(error: &openraft::errors::RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {
+fn membership_change_error(
+    error: &openraft::errors::RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
+) -> ProposeError {
     use openraft::errors::RaftError;
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ProposeError::NotLeader,
@@ -180,7 +208,9 @@ fn membership_change_error(error: &openraft::errors::RaftError<TypeConfig, Clien
 }
 
 impl Group {
-    /// Starts a single-voter group with this replica as its leader. Bootstraps the group if its log is empty, and otherwise wins an election in a new term. Returns once the blank entry of that term is applied, at which point the state machine includes every acknowledged write.
+    /// Starts a single-voter group with this replica as its leader. Bootstraps the group if its log
+    /// is empty, and otherwise wins an election in a new term. Returns once the blank entry of that
+    /// term is applied, at which point the state machine includes every acknowledged write.
     ///
     /// # Errors
     /// Fails if the stored state cannot be used or the Raft core stops.
@@ -194,7 +224,8 @@ impl Group {
         Runtime::scope(seed, lead).await
     }
 
-    /// Starts the group. The replica starts as the leader if it is the only voter (see [`Group::lead`]), and as a follower otherwise.
+    /// Starts the group. The replica starts as the leader if it is the only voter (see
+    /// [`Group::lead`]), and as a follower otherwise.
     ///
     /// # Errors
     /// Fails if the stored state cannot be used or the Raft core stops.
@@ -223,17 +254,38 @@ impl Group {
     async fn start_seeded(config: GroupConfig) -> Result<Self, StartError> {
         let (id, flaws) = (config.log.id(), config.node.flaws());
         let replay_bytes = Arc::clone(&config.flusher.replay_bytes);
-        let flusher = LogFlusher::new(config.flusher, Arc::clone(&config.log), config.page_cache, flaws);
-        let store = LogStore::new(Arc::clone(&config.log), Arc::clone(&config.journal), Arc::clone(&flusher));
-        store.recover(config.me, &config.initial_voters, config.checkpoint.as_ref()).await?;
+        let flusher = LogFlusher::new(
+            config.flusher,
+            Arc::clone(&config.log),
+            config.page_cache,
+            flaws,
+        );
+        let store = LogStore::new(
+            Arc::clone(&config.log),
+            Arc::clone(&config.journal),
+            Arc::clone(&flusher),
+        );
+        store
+            .recover(
+                config.me,
+                &config.initial_voters,
+                config.checkpoint.as_ref(),
+            )
+            .await?;
 
-        let (founding, me, founders, checkpoint) =
-            (store.clone(), config.me, config.initial_voters, config.checkpoint.clone());
+        let (founding, me, founders, checkpoint) = (
+            store.clone(),
+            config.me,
+            config.initial_voters,
+            config.checkpoint.clone(),
+        );
         let found = move || {
             founding.bootstrap(me, &founders, checkpoint.as_ref())?;
             founding.voters(checkpoint.as_ref())
         };
-        let voters = on_disk(&config.log.disk(), Lane::Read, found).await.map_err(io::Error::other)??;
+        let voters = on_disk(&config.log.disk(), Lane::Read, found)
+            .await
+            .map_err(io::Error::other)??;
         let voted = store.stored_vote()?.map(|vote| Term(vote.leader_id.term));
 
         let log = config.log;
@@ -248,8 +300,12 @@ impl Group {
             flaws,
         })?;
 
-        let network =
-            GroupNetwork::new(Arc::clone(config.node.peers()), Arc::clone(&config.node) as _, id).with_log(&log);
+        let network = GroupNetwork::new(
+            Arc::clone(config.node.peers()),
+            Arc::clone(&config.node) as _,
+            id,
+        )
+        .with_log(&log);
         let (me, machine, order, seed) = (config.me, config.machine, config.order, config.seed);
         let parts = Arc::new(CoreParts {
             me,
@@ -262,14 +318,36 @@ impl Group {
         });
         let core = Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored)).await;
         let core = core.map_err(|error| StartError::Core(error.to_string()))?;
-        Ok(Self { id, me, core, parts, log, flusher, machine, voters, order, voted, seed })
+        Ok(Self {
+            id,
+            me,
+            core,
+            parts,
+            log,
+            flusher,
+            machine,
+            voters,
+            order,
+            voted,
+            seed,
+        })
     }
 
     /// Returns the handle through which peers reach this replica.
     #[must_use]
     pub fn member(&self) -> Arc<dyn ReplicaHandle> {
-        let (core, machine, log) = (Arc::clone(&self.core), Arc::clone(&self.machine), Arc::clone(&self.log));
-        Arc::new(GroupMember { me: self.me, core, machine, log, voted: self.voted })
+        let (core, machine, log) = (
+            Arc::clone(&self.core),
+            Arc::clone(&self.machine),
+            Arc::clone(&self.log),
+        );
+        Arc::new(GroupMember {
+            me: self.me,
+            core,
+            machine,
+            log,
+            voted: self.voted,
+        })
     }
 
     /// Returns whether the Raft core is running or hibernating, as opposed to stopped or failed.
@@ -284,15 +362,18 @@ impl Group {
         self.core.is_hibernating()
     }
 
-    /// Returns whether the Raft core was used since the last call. Requests within an open replication session do not count.
+    /// Returns whether the Raft core was used since the last call. Requests within an open
+    /// replication session do not count.
     #[must_use]
     pub fn take_used(&self) -> bool {
         self.core.take_used()
     }
 
-    /// Hibernates the Raft core, unless it has pending work or has been used since [`Group::take_used`]. Returns whether the core was hibernated.
+    /// Hibernates the Raft core, unless it has pending work or has been used since
+    /// [`Group::take_used`]. Returns whether the core was hibernated.
     ///
-    /// Do not cancel this future while the group is in use, and do not call this on a leader that was asked to [transfer leadership](Group::transfer).
+    /// Do not cancel this future while the group is in use, and do not call this on a leader that
+    /// was asked to [transfer leadership](Group::transfer).
     pub async fn hibernate(&self) -> bool {
         let rests = self.core.hibernate(&self.parts).await;
         if rests {
@@ -301,13 +382,19 @@ impl Group {
         rests
     }
 
-    /// Starts an election if a pre-vote succeeds. Use [`Group::term`] to check whether this replica won.
+    /// Starts an election if a pre-vote succeeds. Use [`Group::term`] to check whether this replica
+    /// won.
     pub async fn elect(&self) {
         // Fails only if the core has stopped.
-        drop(self.core.run(|raft| async move { raft.trigger().elect(true).await }).await);
+        drop(
+            self.core
+                .run(|raft| async move { raft.trigger().elect(true).await })
+                .await,
+        );
     }
 
-    /// Returns the voters at the time the group was started. There are two sets during joint consensus.
+    /// Returns the voters at the time the group was started. There are two sets during joint
+    /// consensus.
     #[must_use]
     pub fn voters(&self) -> &[BTreeSet<ReplicaId>] {
         &self.voters
@@ -319,21 +406,34 @@ impl Group {
         &self.order
     }
 
-    /// Transfers leadership to `to`, which takes over once it has caught up. This replica rejects proposals until a new leader is elected. Call [`Node::withdraw`] first, because the other brokers do not elect a leader while this broker claims the group.
+    /// Transfers leadership to `to`, which takes over once it has caught up. This replica rejects
+    /// proposals until a new leader is elected. Call [`Node::withdraw`] first, because the other
+    /// brokers do not elect a leader while this broker claims the group.
     pub async fn transfer(&self, to: ReplicaId) {
         if self.core.metrics(must_renew_lease) {
-            // A follower that was hibernating only takes over after a request has shown that it is caught up.
+            // A follower that was hibernating only takes over after a request has shown that it is
+            // caught up.
             self.heartbeat().await;
         }
-        drop(self.core.run(|raft| async move { raft.trigger().transfer_leader(to).await }).await);
+        drop(
+            self.core
+                .run(|raft| async move { raft.trigger().transfer_leader(to).await })
+                .await,
+        );
     }
 
-    /// Sends a Raft heartbeat so that the followers confirm this replica's leadership. The first write after an idle period needs this confirmation.
+    /// Sends a Raft heartbeat so that the followers confirm this replica's leadership. The first
+    /// write after an idle period needs this confirmation.
     pub async fn heartbeat(&self) {
-        drop(self.core.run(|raft| async move { raft.trigger().heartbeat().await }).await);
+        drop(
+            self.core
+                .run(|raft| async move { raft.trigger().heartbeat().await })
+                .await,
+        );
     }
 
-    /// Returns the leader that this replica last knew of, which may be itself. That leader may have failed since.
+    /// Returns the leader that this replica last knew of, which may be itself. That leader may have
+    /// failed since.
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaId> {
         self.core.metrics(|metrics| metrics.current_leader)
@@ -346,7 +446,9 @@ impl Group {
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ProposeError> {
         let raft = self.core_with_lease().await?;
         let added = Runtime::scope(self.seed, raft.add_learner(replica, (), false)).await;
-        added.map(drop).map_err(|error| membership_change_error(&error))
+        added
+            .map(drop)
+            .map_err(|error| membership_change_error(&error))
     }
 
     /// Removes learners from the group.
@@ -357,19 +459,32 @@ impl Group {
         let change = openraft::ChangeMembers::RemoveNodes(replicas);
         let raft = self.core_with_lease().await?;
         let removed = Runtime::scope(self.seed, raft.change_membership(change, false)).await;
-        removed.map(drop).map_err(|error| membership_change_error(&error))
+        removed
+            .map(drop)
+            .map_err(|error| membership_change_error(&error))
     }
 
-    /// Replaces the voters, provided that the current membership was set by the entry `at` ([`Members::at`]). This prevents a caller from acting on a stale membership. Former voters become learners.
+    /// Replaces the voters, provided that the current membership was set by the entry `at`
+    /// ([`Members::at`]). This prevents a caller from acting on a stale membership. Former voters
+    /// become learners.
     ///
     /// # Errors
-    /// Fails if this replica is not the leader, the membership has changed, or another membership change is in progress.
-    pub async fn change_voters(&self, voters: BTreeSet<ReplicaId>, at: Option<LogId>) -> Result<(), ProposeError> {
+    /// Fails if this replica is not the leader, the membership has changed, or another membership
+    /// change is in progress.
+    pub async fn change_voters(
+        &self,
+        voters: BTreeSet<ReplicaId>,
+        at: Option<LogId>,
+    ) -> Result<(), ProposeError> {
         let raft = self.core_with_lease().await?;
-        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: at.map(raft_log_id) };
+        let unchanged = Precondition::LastMembershipLogId {
+            last_membership_log_id: at.map(raft_log_id),
+        };
         let change = raft.change_membership_if(voters, true, [unchanged]);
         let changed_to = Runtime::scope(self.seed, change).await;
-        changed_to.map(drop).map_err(|error| membership_change_error(&error))
+        changed_to
+            .map(drop)
+            .map_err(|error| membership_change_error(&error))
     }
 
     /// Returns the group's members. Only the leader knows their replication progress.
@@ -396,24 +511,39 @@ impl Group {
     #[must_use]
     pub fn others(&self) -> Vec<ReplicaId> {
         self.core.metrics(|metrics| {
-            metrics.membership_config.nodes().map(|(id, ())| *id).filter(|id| *id != self.me).collect()
+            metrics
+                .membership_config
+                .nodes()
+                .map(|(id, ())| *id)
+                .filter(|id| *id != self.me)
+                .collect()
         })
     }
 
     async fn become_leader(&self) -> Result<(), StartError> {
         let core = |error: &dyn std::fmt::Display| StartError::Core(error.to_string());
         let raft = self.core.awake().await.map_err(|error| core(&error))?;
-        raft.trigger().elect(false).await.map_err(|error| core(&error))?;
-        let me = self.me;
-        raft.wait(None)
-            .metrics(|metrics| metrics.current_leader == Some(me) && metrics.state.is_leader(), "become the leader")
+        raft.trigger()
+            .elect(false)
             .await
             .map_err(|error| core(&error))?;
-        raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(|error| core(&error))?;
+        let me = self.me;
+        raft.wait(None)
+            .metrics(
+                |metrics| metrics.current_leader == Some(me) && metrics.state.is_leader(),
+                "become the leader",
+            )
+            .await
+            .map_err(|error| core(&error))?;
+        raft.ensure_linearizable(ReadPolicy::ReadIndex)
+            .await
+            .map_err(|error| core(&error))?;
         match self.term() {
             Some(term) if term > Term::MAX => Err(StartError::TermTooHigh(term)),
             Some(_) => Ok(()),
-            None => Err(StartError::Core("lost leadership of a single-voter group".to_owned())),
+            None => Err(StartError::Core(
+                "lost leadership of a single-voter group".to_owned(),
+            )),
         }
     }
 
@@ -447,16 +577,25 @@ impl Group {
         self.core.metrics(|metrics| led_term(metrics, self.me))
     }
 
-    /// Waits until at least `count` voters have synced all entries up to `index`. Returns `false` if this replica loses leadership first.
+    /// Waits until at least `count` voters have synced all entries up to `index`. Returns `false`
+    /// if this replica loses leadership first.
     pub async fn is_held_by(&self, count: usize, index: RaftIndex) -> bool {
-        if self.core.metrics(|metrics| is_held_by(metrics, count, index)) {
+        if self
+            .core
+            .metrics(|metrics| is_held_by(metrics, count, index))
+        {
             return true;
         }
-        let Ok(raft) = self.core.awake().await else { return false };
+        let Ok(raft) = self.core.awake().await else {
+            return false;
+        };
         let mut metrics = raft.metrics();
         loop {
             {
-                // No wakeup can be lost. The core publishes follower progress, membership and leadership as one value. This call marks that value as seen, and `changed` returns immediately if a newer value exists. A core that stops either reports that it is not the leader or drops the sender, and both wake this loop.
+                // No wakeup can be lost. The core publishes follower progress, membership and
+                // leadership as one value. This call marks that value as seen, and `changed`
+                // returns immediately if a newer value exists. A core that stops either reports
+                // that it is not the leader or drops the sender, and both wake this loop.
                 let now = metrics.borrow_and_update();
                 if is_held_by(&now, count, index) {
                     return true;
@@ -471,7 +610,8 @@ impl Group {
         }
     }
 
-    /// Proposes a command in `term`. A caller's proposals are appended in call order. `done` is called exactly once, either on the task that applied the entry or with an error.
+    /// Proposes a command in `term`. A caller's proposals are appended in call order. `done` is
+    /// called exactly once, either on the task that applied the entry or with an error.
     pub async fn propose(
         &self,
         term: Term,
@@ -479,36 +619,59 @@ impl Group {
         done: impl FnOnce(Result<Proposed, ProposeError>) + Send + 'static,
     ) {
         let promise = CompletionGuard(Some(done));
-        let responder = Callback::new(move |outcome: openraft::raft::ClientWriteResult<TypeConfig>| {
-            promise.complete(match outcome {
-                Ok(written) if written.data.is_blank => Err(ProposeError::NotLeader),
-                Ok(written) => Ok(Proposed { id: log_id(&written.log_id), applied: written.data }),
-                Err(ClientWriteError::ForwardToLeader(_)) => Err(ProposeError::NotLeader),
-                Err(_) => Err(ProposeError::Unknown),
-            });
-        });
+        let responder = Callback::new(
+            move |outcome: openraft::raft::ClientWriteResult<TypeConfig>| {
+                promise.complete(match outcome {
+                    Ok(written) if written.data.is_blank => Err(ProposeError::NotLeader),
+                    Ok(written) => Ok(Proposed {
+                        id: log_id(&written.log_id),
+                        applied: written.data,
+                    }),
+                    Err(ClientWriteError::ForwardToLeader(_)) => Err(ProposeError::NotLeader),
+                    Err(_) => Err(ProposeError::Unknown),
+                });
+            },
+        );
 
-        // If the core has stopped, the responder is dropped and its `Promise` reports the error to the caller.
-        let Ok(raft) = self.core_with_lease().await else { return };
+        // If the core has stopped, the responder is dropped and its `CompletionGuard` reports the
+        // error to the caller.
+        let Ok(raft) = self.core_with_lease().await else {
+            return;
+        };
         let leader = leader_id_std::LeaderId::new(term.0, self.me).to_committed();
-        drop(raft.write(command).with_leader(leader).responder(responder).await);
+        drop(
+            raft.write(command)
+                .with_leader(leader)
+                .responder(responder)
+                .await,
+        );
     }
 
-    /// Returns the core, after renewing the leader's lease with the followers if necessary. A failed renewal is ignored here and surfaces as an error on the next proposal.
+    /// Returns the core, after renewing the leader's lease with the followers if necessary. A
+    /// failed renewal is ignored here and surfaces as an error on the next proposal.
     async fn core_with_lease(&self) -> Result<Arc<Raft>, ProposeError> {
         let raft = self.core.awake().await.map_err(|_| ProposeError::Stopped)?;
         if self.core.metrics(must_renew_lease) {
-            drop(Runtime::scope(self.seed, Box::pin(raft.ensure_linearizable(ReadPolicy::ReadIndex))).await);
+            drop(
+                Runtime::scope(
+                    self.seed,
+                    Box::pin(raft.ensure_linearizable(ReadPolicy::ReadIndex)),
+                )
+                .await,
+            );
         }
         Ok(raft)
     }
 
-    /// Captures a checkpoint if anything was applied since the last one, and waits until it has been passed to the journal. The checkpoint is skipped if the state is larger than the log that a restart would replay.
+    /// Captures a checkpoint if anything was applied since the last one, and waits until it has
+    /// been passed to the journal. The checkpoint is skipped if the state is larger than the log
+    /// that a restart would replay.
     pub async fn checkpoint(&self) {
         self.core.checkpoint(&self.parts).await;
     }
 
-    /// Waits until the entries appended so far are durable on this broker. With page-cache durability, batches after the last command entry are not waited for.
+    /// Waits until the entries appended so far are durable on this broker. With page-cache
+    /// durability, batches after the last command entry are not waited for.
     ///
     /// # Errors
     /// Fails if the log is closed or has failed.
@@ -516,10 +679,12 @@ impl Group {
         self.parts.store.await_flushed().await
     }
 
-    /// Asks openraft to purge the log up to the log start offset, or up to the newest checkpoint for [`Snapshots::Latest`].
+    /// Asks openraft to purge the log up to the log start offset, or up to the newest checkpoint
+    /// for [`SnapshotSource::Latest`].
     pub async fn purge(&self) {
         let purge = |raft: Arc<Raft>| async move {
-            // A core purges automatically when it gets a newer snapshot, but not for the snapshot that it started with.
+            // A core purges automatically when it gets a newer snapshot, but not for the snapshot
+            // that it started with.
             let present = raft.metrics().borrow_watched().snapshot;
             if let Some(present) = present {
                 raft.trigger().purge_log(present.index()).await?;
@@ -529,7 +694,8 @@ impl Group {
         drop(self.core.run(purge).await);
     }
 
-    /// Stops the group's tasks. Appended entries stay in the log, and proposals that are not yet applied fail.
+    /// Stops the group's tasks. Appended entries stay in the log, and proposals that are not yet
+    /// applied fail.
     pub async fn stop(&self) {
         self.core.stop(&self.parts).await;
     }

@@ -1,6 +1,10 @@
-//! Implements openraft's log storage on top of the partition's log, so the Raft log and the Kafka log are the same files.
+//! Implements openraft's log storage on top of the partition's log, so the Raft log and the Kafka
+//! log are the same files.
 //!
-//! `append` returns after writing to the page cache, and the flusher invokes its callback once a sync covers the entries. The log checks that indexes are contiguous, which openraft does not do in release builds. `save_vote` returns once the vote and all earlier appends are durable. The committed index is written to the journal lazily.
+//! `append` returns after writing to the page cache, and the flusher invokes its callback once a
+//! sync covers the entries. The log checks that indexes are contiguous, which openraft does not do
+//! in release builds. `save_vote` returns once the vote and all earlier appends are durable. The
+//! committed index is written to the journal lazily.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -10,29 +14,31 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::Stream;
-use futures::stream;
-
+use futures::{Stream, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{LogId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
+use ottla_flush::blocking::on_disk;
+use ottla_flush::flusher;
+use ottla_flush::flusher::LogFlusher;
+use ottla_log::disk::Lane;
+use ottla_log::entry::{EntryBody, NewEntry, StoredEntry};
+use ottla_log::journal::Journal;
+use ottla_log::{Checkpoint, Log, LogError};
 use tokio::time::Instant;
 
-use super::applier::decode_stored_membership;
-use super::blocking::on_disk;
-use super::entries::{body_bytes, check_offset, entry, header, is_lost, new_entry, stored_entry, summary_entry};
-use super::flusher::{self, LogFlusher};
-use super::settings::ENTRIES_PER_REQUEST;
-use super::transport::read_budget;
-use super::types::{
-    RaftEntry, RaftLogId, RaftMembership, RaftVote, TypeConfig, decode_vote, encode_vote, log_id, raft_log_id,
+use crate::applier::decode_stored_membership;
+use crate::entries::{
+    body_bytes, check_offset, entry, header, is_lost, new_entry, stored_entry, summary_entry,
 };
-use super::unclean_recovery::{only_voter_membership, only_voter_vote};
-use crate::flaws::Flaw;
-use crate::ids::{LogId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
-use crate::log::disk::Lane;
-use crate::log::entry::{EntryBody, NewEntry, StoredEntry};
-use crate::log::journal::Journal;
-use crate::log::{Checkpoint, Log, LogError};
+use crate::settings::ENTRIES_PER_REQUEST;
+use crate::transport::read_budget;
+use crate::types::{
+    RaftEntry, RaftLogId, RaftMembership, RaftVote, TypeConfig, decode_vote, encode_vote, log_id,
+    raft_log_id,
+};
+use crate::unclean_recovery::{only_voter_membership, only_voter_vote};
 
 /// The maximum number of entries per read for the applier, which bounds memory use while applying.
 const SUMMARIES_PER_READ: usize = 1024;
@@ -62,20 +68,35 @@ impl LogStore {
     /// Creates the storage of the group `log.id()`.
     #[must_use]
     pub fn new(log: Arc<Log>, journal: Arc<Journal>, flusher: Arc<LogFlusher>) -> Self {
-        Self { id: log.id(), log, journal, flusher, said_unsent: Arc::default(), applied: None }
+        Self {
+            id: log.id(),
+            log,
+            journal,
+            flusher,
+            said_unsent: Arc::default(),
+            applied: None,
+        }
     }
 
     pub(super) fn id(&self) -> PartitionId {
         self.id
     }
 
-    /// Returns a copy of this store for a core that starts with all entries up to `applied` already applied.
+    /// Returns a copy of this store for a core that starts with all entries up to `applied` already
+    /// applied.
     pub(super) fn with_applied(&self, applied: Option<RaftIndex>) -> Self {
-        Self { applied, ..self.clone() }
+        Self {
+            applied,
+            ..self.clone()
+        }
     }
 
     pub(super) fn stored_vote(&self) -> io::Result<Option<RaftVote>> {
-        self.journal.group(self.id).vote.map(|vote| decode_vote(&vote)).transpose()
+        self.journal
+            .group(self.id)
+            .vote
+            .map(|vote| decode_vote(&vote))
+            .transpose()
     }
 
     /// Waits until no append is waiting for a sync.
@@ -83,16 +104,24 @@ impl LogStore {
         self.flusher.await_pending().await
     }
 
-    /// Writes an initial membership entry with `founders` as the voters, if the log needs one before Raft starts. `checkpoint` is the checkpoint that the log was recovered from.
+    /// Writes an initial membership entry with `founders` as the voters, if the log needs one
+    /// before Raft starts. `checkpoint` is the checkpoint that the log was recovered from.
     ///
     /// The entry is needed in two cases:
-    /// - The log is empty. All initial voters write the same first entry at the same position, as if a leader had replicated it. Any other replica waits for the leader.
-    /// - The log's only voter is an earlier incarnation of `me`, and `me` is the only initial voter. The controller has replaced that incarnation, and since there was no other voter, no replica can have a different entry at this position. A log whose voters are on other brokers is left unchanged.
+    /// - The log is empty. All initial voters write the same first entry at the same position, as
+    ///   if a leader had replicated it. Any other replica waits for the leader.
+    /// - The log's only voter is an earlier incarnation of `me`, and `me` is the only initial
+    ///   voter. The controller has replaced that incarnation, and since there was no other voter,
+    ///   no replica can have a different entry at this position. A log whose voters are on other
+    ///   brokers is left unchanged.
     ///
-    /// This does not wait for a sync. If a power loss drops the entry but the journal keeps the vote, the next start writes the entry again. No acknowledged data is lost in that case, because an entry is only acknowledged once all earlier entries are durable.
+    /// This does not wait for a sync. If a power loss drops the entry but the journal keeps the
+    /// vote, the next start writes the entry again. No acknowledged data is lost in that case,
+    /// because an entry is only acknowledged once all earlier entries are durable.
     ///
     /// # Errors
-    /// Fails on a log error, or if `me` is neither one of the log's voters nor the successor of its only voter.
+    /// Fails on a log error, or if `me` is neither one of the log's voters nor the successor of its
+    /// only voter.
     pub fn bootstrap(
         &self,
         me: ReplicaId,
@@ -103,26 +132,46 @@ impl LogStore {
             return Ok(());
         }
         let Some(last) = self.log.state().last else {
-            return self.write_membership(founders, LogId { term: Term(0), index: RaftIndex(0) });
+            return self.write_membership(
+                founders,
+                LogId {
+                    term: Term(0),
+                    index: RaftIndex(0),
+                },
+            );
         };
 
-        let Some(membership) = self.newest_membership(last, checkpoint)? else { return Ok(()) };
+        let Some(membership) = self.newest_membership(last, checkpoint)? else {
+            return Ok(());
+        };
         let voters: BTreeSet<ReplicaId> = membership.voter_ids().collect();
-        let is_replaced = |old: &ReplicaId| old.broker == me.broker && old.incarnation < me.incarnation;
-        // If all voters are on other brokers, those brokers have taken over the group and their leader will bring this replica up to date.
+        let is_replaced =
+            |old: &ReplicaId| old.broker == me.broker && old.incarnation < me.incarnation;
+        // If all voters are on other brokers, those brokers have taken over the group and their
+        // leader will bring this replica up to date.
         let is_others = voters.iter().all(|voter| voter.broker != me.broker);
         if voters.contains(&me) || founders.len() > 1 || is_others {
             Ok(())
         } else if voters.len() == 1 && voters.iter().all(is_replaced) {
-            self.write_membership(founders, LogId { term: last.term, index: last.index.next() })
+            self.write_membership(
+                founders,
+                LogId {
+                    term: last.term,
+                    index: last.index.next(),
+                },
+            )
         } else {
             Err(io::Error::other(format!(
-                "{me:?} is not a voter in the log and does not replace one; the voters are {voters:?}"
+                "{me:?} is not a voter in the log and does not replace one; the voters are \
+                 {voters:?}"
             )))
         }
     }
 
-    /// Makes `me` the group's only voter after an operator has declared the majority lost. In that state the controller lists `me` as the only initial voter, while the log still lists an earlier incarnation of `me` along with voters on other brokers. Must be called before [`LogStore::bootstrap`].
+    /// Makes `me` the group's only voter after an operator has declared the majority lost. In that
+    /// state the controller lists `me` as the only initial voter, while the log still lists an
+    /// earlier incarnation of `me` along with voters on other brokers. Must be called before
+    /// [`LogStore::bootstrap`].
     ///
     /// # Errors
     /// Fails on a log or journal error.
@@ -132,12 +181,23 @@ impl LogStore {
         founders: &BTreeSet<ReplicaId>,
         checkpoint: Option<&Checkpoint>,
     ) -> io::Result<()> {
-        let Some(last) = self.log.state().last.filter(|_| *founders == BTreeSet::from([me])) else { return Ok(()) };
-        let Some(membership) = self.read_membership(last, checkpoint).await? else { return Ok(()) };
-        let is_replaced = |old: &ReplicaId| old.broker == me.broker && old.incarnation < me.incarnation;
+        let Some(last) = self
+            .log
+            .state()
+            .last
+            .filter(|_| *founders == BTreeSet::from([me]))
+        else {
+            return Ok(());
+        };
+        let Some(membership) = self.read_membership(last, checkpoint).await? else {
+            return Ok(());
+        };
+        let is_replaced =
+            |old: &ReplicaId| old.broker == me.broker && old.incarnation < me.incarnation;
         let voters: BTreeSet<ReplicaId> = membership.voter_ids().collect();
         let others = voters.iter().any(|voter| voter.broker != me.broker);
-        // The earlier incarnation may also have been a learner, which can have more entries than any other surviving replica.
+        // The earlier incarnation may also have been a learner, which can have more entries than
+        // any other surviving replica.
         let was_there = membership.nodes().any(|(replica, ())| is_replaced(replica));
         if voters.contains(&me) || !others || !was_there {
             return Ok(());
@@ -146,30 +206,53 @@ impl LogStore {
         let (vote, term) = only_voter_vote(&self.journal, &self.log, me)?;
         tracing::error!(partition = %self.id, %me, %last, voters = ?voters, "a group has lost its majority and continues with this replica as its only voter");
         let (done, durable) = tokio::sync::oneshot::channel();
-        // Persist the vote first, because the log must not contain a term later than the replica's vote.
-        self.journal.put_vote(self.id, vote, Box::new(move |outcome| drop(done.send(outcome))));
-        durable.await.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
+        // Persist the vote first, because the log must not contain a term later than the replica's
+        // vote.
+        self.journal.put_vote(
+            self.id,
+            vote,
+            Box::new(move |outcome| drop(done.send(outcome))),
+        );
+        durable
+            .await
+            .unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
 
-        // As in `bootstrap`, do not wait for a sync. If this entry is lost, the next start writes it again.
-        let first = NewEntry { id: LogId { term, index: last.index.next() }, body: only_voter_membership(me)? };
-        self.run_blocking(Lane::Write, move |store| store.log.append(&[first]).map(drop).map_err(to_io)).await
+        // As in `bootstrap`, do not wait for a sync. If this entry is lost, the next start writes
+        // it again.
+        let first = NewEntry {
+            id: LogId {
+                term,
+                index: last.index.next(),
+            },
+            body: only_voter_membership(me)?,
+        };
+        self.run_blocking(Lane::Write, move |store| {
+            store.log.append(&[first]).map(drop).map_err(to_io)
+        })
+        .await
     }
 
     fn write_membership(&self, voters: &BTreeSet<ReplicaId>, id: LogId) -> io::Result<()> {
         let nodes: BTreeMap<ReplicaId, ()> = voters.iter().map(|voter| (*voter, ())).collect();
-        let membership = RaftMembership::new(vec![voters.clone()], nodes).map_err(io::Error::other)?;
+        let membership =
+            RaftMembership::new(vec![voters.clone()], nodes).map_err(io::Error::other)?;
         let founding = new_entry(entry(id, EntryPayload::Membership(membership)), Offset(0))?;
         self.log.append(&[founding]).map(drop).map_err(to_io)
     }
 
-    /// Returns the voters of the log's latest membership. There are two sets during joint consensus, and none if the log is empty.
+    /// Returns the voters of the log's latest membership. There are two sets during joint
+    /// consensus, and none if the log is empty.
     ///
     /// # Errors
     /// Fails if the log cannot be read.
     pub fn voters(&self, checkpoint: Option<&Checkpoint>) -> io::Result<Vec<BTreeSet<ReplicaId>>> {
-        let Some(last) = self.log.state().last else { return Ok(Vec::new()) };
+        let Some(last) = self.log.state().last else {
+            return Ok(Vec::new());
+        };
         let membership = self.newest_membership(last, checkpoint)?;
-        Ok(membership.map(|membership| membership.get_joint_config().clone()).unwrap_or_default())
+        Ok(membership
+            .map(|membership| membership.get_joint_config().clone())
+            .unwrap_or_default())
     }
 
     /// Calls [`LogStore::newest_membership`], on a disk thread if it has to read entries.
@@ -182,15 +265,28 @@ impl LogStore {
             return self.newest_membership(last, checkpoint);
         }
         let checkpoint = checkpoint.cloned();
-        self.run_blocking(Lane::Read, move |store| store.newest_membership(last, checkpoint.as_ref())).await
+        self.run_blocking(Lane::Read, move |store| {
+            store.newest_membership(last, checkpoint.as_ref())
+        })
+        .await
     }
 
-    /// Returns the membership in effect at the end of the log. Searches the entries after the checkpoint, and falls back to the checkpoint's membership.
-    fn newest_membership(&self, last: LogId, checkpoint: Option<&Checkpoint>) -> io::Result<Option<RaftMembership>> {
+    /// Returns the membership in effect at the end of the log. Searches the entries after the
+    /// checkpoint, and falls back to the checkpoint's membership.
+    fn newest_membership(
+        &self,
+        last: LogId,
+        checkpoint: Option<&Checkpoint>,
+    ) -> io::Result<Option<RaftMembership>> {
         let state = self.log.state();
         let purged = state.purged.map_or(RaftIndex(0), |id| id.index.next());
-        let start = checkpoint.map_or(purged, |checkpoint| checkpoint.id.index.next()).max(purged);
-        let (mut end, step) = (last.index.next().0, u64::try_from(SUMMARIES_PER_READ).expect("a constant fits"));
+        let start = checkpoint
+            .map_or(purged, |checkpoint| checkpoint.id.index.next())
+            .max(purged);
+        let (mut end, step) = (
+            last.index.next().0,
+            u64::try_from(SUMMARIES_PER_READ).expect("a constant fits"),
+        );
         while end > start.0 {
             let begin = start.0.max(end.saturating_sub(step));
             for entry in self.summaries(begin..end)?.into_iter().rev() {
@@ -201,7 +297,9 @@ impl LogStore {
             end = begin;
         }
 
-        let described = checkpoint.map(|checkpoint| decode_stored_membership(&checkpoint.membership)).transpose()?;
+        let described = checkpoint
+            .map(|checkpoint| decode_stored_membership(&checkpoint.membership))
+            .transpose()?;
         Ok(described.map(|stored| stored.membership().clone()))
     }
 
@@ -212,17 +310,25 @@ impl LogStore {
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let store = self.clone();
-        on_disk(&self.log.disk(), lane, move || work(&store)).await.map_err(io::Error::other)?
+        on_disk(&self.log.disk(), lane, move || work(&store))
+            .await
+            .map_err(io::Error::other)?
     }
 
-    /// Waits for a corrupt entry to be repaired, if this log supports online repair. Returning the read error immediately would stop the Raft core.
+    /// Waits for a corrupt entry to be repaired, if this log supports online repair. Returning the
+    /// read error immediately would stop the Raft core.
     async fn wait_for_repair(&self, index: RaftIndex) -> io::Result<()> {
         let until = Instant::now() + REPAIR_TIMEOUT;
         loop {
-            let read =
-                self.run_blocking(Lane::Read, move |store| Ok(store.log.summaries(index..index.next(), 1))).await?;
+            let read = self
+                .run_blocking(Lane::Read, move |store| {
+                    Ok(store.log.summaries(index..index.next(), 1))
+                })
+                .await?;
             match read {
-                Err(LogError::Damaged(_)) if self.log.repairs_corruption() && Instant::now() < until => {
+                Err(LogError::Damaged(_))
+                    if self.log.repairs_corruption() && Instant::now() < until =>
+                {
                     tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
                 }
                 read => return read.map(drop).map_err(to_io),
@@ -230,12 +336,20 @@ impl LogStore {
         }
     }
 
-    /// Reads entries from disk for a follower, subject to the read budget for the follower's broker (`transport::read_budget`). Waits for a corrupt range to be repaired, and returns no entries if it is not repaired in time.
-    async fn read_within_budget(&self, range: std::ops::Range<RaftIndex>) -> io::Result<Vec<StoredEntry>> {
+    /// Reads entries from disk for a follower, subject to the read budget for the follower's broker
+    /// (`transport::read_budget`). Waits for a corrupt range to be repaired, and returns no entries
+    /// if it is not repaired in time.
+    async fn read_within_budget(
+        &self,
+        range: std::ops::Range<RaftIndex>,
+    ) -> io::Result<Vec<StoredEntry>> {
         let until = Instant::now() + REPAIR_TIMEOUT;
         let mut max_bytes = read_budget::portion(STORED_BYTES_PER_READ);
         loop {
-            let committed = self.log.committed().map_or(0, |committed| committed.index.0);
+            let committed = self
+                .log
+                .committed()
+                .map_or(0, |committed| committed.index.0);
             let turn = read_budget::turn(max_bytes, committed.saturating_sub(range.start.0)).await;
             let (log, wanted) = (Arc::clone(&self.log), range.clone());
             let read = move || match log.size_at(wanted.start)? {
@@ -243,15 +357,21 @@ impl LogStore {
                 _ => log.read_entries(wanted, max_bytes).map(Ok),
             };
 
-            match on_disk(&self.log.disk(), Lane::Read, read).await.map_err(io::Error::other)? {
+            match on_disk(&self.log.disk(), Lane::Read, read)
+                .await
+                .map_err(io::Error::other)?
+            {
                 Ok(Ok(mut stored)) => {
                     let bytes = stored.iter().map(|entry| body_bytes(&entry.body)).sum();
                     turn.keep(bytes, stored.iter_mut().map(|entry| entry.body.bytes_mut()));
                     return Ok(stored);
                 }
-                // The first entry alone exceeds the limit, so retry with a budget of that entry's size.
+                // The first entry alone exceeds the limit, so retry with a budget of that entry's
+                // size.
                 Ok(Err(size)) => max_bytes = size,
-                Err(LogError::Damaged(_)) if self.log.repairs_corruption() && Instant::now() < until => {
+                Err(LogError::Damaged(_))
+                    if self.log.repairs_corruption() && Instant::now() < until =>
+                {
                     drop(turn);
                     tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
                 }
@@ -261,7 +381,9 @@ impl LogStore {
         }
     }
 
-    /// Logs once that a follower needs an entry that this replica cannot read, and delays the next attempt. The follower is stuck until a replica that has the entry becomes the leader, or until the start of the log moves past the entry.
+    /// Logs once that a follower needs an entry that this replica cannot read, and delays the next
+    /// attempt. The follower is stuck until a replica that has the entry becomes the leader, or
+    /// until the start of the log moves past the entry.
     async fn report_unreadable_entry(&self, index: u64) {
         if !self.said_unsent.swap(true, Ordering::Relaxed) {
             tracing::error!(
@@ -278,8 +400,14 @@ impl LogStore {
         let mut next = range.start;
         while next < range.end {
             let wanted = RaftIndex(next)..RaftIndex(range.end);
-            let part = self.log.summaries(wanted, SUMMARIES_PER_READ).map_err(to_io)?;
-            assert!(!part.is_empty(), "reading a non-empty range must return entries or an error");
+            let part = self
+                .log
+                .summaries(wanted, SUMMARIES_PER_READ)
+                .map_err(to_io)?;
+            assert!(
+                !part.is_empty(),
+                "reading a non-empty range must return entries or an error"
+            );
             next += u64::try_from(part.len()).expect("a count fits");
             for summary in part {
                 out.push(summary_entry(summary)?);
@@ -288,37 +416,59 @@ impl LogStore {
         Ok(out)
     }
 
-    /// Returns entry summaries from the cache if they are recent, and otherwise from disk, waiting for any corruption to be repaired.
-    async fn summaries_after_repair(&self, range: std::ops::Range<u64>) -> io::Result<Vec<RaftEntry>> {
-        if let Some(found) = self.log.cached_summaries(&(RaftIndex(range.start)..RaftIndex(range.end)), usize::MAX) {
+    /// Returns entry summaries from the cache if they are recent, and otherwise from disk, waiting
+    /// for any corruption to be repaired.
+    async fn summaries_after_repair(
+        &self,
+        range: std::ops::Range<u64>,
+    ) -> io::Result<Vec<RaftEntry>> {
+        if let Some(found) = self
+            .log
+            .cached_summaries(&(RaftIndex(range.start)..RaftIndex(range.end)), usize::MAX)
+        {
             return found.into_iter().map(summary_entry).collect();
         }
         let wanted = range.clone();
-        match self.run_blocking(Lane::Read, move |store| store.summaries(wanted)).await {
+        match self
+            .run_blocking(Lane::Read, move |store| store.summaries(wanted))
+            .await
+        {
             Err(_) if self.log.repairs_corruption() => {
                 self.wait_for_repair(RaftIndex(range.start)).await?;
-                self.run_blocking(Lane::Read, move |store| store.summaries(range)).await
+                self.run_blocking(Lane::Read, move |store| store.summaries(range))
+                    .await
             }
             read => read,
         }
     }
 
-    /// Returns the entries in `range` that exist. A log may start after index 0 even if nothing has been purged.
+    /// Returns the entries in `range` that exist. A log may start after index 0 even if nothing has
+    /// been purged.
     fn entries(&self, range: std::ops::Range<u64>) -> io::Result<Vec<RaftEntry>> {
-        match self.log.summaries(RaftIndex(range.start)..RaftIndex(range.end), 1) {
+        match self
+            .log
+            .summaries(RaftIndex(range.start)..RaftIndex(range.end), 1)
+        {
             Err(LogError::NoSuchEntries { has, .. }) => {
                 let there = range.start.max(has.start.0)..range.end.min(has.end.0);
-                if there.is_empty() { Ok(Vec::new()) } else { self.summaries(there) }
+                if there.is_empty() {
+                    Ok(Vec::new())
+                } else {
+                    self.summaries(there)
+                }
             }
             _ => self.summaries(range),
         }
     }
 
-    /// Returns the log id of the entry in `range`, if the range contains exactly one entry and that entry is applied.
+    /// Returns the log id of the entry in `range`, if the range contains exactly one entry and that
+    /// entry is applied.
     fn id_if_applied(&self, range: &std::ops::Range<u64>) -> Option<LogId> {
         let index = RaftIndex(range.start);
-        let ids =
-            self.log.last_ids(index..=index).filter(|_| Some(index) <= self.applied && range.end == range.start + 1)?;
+        let ids = self
+            .log
+            .last_ids(index..=index)
+            .filter(|_| Some(index) <= self.applied && range.end == range.start + 1)?;
         ids.first().copied()
     }
 
@@ -341,7 +491,8 @@ impl LogStore {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
-    /// Returns entries with headers only. openraft calls this at startup to find memberships and reapply entries, never for replication.
+    /// Returns entries with headers only. openraft calls this at startup to find memberships and
+    /// reapply entries, never for replication.
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -350,26 +501,38 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        // A starting core reads the first entry only for its id. Avoid the disk read, because that entry may be cold or corrupt.
+        // A starting core reads the first entry only for its id. Avoid the disk read, because that
+        // entry may be cold or corrupt.
         if let Some(id) = self.id_if_applied(&range) {
             return Ok(vec![entry(id, EntryPayload::Blank)]);
         }
-        self.run_blocking(Lane::Read, move |store| store.entries(range)).await
+        self.run_blocking(Lane::Read, move |store| store.entries(range))
+            .await
     }
 
     async fn read_vote(&mut self) -> Result<Option<RaftVote>, io::Error> {
         self.stored_vote()
     }
 
-    /// Looks up the ids in the epoch table, because openraft's default search reads an entry for each term.
-    async fn get_key_log_ids(&mut self, range: RangeInclusive<RaftLogId>) -> Result<Vec<RaftLogId>, io::Error> {
+    /// Looks up the ids in the epoch table, because openraft's default search reads an entry for
+    /// each term.
+    async fn get_key_log_ids(
+        &mut self,
+        range: RangeInclusive<RaftLogId>,
+    ) -> Result<Vec<RaftLogId>, io::Error> {
         let (first, last) = (range.start().index(), range.end().index());
         if let Some(ids) = self.log.last_ids(RaftIndex(first)..=RaftIndex(last)) {
             return Ok(ids.into_iter().map(raft_log_id).collect());
         }
         let mut ids: Vec<RaftLogId> = Vec::new();
-        for entry in self.run_blocking(Lane::Read, move |store| store.summaries(first..last + 1)).await? {
-            if ids.last().is_some_and(|id| id.committed_leader_id() == entry.log_id.committed_leader_id()) {
+        for entry in self
+            .run_blocking(Lane::Read, move |store| store.summaries(first..last + 1))
+            .await?
+        {
+            if ids
+                .last()
+                .is_some_and(|id| id.committed_leader_id() == entry.log_id.committed_leader_id())
+            {
                 ids.pop();
             }
             ids.push(entry.log_id);
@@ -377,10 +540,20 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(ids)
     }
 
-    /// Reads entries for a follower, from the cache or from disk within the read budget. If the first entry is lost or corrupt, returns no entries, and openraft sends a heartbeat instead. An error would stop this leader and then its successor.
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<RaftEntry>, io::Error> {
+    /// Reads entries for a follower, from the cache or from disk within the read budget. If the
+    /// first entry is lost or corrupt, returns no entries, and openraft sends a heartbeat instead.
+    /// An error would stop this leader and then its successor.
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<RaftEntry>, io::Error> {
         let range = RaftIndex(start)..RaftIndex(end.min(start + ENTRIES_PER_REQUEST));
-        let stored = match self.log.cached_entries(&range, STORED_BYTES_PER_READ).map_err(to_io)? {
+        let stored = match self
+            .log
+            .cached_entries(&range, STORED_BYTES_PER_READ)
+            .map_err(to_io)?
+        {
             Some(stored) => stored,
             None => self.read_within_budget(range).await?,
         };
@@ -392,8 +565,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(entries)
     }
 
-    /// Streams the headers of entries to apply. Reads them in chunks so that a long catch-up uses little memory.
-    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<RaftEntry, io::Error>> + OptionalSend
+    /// Streams the headers of entries to apply. Reads them in chunks so that a long catch-up uses
+    /// little memory.
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = Result<RaftEntry, io::Error>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
@@ -432,7 +609,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let state = self.log.state();
         let purged = state.purged.map(raft_log_id);
-        Ok(LogState { last_purged_log_id: purged, last_log_id: state.last.map(raft_log_id).or(purged) })
+        Ok(LogState {
+            last_purged_log_id: purged,
+            last_log_id: state.last.map(raft_log_id).or(purged),
+        })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -446,14 +626,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (done, durable) = tokio::sync::oneshot::channel();
         let done = Box::new(move |outcome| drop(done.send(outcome)));
         self.journal.put_vote(self.id, encode_vote(vote), done);
-        // openraft treats a saved vote as proof that all earlier appends are durable, and reports them as such to the leader. Wait for the log's sync too, which may take longer than the journal's.
+        // openraft treats a saved vote as proof that all earlier appends are durable, and reports
+        // them as such to the leader. Wait for the log's sync too, which may take longer than the
+        // journal's.
         let (voted, settled) = tokio::join!(durable, self.flusher.await_pending());
         voted.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
         settled
     }
 
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> Result<(), io::Error> {
-        // The core calls this on every commit, so only update memory. The log persists min(committed, flushed) along with its flushed marks.
+        // The core calls this on every commit, so only update memory. The log persists
+        // min(committed, flushed) along with its flushed marks.
         if let Some(committed) = committed {
             self.log.save_committed(log_id(&committed));
         }
@@ -461,12 +644,20 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> Result<Option<RaftLogId>, io::Error> {
-        // Clamp to the end of the recovered log, because openraft refuses to start if the committed entry is missing.
+        // Clamp to the end of the recovered log, because openraft refuses to start if the committed
+        // entry is missing.
         let committed = self.journal.group(self.id).committed;
-        Ok(committed.zip(self.log.state().last).map(|(committed, last)| committed.min_index(last)).map(raft_log_id))
+        Ok(committed
+            .zip(self.log.state().last)
+            .map(|(committed, last)| committed.min_index(last))
+            .map(raft_log_id))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: IOFlushed<TypeConfig>,
+    ) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -483,7 +674,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 if let EntryBody::Records(batch) = &entry.body {
                     let header = header(batch)?;
                     next_offset = next_offset.plus(i64::from(header.last_offset_delta) + 1);
-                    // A transaction would lose atomicity if a power loss dropped its records or its marker from one partition.
+                    // A transaction would lose atomicity if a power loss dropped its records or its
+                    // marker from one partition.
                     must_sync |= header.is_transactional();
                 }
                 must_sync |= matches!(entry.body, EntryBody::Raft { .. });
@@ -496,30 +688,42 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(());
         };
 
-        // Space is almost always reserved already. Creating a file or allocating more space can take as long as a sync, so that runs on a disk thread.
+        // Space is almost always reserved already. Creating a file or allocating more space can
+        // take as long as a sync, so that runs on a disk thread.
         match self.log.try_append(&entries) {
             Some(appended) => appended.map_err(to_io)?,
-            None => self.run_blocking(Lane::Write, move |store| store.log.append(&entries).map_err(to_io)).await?,
+            None => {
+                self.run_blocking(Lane::Write, move |store| {
+                    store.log.append(&entries).map_err(to_io)
+                })
+                .await?
+            }
         };
 
         let records = u64::try_from(next_offset.0 - first_offset.0).expect("offsets do not fall");
         let done = Box::new(move |outcome: io::Result<()>| match outcome {
-            // The log was closed after the core stopped. Do not pass this on, because openraft would report a storage failure.
+            // The log was closed after the core stopped. Do not pass this on, because openraft
+            // would report a storage failure.
             Err(error) if flusher::is_log_closed(&error) => {}
             outcome => callback.io_completed(outcome),
         });
-        self.flusher.appended(last, (records, bytes), must_sync, done);
+        self.flusher
+            .appended(last, (records, bytes), must_sync, done);
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<RaftLogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |last| last.index() + 1);
-        self.run_blocking(Lane::Write, move |store| store.log.truncate_from(RaftIndex(from)).map_err(to_io)).await
+        self.run_blocking(Lane::Write, move |store| {
+            store.log.truncate_from(RaftIndex(from)).map_err(to_io)
+        })
+        .await
     }
 
     async fn purge(&mut self, upto: RaftLogId) -> Result<(), io::Error> {
         self.log.purge(log_id(&upto)).map_err(to_io)?;
-        // The purge point is at or below the log start offset or the end of the compacted range, so clients never read the segments before it.
+        // The purge point is at or below the log start offset or the end of the compacted range, so
+        // clients never read the segments before it.
         self.log.delete_before(Offset(i64::MAX));
         Ok(())
     }

@@ -7,18 +7,18 @@ use futures::{FutureExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
+use ottla_base::ids::{BrokerId, RaftIndex, ReplicaId, Term};
+use ottla_log::{Checkpoint, Log, LogError};
+use ottla_net::BoxFuture;
 
-use super::applier::decode_stored_membership;
-use super::core::{Core, Metrics, Raft, Stopped};
-use super::reserve::{Purpose, reserve, reserve_for_coordinator};
-use super::settings::VOTE_TIMEOUT;
-use super::shared_machine::SharedMachine;
-use super::transport::ReplicaHandle;
-use super::transport::groups::{Answers, Behind, ReplicaState};
-use super::types::{AppendRequest, RaftVote, TypeConfig, raft_log_id};
-use crate::ids::{BrokerId, RaftIndex, ReplicaId, Term};
-use crate::log::{Checkpoint, Log, LogError};
-use crate::net::BoxFuture;
+use crate::applier::decode_stored_membership;
+use crate::core::{Core, Metrics, Raft, Stopped};
+use crate::reserve::{Purpose, reserve, reserve_for_coordinator};
+use crate::settings::VOTE_TIMEOUT;
+use crate::shared_machine::SharedMachine;
+use crate::transport::ReplicaHandle;
+use crate::transport::groups::{Answers, Behind, ReplicaState};
+use crate::types::{AppendRequest, RaftVote, TypeConfig, raft_log_id};
 
 /// A local replica and its Raft core.
 pub(super) struct GroupMember {
@@ -29,10 +29,23 @@ pub(super) struct GroupMember {
     pub(super) voted: Option<Term>,
 }
 
-/// Returns the other voters that are not known to have `index`, each with its last known index. Empty unless this replica is the leader.
-fn voters_without(metrics: &Metrics, index: Option<u64>) -> impl Iterator<Item = (ReplicaId, Option<u64>)> {
-    let held = metrics.replication.iter().flatten().map(|(replica, held)| (*replica, held.map(|id| id.index())));
-    let votes = |replica: ReplicaId| metrics.membership_config.voter_ids().any(|voter| voter == replica);
+/// Returns the other voters that are not known to have `index`, each with its last known index.
+/// Empty unless this replica is the leader.
+fn voters_without(
+    metrics: &Metrics,
+    index: Option<u64>,
+) -> impl Iterator<Item = (ReplicaId, Option<u64>)> {
+    let held = metrics
+        .replication
+        .iter()
+        .flatten()
+        .map(|(replica, held)| (*replica, held.map(|id| id.index())));
+    let votes = |replica: ReplicaId| {
+        metrics
+            .membership_config
+            .voter_ids()
+            .any(|voter| voter == replica)
+    };
     held.filter(move |(replica, held)| *held < index && *replica != metrics.id && votes(*replica))
 }
 
@@ -48,18 +61,26 @@ fn standing(metrics: &Metrics, me: ReplicaId) -> ReplicaState {
 }
 
 impl GroupMember {
-    /// Returns the current leader's vote if that leader's term is at most `over`, the term whose lease has expired. The leader may be this replica.
+    /// Returns the current leader's vote if that leader's term is at most `over`, the term whose
+    /// lease has expired. The leader may be this replica.
     fn expired_leader_vote(&self, over: Option<Term>) -> Option<RaftVote> {
         let vote = self.core.metrics(|metrics| metrics.vote);
         (vote.committed && over.is_some_and(|over| vote.leader_id.term <= over.0)).then_some(vote)
     }
 
     fn leads(&self) -> bool {
-        self.core.metrics(|metrics| metrics.running_state.is_ok() && metrics.state.is_leader())
+        self.core
+            .metrics(|metrics| metrics.running_state.is_ok() && metrics.state.is_leader())
     }
 
-    /// Revokes openraft's lease for a leader that the failure detector considers gone, by sending the core a synthetic leadership transfer from that leader. The core ignores the transfer if it already follows a different leader.
-    async fn revoke_leader_lease(&self, raft: &Raft, leader: Option<RaftVote>) -> Result<(), Stopped> {
+    /// Revokes openraft's lease for a leader that the failure detector considers gone, by sending
+    /// the core a synthetic leadership transfer from that leader. The core ignores the transfer if
+    /// it already follows a different leader.
+    async fn revoke_leader_lease(
+        &self,
+        raft: &Raft,
+        leader: Option<RaftVote>,
+    ) -> Result<(), Stopped> {
         match leader.filter(|vote| vote.leader_id.voted_for != self.me) {
             Some(vote) => {
                 let handed_over = TransferLeaderRequest::new(vote, vote.leader_id.voted_for, None);
@@ -92,11 +113,18 @@ impl ReplicaHandle for GroupMember {
 
     fn standing(&self) -> ReplicaState {
         let standing = self.core.metrics(|metrics| standing(metrics, self.me));
-        ReplicaState { alive: standing.alive && self.core.is_healthy(), ..standing }
+        ReplicaState {
+            alive: standing.alive && self.core.is_healthy(),
+            ..standing
+        }
     }
 
     fn has_applied(&self, index: RaftIndex) -> bool {
-        self.core.metrics(|metrics| metrics.last_applied.is_some_and(|applied| applied.index() >= index.0))
+        self.core.metrics(|metrics| {
+            metrics
+                .last_applied
+                .is_some_and(|applied| applied.index() >= index.0)
+        })
     }
 
     fn voted(&self) -> Option<Term> {
@@ -107,15 +135,25 @@ impl ReplicaHandle for GroupMember {
         self.core.metrics(|metrics| {
             let end = |last: Option<u64>| last.map_or(0, |last| last + 1);
             let lacking = |(replica, held): (ReplicaId, _)| {
-                (replica.broker, end(metrics.last_log_index).saturating_sub(end(held)))
+                (
+                    replica.broker,
+                    end(metrics.last_log_index).saturating_sub(end(held)),
+                )
             };
-            let voters = voters_without(metrics, mark.map(|mark| mark.0)).map(lacking).collect();
-            Behind { last: metrics.last_log_index.map(RaftIndex), voters }
+            let voters = voters_without(metrics, mark.map(|mark| mark.0))
+                .map(lacking)
+                .collect();
+            Behind {
+                last: metrics.last_log_index.map(RaftIndex),
+                voters,
+            }
         })
     }
 
     fn lacks(&self, broker: BrokerId) -> bool {
-        self.core.metrics(|metrics| voters_without(metrics, metrics.last_log_index).any(|(it, _)| it.broker == broker))
+        self.core.metrics(|metrics| {
+            voters_without(metrics, metrics.last_log_index).any(|(it, _)| it.broker == broker)
+        })
     }
 
     fn heartbeat(&self) -> BoxFuture<'_, ()> {
@@ -133,8 +171,13 @@ impl ReplicaHandle for GroupMember {
             self.revoke_leader_lease(&raft, leader).await?;
             let before = raft.metrics().borrow_watched().vote;
             raft.trigger().elect(true).await?;
-            // A pre-vote does not show in the metrics, so the core would look idle. Hold the core so that it cannot hibernate before the responses arrive.
-            drop(raft.wait(Some(VOTE_TIMEOUT)).metrics(|now| now.vote != before, "the pre-vote has finished").await);
+            // A pre-vote does not show in the metrics, so the core would look idle. Hold the core
+            // so that it cannot hibernate before the responses arrive.
+            drop(
+                raft.wait(Some(VOTE_TIMEOUT))
+                    .metrics(|now| now.vote != before, "the pre-vote has finished")
+                    .await,
+            );
             Ok(())
         });
         // Fails only if the core has stopped.
@@ -144,7 +187,9 @@ impl ReplicaHandle for GroupMember {
     fn reserve(&self, bytes: u64, what: Purpose) -> BoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
             match reserve(&self.log, bytes, what).await {
-                Err(LogError::Full) if self.machine.reads_records() => reserve_for_coordinator(&self.log, bytes).await,
+                Err(LogError::Full) if self.machine.reads_records() => {
+                    reserve_for_coordinator(&self.log, bytes).await
+                }
                 reserved => reserved,
             }
         })
@@ -152,9 +197,13 @@ impl ReplicaHandle for GroupMember {
 
     fn append(&self, requests: BoxStream<'static, AppendRequest>) -> BoxFuture<'_, Answers> {
         let core = Arc::clone(&self.core);
-        // Wake the core lazily, when the first response is awaited, so that the caller can keep serving other groups' sessions.
+        // Wake the core lazily, when the first response is awaited, so that the caller can keep
+        // serving other groups' sessions.
         let answers = async move {
-            match core.run(|raft| async move { Ok((raft.stream_append(requests).boxed(), raft)) }).await {
+            match core
+                .run(|raft| async move { Ok((raft.stream_append(requests).boxed(), raft)) })
+                .await
+            {
                 // Hold a reference to keep the core awake for the whole session.
                 Ok((answers, raft)) => answers
                     .inspect(move |_| {
@@ -165,7 +214,10 @@ impl ReplicaHandle for GroupMember {
             }
         };
         Box::pin(std::future::ready(
-            answers.flatten_stream().map(|answer| answer.map_err(|error| error.to_string())).boxed(),
+            answers
+                .flatten_stream()
+                .map(|answer| answer.map_err(|error| error.to_string()))
+                .boxed(),
         ))
     }
 
@@ -176,12 +228,15 @@ impl ReplicaHandle for GroupMember {
         over: Option<Term>,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, String>> {
         let leader = self.expired_leader_vote(over);
-        // `give_up` cannot revoke the lease on a replica that still considers itself the leader, so handle that case here.
+        // `revoke_leader_lease` cannot revoke the lease on a replica that still considers itself
+        // the leader, so handle that case here.
         if let Some(vote) = leader.filter(|_| self.leads()) {
             if pre {
-                // Compute the response that openraft would give without the lease. A pre-vote is not binding, because the real vote is requested afterward.
+                // Compute the response that openraft would give without the lease. A pre-vote is
+                // not binding, because the real vote is requested afterward.
                 let last = self.log.state().last.map(raft_log_id);
-                let would = request.last_log_id >= last && request.vote.leader_id.term > vote.leader_id.term;
+                let would = request.last_log_id >= last
+                    && request.vote.leader_id.term > vote.leader_id.term;
                 return Box::pin(std::future::ready(Ok(VoteResponse::new(vote, last, would))));
             }
             // Make the core treat the request as a leadership transfer to the candidate.
@@ -189,30 +244,52 @@ impl ReplicaHandle for GroupMember {
         }
         self.on_core(move |raft| async move {
             self.revoke_leader_lease(&raft, leader).await?;
-            let answer = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
+            let answer = if pre {
+                raft.pre_vote(request).await
+            } else {
+                raft.vote(request).await
+            };
             answer.map_err(|error| error.into_fatal().unwrap_or(Stopped::Stopped))
         })
     }
 
-    fn transfer(&self, request: TransferLeaderRequest<TypeConfig>) -> BoxFuture<'_, Result<(), String>> {
+    fn transfer(
+        &self,
+        request: TransferLeaderRequest<TypeConfig>,
+    ) -> BoxFuture<'_, Result<(), String>> {
         self.on_core(|raft| async move { raft.handle_transfer_leader(request).await.map(drop) })
     }
 
-    fn install(&self, vote: RaftVote, snapshot: Checkpoint) -> BoxFuture<'_, Result<RaftVote, String>> {
+    fn install(
+        &self,
+        vote: RaftVote,
+        snapshot: Checkpoint,
+    ) -> BoxFuture<'_, Result<RaftVote, String>> {
         Box::pin(async move {
             // openraft does not check this.
             if snapshot.id.term.0 > vote.leader_id.term {
-                return Err(format!("the snapshot at {} has a later term than its leader's term {}", snapshot.id, vote.leader_id.term));
+                return Err(format!(
+                    "the snapshot at {} has a later term than its leader's term {}",
+                    snapshot.id, vote.leader_id.term
+                ));
             }
 
-            // Validate the snapshot first, because a failed restore would stop the Raft core. If the snapshot is rejected here, the leader retries.
+            // Validate the snapshot first, because a failed restore would stop the Raft core. If
+            // the snapshot is rejected here, the leader retries.
             let readable = Arc::clone(&self.machine).restore(&snapshot.machine);
-            readable.map(drop).map_err(|error| format!("invalid snapshot at {}: {error}", snapshot.id))?;
+            readable
+                .map(drop)
+                .map_err(|error| format!("invalid snapshot at {}: {error}", snapshot.id))?;
 
-            let last_membership = decode_stored_membership(&snapshot.membership).map_err(|error| error.to_string())?;
-            let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(raft_log_id(snapshot.id)), last_membership };
+            let last_membership = decode_stored_membership(&snapshot.membership)
+                .map_err(|error| error.to_string())?;
+            let meta = SnapshotMetaOf::<TypeConfig> {
+                last_log_id: Some(raft_log_id(snapshot.id)),
+                last_membership,
+            };
             let snapshot = SnapshotOf::<TypeConfig, Checkpoint> { meta, snapshot };
-            let installed = self.on_core(|raft| async move { raft.install_full_snapshot(vote, snapshot).await });
+            let installed = self
+                .on_core(|raft| async move { raft.install_full_snapshot(vote, snapshot).await });
             installed.await.map(|response| response.vote)
         })
     }

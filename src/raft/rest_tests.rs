@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use super::cluster_kit::{Cluster, ID};
-use super::group::ProposeError;
-use crate::ids::{Offset, Term};
-use crate::log::directory;
-use crate::log::disk::Disk;
+use ottla_base::ids::{Offset, Term};
+use ottla_log::directory;
+use ottla_log::disk::Disk;
+
+use crate::cluster_kit::{Cluster, ID};
+use crate::group::ProposeError;
 
 /// Sleeps for longer than openraft's lease.
 async fn idle() {
@@ -15,7 +16,10 @@ async fn idle() {
 
 async fn produce(cluster: &Cluster, broker: i32, term: Term, records: std::ops::Range<i64>) {
     for offset in records {
-        let proposed = cluster.propose(broker, term, "a record").await.expect("the broker is the leader");
+        let proposed = cluster
+            .propose(broker, term, "a record")
+            .await
+            .expect("the broker is the leader");
         assert_eq!(proposed.applied.base_offset, Offset(offset));
     }
 }
@@ -41,7 +45,10 @@ async fn try_hibernate(cluster: &Cluster, broker: i32) -> bool {
 /// Hibernates all replicas, starting with the leader.
 async fn hibernate_all(cluster: &Cluster) {
     for broker in cluster.nodes.keys() {
-        assert!(try_hibernate(cluster, *broker).await, "broker {broker} should hibernate");
+        assert!(
+            try_hibernate(cluster, *broker).await,
+            "broker {broker} should hibernate"
+        );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -51,24 +58,45 @@ async fn a_leader_wakes_on_a_cold_log_in_its_term_and_neither_reads_nor_appends(
     // In the case with followers, write more entries than fit in one AppendEntries request.
     for (brokers, records) in [(1, 100), (3, 1100)] {
         let (cluster, term) = cluster_with_records(brokers, 0).await;
-        let proposed = futures::future::join_all((0..records).map(|_| cluster.propose(1, term, "a record"))).await;
+        let proposed =
+            futures::future::join_all((0..records).map(|_| cluster.propose(1, term, "a record")))
+                .await;
         assert!(proposed.iter().all(Result::is_ok));
         idle().await;
         hibernate_all(&cluster).await;
         let (leader, disk, dir) = (cluster.group(1), &cluster.nodes[&1].disk, directory(ID));
         for file in disk.list(&dir).expect("the disk works") {
-            disk.set_cold(&format!("{dir}/{}", file.name)).expect("the file was just listed");
+            disk.set_cold(&format!("{dir}/{}", file.name))
+                .expect("the file was just listed");
         }
-        let read = || cluster.nodes.values().map(|node| node.disk.counters().bytes_read).collect::<Vec<_>>();
+        let read = || {
+            cluster
+                .nodes
+                .values()
+                .map(|node| node.disk.counters().bytes_read)
+                .collect::<Vec<_>>()
+        };
         let before = (read(), leader.log().state(), leader.members(), disk.ops());
         idle().await;
-        assert!(cluster.nodes.keys().all(|broker| cluster.group(*broker).is_hibernating()));
-        assert_eq!(cluster.serving(), [(1, term)], "a hibernating leader should serve reads");
+        assert!(
+            cluster
+                .nodes
+                .keys()
+                .all(|broker| cluster.group(*broker).is_hibernating())
+        );
+        assert_eq!(
+            cluster.serving(),
+            [(1, term)],
+            "a hibernating leader should serve reads"
+        );
 
         leader.heartbeat().await;
         assert!(!leader.is_hibernating());
         idle().await;
-        assert_eq!((read(), leader.log().state(), leader.members(), disk.ops()), before);
+        assert_eq!(
+            (read(), leader.log().state(), leader.members(), disk.ops()),
+            before
+        );
 
         hibernate_all(&cluster).await;
         produce(&cluster, 1, term, records..records + 1).await;
@@ -76,7 +104,10 @@ async fn a_leader_wakes_on_a_cold_log_in_its_term_and_neither_reads_nor_appends(
         assert_eq!((read(), cluster.serving()), (before.0, vec![(1, term)]));
         for broker in 1..=brokers {
             let last = cluster.group(broker).log().state().last;
-            assert_eq!(last.map(|id| id.index), before.1.last.map(|id| id.index.next()));
+            assert_eq!(
+                last.map(|id| id.index),
+                before.1.last.map(|id| id.index.next())
+            );
         }
     }
 }
@@ -88,14 +119,21 @@ async fn a_restarted_leader_that_rests_and_wakes_does_not_lead() {
         cluster.kill(broker).await;
     }
     cluster.boot(1).await;
-    // Broker 1's stored vote still names it as the leader. Unregister the replica so that no election is started for it.
+    // Broker 1's stored vote still names it as the leader. Unregister the replica so that no
+    // election is started for it.
     cluster.unregister_replica(1);
     let (group, before) = (cluster.group(1), cluster.entries(1));
     for _ in 0..2 {
         idle().await;
         assert!(try_hibernate(&cluster, 1).await);
-        assert_eq!((group.term(), group.member().standing().elected), (None, false));
-        assert_eq!(cluster.propose(1, term, "in the old term").await, Err(ProposeError::NotLeader));
+        assert_eq!(
+            (group.term(), group.member().standing().elected),
+            (None, false)
+        );
+        assert_eq!(
+            cluster.propose(1, term, "in the old term").await,
+            Err(ProposeError::NotLeader)
+        );
         assert_eq!((group.term(), group.is_hibernating()), (None, false));
     }
     assert_eq!(cluster.entries(1), before);
@@ -108,16 +146,23 @@ async fn a_group_that_is_stopped_at_rest_stays_stopped() {
     let (group, before) = (cluster.group(1), cluster.entries(1));
     group.stop().await;
     group.elect().await;
-    assert_eq!(cluster.propose(1, term, "too late").await, Err(ProposeError::Stopped));
+    assert_eq!(
+        cluster.propose(1, term, "too late").await,
+        Err(ProposeError::Stopped)
+    );
     assert!(!try_hibernate(&cluster, 1).await);
-    assert_eq!((group.is_alive(), group.is_hibernating(), group.term()), (false, false, None));
+    assert_eq!(
+        (group.is_alive(), group.is_hibernating(), group.term()),
+        (false, false, None)
+    );
     assert_eq!(cluster.entries(1), before);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_write_that_comes_while_the_core_shuts_down_wakes_it() {
     let (cluster, term) = cluster_with_records(1, 1).await;
-    let (rested, ()) = futures::future::join(try_hibernate(&cluster, 1), produce(&cluster, 1, term, 1..2)).await;
+    let (rested, ()) =
+        futures::future::join(try_hibernate(&cluster, 1), produce(&cluster, 1, term, 1..2)).await;
     assert!(rested && !cluster.group(1).is_hibernating());
 }
 
@@ -128,7 +173,10 @@ async fn a_group_with_a_follower_that_is_behind_stays_awake() {
     produce(&cluster, 1, term, 1..2).await;
     idle().await;
     assert!(!try_hibernate(&cluster, 1).await);
-    assert!(!try_hibernate(&cluster, 2).await, "a follower with an open replication session should stay awake");
+    assert!(
+        !try_hibernate(&cluster, 2).await,
+        "a follower with an open replication session should stay awake"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,20 +185,35 @@ async fn resting_followers_replace_a_leader_that_is_cut_off_and_it_commits_nothi
     hibernate_all(&cluster).await;
     cluster.cut(1, 2);
     cluster.cut(1, 3);
-    cluster.until("a new leader is elected", |cluster| cluster.leader().is_some_and(|(_, term)| term > old)).await;
+    cluster
+        .until("a new leader is elected", |cluster| {
+            cluster.leader().is_some_and(|(_, term)| term > old)
+        })
+        .await;
     let (leader, term) = cluster.elected().await;
     produce(&cluster, leader, term, 3..5).await;
-    assert_eq!(cluster.propose(1, old, "in the old term").await, Err(ProposeError::NotLeader));
+    assert_eq!(
+        cluster.propose(1, old, "in the old term").await,
+        Err(ProposeError::NotLeader)
+    );
     assert_eq!(cluster.serving(), [(leader, term)]);
     cluster.heal();
-    cluster.until("the old leader has caught up", |cluster| cluster.entries(1) == cluster.entries(leader)).await;
+    cluster
+        .until("the old leader has caught up", |cluster| {
+            cluster.entries(1) == cluster.entries(leader)
+        })
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_does_not_rest_while_answers_to_its_pre_vote_may_come() {
     let (cluster, _) = cluster_with_records(3, 1).await;
     hibernate_all(&cluster).await;
-    let member = cluster.node(2).groups().here(ID).expect("the replica is open");
+    let member = cluster
+        .node(2)
+        .groups()
+        .here(ID)
+        .expect("the replica is open");
     let stood = tokio::spawn(async move { member.elect(None).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!try_hibernate(&cluster, 2).await);

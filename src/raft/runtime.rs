@@ -1,4 +1,5 @@
-//! The async runtime that openraft runs on: tokio with custom channels and per-group panic tracking.
+//! The async runtime that openraft runs on: tokio with custom channels and per-group panic
+//! tracking.
 
 mod mpsc;
 mod watch;
@@ -10,15 +11,15 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
-
-use crate::sync::end_broker_on_panic;
+use ottla_base::sync::end_broker_on_panic;
 
 tokio::task_local! {
     /// The health of the Raft group that the current task belongs to.
     static HEALTH: Arc<Health>;
 }
 
-/// Records whether any task of a Raft group has panicked. The core does not always notice a panic, and the metrics of a panicked core still show it as running.
+/// Records whether any task of a Raft group has panicked. The core does not always notice a panic,
+/// and the metrics of a panicked core still show it as running.
 #[derive(Debug, Default)]
 pub struct Health(AtomicBool);
 
@@ -34,7 +35,8 @@ impl Health {
         HEALTH.scope(self, work).await
     }
 
-    /// Like [`Health::watch`], but also records a panic in `work` itself. Use this to wrap a whole task.
+    /// Like [`Health::watch`], but also records a panic in `work` itself. Use this to wrap a whole
+    /// task.
     pub async fn guard<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
         let _breaks = PanicGuard(Arc::clone(&self));
         self.watch(work).await
@@ -62,7 +64,8 @@ impl AsyncRuntime for OrderedRuntime {
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> =
+        <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = mpsc::BoxedMpsc;
     type Watch = watch::OrderedWatch;
@@ -74,11 +77,14 @@ impl AsyncRuntime for OrderedRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        // Box the future, because each enclosing async block would reserve space for another copy of it and a Raft core's future is large.
+        // Box the future, because each enclosing async block would reserve space for another copy
+        // of it and a Raft core's future is large.
         let future = Box::pin(future);
         let health = HEALTH.try_with(Arc::clone).ok();
         TokioRuntime::spawn(async move {
-            let Some(health) = health else { return end_broker_on_panic("a Raft core", future).await };
+            let Some(health) = health else {
+                return end_broker_on_panic("a Raft core", future).await;
+            };
             health.guard(future).await
         })
     }
@@ -91,11 +97,17 @@ impl AsyncRuntime for OrderedRuntime {
         TokioRuntime::sleep_until(deadline)
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(
+        duration: Duration,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         TokioRuntime::timeout(duration, future)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
+        deadline: Self::Instant,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         TokioRuntime::timeout_at(deadline, future)
     }
 
@@ -149,7 +161,11 @@ mod tests {
         assert_eq!(Arc::clone(&health).watch(works).await, 7);
         assert!(health.is_healthy());
         // Panic in a nested task, such as a task that replicates to a follower.
-        let within = async { OrderedRuntime::spawn(async move { fails().await }).await.unwrap() };
+        let within = async {
+            OrderedRuntime::spawn(async move { fails().await })
+                .await
+                .unwrap()
+        };
         assert!(Arc::clone(&health).watch(within).await.is_err());
         assert!(!health.is_healthy());
     }

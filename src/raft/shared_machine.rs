@@ -1,53 +1,58 @@
 //! A type-erased, lock-protected state machine.
 //!
-//! [`Group`](super::Group) and openraft's core only use this trait, so they are compiled once instead of once per state machine type.
+//! [`Group`](crate::Group) and openraft's core only use this trait, so they are compiled once
+//! instead of once per state machine type.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::Offset;
+use ottla_base::sync::Mutex;
+use ottla_state::transaction_state::TransactionOffsets;
+use ottla_state::{CommittedEntry, MachineError, StateMachine};
 
-use crate::ids::Offset;
-use crate::machine::transaction_state::TransactionOffsets;
-use crate::machine::{CommittedEntry, StateMachine, MachineError};
-use crate::sync::Mutex;
-
-/// A state decoded from a snapshot. Calling the closure replaces the state machine's current state with it.
+/// A state decoded from a snapshot. Calling the closure replaces the state machine's current state
+/// with it.
 pub type RestoredState = Box<dyn FnOnce() + Send>;
 
-/// A [`Machine`] that a group shares with the code that reads its state.
+/// A [`StateMachine`] that a group shares with the code that reads its state.
 pub trait SharedMachine: Send + Sync + 'static {
-    /// Locks the state machine and calls [`Machine::apply`].
+    /// Locks the state machine and calls [`StateMachine::apply`].
     ///
     /// # Errors
-    /// Returns the errors of [`Machine::apply`].
+    /// Returns the errors of [`StateMachine::apply`].
     fn apply(&self, entry: CommittedEntry<'_>) -> Result<(), MachineError>;
 
-    /// Like [`SharedMachine::apply`], but converts a panic into [`MachineError::Bug`] and leaves the lock usable.
+    /// Like [`SharedMachine::apply`], but converts a panic into [`MachineError::Bug`] and leaves
+    /// the lock usable.
     ///
     /// # Errors
-    /// Returns the errors of [`Machine::apply`], or [`MachineError::Bug`] on a panic.
+    /// Returns the errors of [`StateMachine::apply`], or [`MachineError::Bug`] on a panic.
     fn apply_or_catch(&self, entry: CommittedEntry<'_>) -> Result<(), MachineError>;
 
-    /// Returns whether the state machine needs whole batches rather than only headers. See [`Machine::reads_records`].
+    /// Returns whether the state machine needs whole batches rather than only headers. See
+    /// [`StateMachine::reads_records`].
     fn reads_records(&self) -> bool;
 
-    /// Returns the log start offset. See [`Machine::log_start`].
+    /// Returns the log start offset. See [`StateMachine::log_start`].
     fn log_start(&self) -> Offset;
 
-    /// Returns [`Machine::log_start`] and [`Machine::transaction_marks`], read under a single lock acquisition.
+    /// Returns [`StateMachine::log_start`] and [`StateMachine::transaction_marks`], read under a
+    /// single lock acquisition.
     fn marks(&self) -> (Offset, TransactionOffsets);
 
-    /// Returns the estimated size of a snapshot. See [`Machine::snapshot_size_hint`].
+    /// Returns the estimated size of a snapshot. See [`StateMachine::snapshot_size_hint`].
     fn snapshot_size_hint(&self) -> u64;
 
-    /// Returns a snapshot of the state machine and the log start offset at the time of the snapshot.
+    /// Returns a snapshot of the state machine and the log start offset at the time of the
+    /// snapshot.
     fn snapshot(&self) -> (Bytes, Offset);
 
     /// Decodes a snapshot. The state machine is unchanged until the returned closure is called.
     ///
     /// # Errors
-    /// Returns the errors of [`Machine::restore`].
+    /// Returns the errors of [`StateMachine::restore`].
     fn restore(self: Arc<Self>, snapshot: &[u8]) -> Result<RestoredState, MachineError>;
 }
 

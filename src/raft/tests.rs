@@ -1,4 +1,5 @@
-//! Runs openraft's storage test suite against the log store, and tests a single-voter group across restarts.
+//! Runs openraft's storage test suite against the log store, and tests a single-voter group across
+//! restarts.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,42 +12,43 @@ use openraft::storage::{EntryResponder, IOFlushed, LogState, RaftLogStorage, Raf
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader, RaftSnapshotBuilder, StorageError};
-
-use super::applier::{AppliedState, Observer, SnapshotSource};
-use super::flusher::{Flusher, LogFlusher};
-use super::group::{Group, GroupConfig, ProposeError, Proposed};
-use super::log_store::LogStore;
-use super::node::Node;
-use super::reserve::{Purpose, reserve};
-use super::transport::Peers;
-use super::types::{
-    Applied, Command, RaftEntry, RaftLogId, RaftStoredMembership, RaftVote, TypeConfig, log_id, raft_log_id,
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::{
+    BrokerId, Incarnation, LogId, Offset, PartitionId, PartitionIndex, RaftIndex, ReplicaId, Term,
+    TopicId,
 };
-use crate::flaws::Flaws;
-use crate::ids::{
-    BrokerId, Incarnation, LogId, Offset, PartitionId, PartitionIndex, RaftIndex, ReplicaId, Term, TopicId,
+use ottla_base::sync::{Mutex, order};
+use ottla_flush::flusher::{Flusher, LogFlusher};
+use ottla_log::disk::Disk;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::journal::Journal;
+use ottla_log::{Checkpoint, Log, LogConfig, LogRecoveryReport, PreviousShutdown};
+use ottla_metrics::Metrics;
+use ottla_net::TokioNetwork;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};
+use ottla_state::partition::PartitionState;
+use ottla_state::{CommittedEntry, MachineError, Payload, StateMachine};
+
+use crate::applier::{AppliedState, Observer, SnapshotSource};
+use crate::group::{Group, GroupConfig, ProposeError, Proposed};
+use crate::log_store::LogStore;
+use crate::node::Node;
+use crate::reserve::{Purpose, reserve};
+use crate::transport::Peers;
+use crate::types::{
+    Applied, Command, RaftEntry, RaftLogId, RaftStoredMembership, RaftVote, TypeConfig, log_id,
+    raft_log_id,
 };
-use crate::log::disk::Disk;
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::journal::Journal;
-use crate::log::{Checkpoint, Log, LogConfig, PreviousShutdown, LogRecoveryReport};
-use crate::machine::partition::PartitionState;
-use crate::machine::{CommittedEntry, StateMachine, MachineError, Payload};
-use crate::metrics::Metrics;
-use crate::net::TokioNetwork;
-use crate::protocol::compression::Compression;
-use crate::protocol::record::{BatchBuilder, NewRecord, Producer};
-use crate::sync::{Mutex, order};
 
-/// openraft's test suite creates node ids from integers.
-impl From<u64> for ReplicaId {
-    fn from(number: u64) -> Self {
-        Self { broker: BrokerId(1), incarnation: Incarnation(number) }
-    }
-}
-
-const ID: PartitionId = PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(0) };
-const ME: ReplicaId = ReplicaId { broker: BrokerId(1), incarnation: Incarnation(1) };
+const ID: PartitionId = PartitionId {
+    topic: TopicId([7; 16]),
+    partition: PartitionIndex(0),
+};
+const ME: ReplicaId = ReplicaId {
+    broker: BrokerId(1),
+    incarnation: Incarnation(1),
+};
 
 #[derive(Default)]
 struct RecordingObserver(Mutex<Option<AppliedState>>);
@@ -66,16 +68,34 @@ struct Parts {
 
 fn open(disk: &MemDisk, config: LogConfig) -> Parts {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let journal = Journal::open(Arc::clone(&disk)).or_else(|_| Journal::create(Arc::clone(&disk))).unwrap();
-    let (log, recovered) =
-        Log::open(Arc::clone(&disk), Arc::clone(&journal), ID, config, PreviousShutdown { clean: false }).unwrap();
-    let flusher = Flusher::new(disk, Arc::new(Metrics::new(&[], &[])), Arc::new(|fatal| panic!("{fatal:?}")));
-    Parts { log: Arc::new(log), journal, flusher, recovered }
+    let journal = Journal::open(Arc::clone(&disk))
+        .or_else(|_| Journal::create(Arc::clone(&disk)))
+        .unwrap();
+    let (log, recovered) = Log::open(
+        Arc::clone(&disk),
+        Arc::clone(&journal),
+        ID,
+        config,
+        PreviousShutdown { clean: false },
+    )
+    .unwrap();
+    let flusher = Flusher::new(
+        disk,
+        Arc::new(Metrics::new(&[], &[])),
+        Arc::new(|fatal| panic!("{fatal:?}")),
+    );
+    Parts {
+        log: Arc::new(log),
+        journal,
+        flusher,
+        recovered,
+    }
 }
 
 struct Builder;
 
-/// A state machine that accepts any entry. The suite tests the log store and applies entries that are not in the log, which the real applier rejects.
+/// A state machine that accepts any entry. The suite tests the log store and applies entries that
+/// are not in the log, which the real applier rejects.
 #[derive(Default)]
 struct AnyMachine {
     last: Option<RaftLogId>,
@@ -97,7 +117,9 @@ impl RaftStateMachine<TypeConfig> for AnyMachine {
     type SnapshotData = u64;
     type SnapshotBuilder = AnySnapshot;
 
-    async fn applied_state(&mut self) -> Result<(Option<RaftLogId>, RaftStoredMembership), io::Error> {
+    async fn applied_state(
+        &mut self,
+    ) -> Result<(Option<RaftLogId>, RaftStoredMembership), io::Error> {
         Ok((self.last, self.membership.clone()))
     }
 
@@ -119,25 +141,39 @@ impl RaftStateMachine<TypeConfig> for AnyMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> AnySnapshot {
-        let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: self.last, last_membership: self.membership.clone() };
+        let meta = SnapshotMetaOf::<TypeConfig> {
+            last_log_id: self.last,
+            last_membership: self.membership.clone(),
+        };
         let snapshot = SnapshotOf::<TypeConfig, u64> { meta, snapshot: 0 };
         self.snapshot = Some(snapshot.clone());
         AnySnapshot(snapshot)
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<TypeConfig>, snapshot: u64) -> Result<(), io::Error> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMetaOf<TypeConfig>,
+        snapshot: u64,
+    ) -> Result<(), io::Error> {
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.snapshot = Some(SnapshotOf::<TypeConfig, u64> { meta: meta.clone(), snapshot });
+        self.snapshot = Some(SnapshotOf::<TypeConfig, u64> {
+            meta: meta.clone(),
+            snapshot,
+        });
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, u64>>, io::Error> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<SnapshotOf<TypeConfig, u64>>, io::Error> {
         Ok(self.snapshot.clone())
     }
 }
 
-/// Wraps the log store to write the checkpoint that installing a snapshot would have written. The suite purges beyond the end of the log, which the log only allows if it has a checkpoint at that exact position.
+/// Wraps the log store to write the checkpoint that installing a snapshot would have written. The
+/// suite purges beyond the end of the log, which the log only allows if it has a checkpoint at that
+/// exact position.
 struct SuiteStore {
     store: LogStore,
     log: Arc<Log>,
@@ -167,7 +203,11 @@ impl RaftLogStorage<TypeConfig> for SuiteStore {
         self.store.read_committed().await
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: IOFlushed<TypeConfig>,
+    ) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -181,7 +221,12 @@ impl RaftLogStorage<TypeConfig> for SuiteStore {
 
     async fn purge(&mut self, upto: RaftLogId) -> Result<(), io::Error> {
         let id = log_id(&upto);
-        if self.log.state().last.is_none_or(|last| last.index < id.index) {
+        if self
+            .log
+            .state()
+            .last
+            .is_none_or(|last| last.index < id.index)
+        {
             let checkpoint = Checkpoint {
                 id,
                 membership: Bytes::new(),
@@ -201,16 +246,25 @@ impl RaftLogStorage<TypeConfig> for SuiteStore {
 impl StoreBuilder<TypeConfig, SuiteStore, AnyMachine, ()> for Builder {
     async fn build(&self) -> Result<((), SuiteStore, AnyMachine), StorageError<TypeConfig>> {
         let parts = open(&MemDisk::inline(), LogConfig::default());
-        let flusher = LogFlusher::new(Arc::clone(&parts.flusher), Arc::clone(&parts.log), false, Flaws::NONE);
+        let flusher = LogFlusher::new(
+            Arc::clone(&parts.flusher),
+            Arc::clone(&parts.log),
+            false,
+            Flaws::NONE,
+        );
         let store = LogStore::new(Arc::clone(&parts.log), Arc::clone(&parts.journal), flusher);
-        let store = SuiteStore { store, log: parts.log, journal: parts.journal };
+        let store = SuiteStore {
+            store,
+            log: parts.log,
+            journal: parts.journal,
+        };
         Ok(((), store, AnyMachine::default()))
     }
 }
 
 #[tokio::test]
 async fn the_log_store_passes_openrafts_own_suite() {
-    let suite = super::types::Runtime::scope(7, Suite::test_all(Builder));
+    let suite = crate::types::Runtime::scope(7, Suite::test_all(Builder));
     suite.await.unwrap();
 }
 
@@ -226,7 +280,13 @@ async fn start_group(disk: &MemDisk) -> RunningGroup {
 }
 
 async fn start_group_with(disk: &MemDisk, fresh: fn() -> PartitionState) -> RunningGroup {
-    let parts = open(disk, LogConfig { segment_bytes: 2048, ..LogConfig::default() });
+    let parts = open(
+        disk,
+        LogConfig {
+            segment_bytes: 2048,
+            ..LogConfig::default()
+        },
+    );
     let machine = match &parts.recovered.checkpoint {
         Some(checkpoint) => PartitionState::restore(&checkpoint.machine).unwrap(),
         None => fresh(),
@@ -238,7 +298,12 @@ async fn start_group_with(disk: &MemDisk, fresh: fn() -> PartitionState) -> Runn
         me: ME,
         initial_voters: BTreeSet::from([ME]),
         order: Vec::new(),
-        node: Node::new(ME.broker, Peers::new(Arc::new(TokioNetwork), "test"), 1, Flaws::NONE),
+        node: Node::new(
+            ME.broker,
+            Peers::new(Arc::new(TokioNetwork), "test"),
+            1,
+            Flaws::NONE,
+        ),
         log: parts.log,
         journal: parts.journal,
         flusher: parts.flusher,
@@ -251,7 +316,12 @@ async fn start_group_with(disk: &MemDisk, fresh: fn() -> PartitionState) -> Runn
     })
     .await
     .unwrap();
-    RunningGroup { group, machine, seen, journal }
+    RunningGroup {
+        group,
+        machine,
+        seen,
+        journal,
+    }
 }
 
 /// Bootstraps a single-voter group, or resumes it if it already exists.
@@ -266,13 +336,26 @@ fn batch(text: &str) -> Command {
 fn keyed(key: Option<&str>, text: &str) -> Command {
     let mut builder = BatchBuilder::new(Compression::None);
     let key = key.map(str::as_bytes);
-    builder.push(&NewRecord { timestamp: 1, key, value: Some(text.as_bytes()), headers: &[] });
+    builder.push(&NewRecord {
+        timestamp: 1,
+        key,
+        value: Some(text.as_bytes()),
+        headers: &[],
+    });
     Command::Records(builder.build())
 }
 
-async fn propose(life: &RunningGroup, term: Term, command: Command) -> Result<Proposed, ProposeError> {
+async fn propose(
+    life: &RunningGroup,
+    term: Term,
+    command: Command,
+) -> Result<Proposed, ProposeError> {
     let (tell, outcome) = tokio::sync::oneshot::channel();
-    life.group.propose(term, command, move |result| assert!(tell.send(result).is_ok())).await;
+    life.group
+        .propose(term, command, move |result| {
+            assert!(tell.send(result).is_ok())
+        })
+        .await;
     outcome.await.unwrap()
 }
 
@@ -286,9 +369,15 @@ async fn a_group_of_one_keeps_what_it_acknowledged_through_kills_and_power_cuts(
         let term = life.group.term().unwrap();
         assert!(term > last_term, "each restart should start a new term");
         last_term = term;
-        assert_eq!(life.seen.0.lock().unwrap().next_offset, Offset(next), "round {round}");
+        assert_eq!(
+            life.seen.0.lock().unwrap().next_offset,
+            Offset(next),
+            "round {round}"
+        );
         for n in 0..7 {
-            let proposed = propose(&life, term, batch(&"x".repeat(200 + n))).await.unwrap();
+            let proposed = propose(&life, term, batch(&"x".repeat(200 + n)))
+                .await
+                .unwrap();
             assert_eq!(proposed.applied.base_offset, Offset(next));
             next += 1;
         }
@@ -310,13 +399,28 @@ async fn a_group_whose_first_entries_were_lost_while_its_vote_was_kept_is_founde
     let disk = MemDisk::inline();
     {
         let parts = open(&disk, LogConfig::default());
-        let leader = openraft::impls::leader_id_std::LeaderId { term: 1, voted_for: ME };
-        let vote = super::types::encode_vote(&RaftVote { leader_id: leader, committed: true });
-        parts.journal.put_vote(ID, vote, Box::new(|outcome| outcome.unwrap()));
+        let leader = openraft::impls::leader_id_std::LeaderId {
+            term: 1,
+            voted_for: ME,
+        };
+        let vote = crate::types::encode_vote(&RaftVote {
+            leader_id: leader,
+            committed: true,
+        });
+        parts
+            .journal
+            .put_vote(ID, vote, Box::new(|outcome| outcome.unwrap()));
     }
     let life = start_group(&disk.after_power_cut()).await;
     assert_eq!(life.group.term(), Some(Term(2)));
-    assert_eq!(propose(&life, Term(2), batch("a")).await.unwrap().applied.base_offset, Offset(0));
+    assert_eq!(
+        propose(&life, Term(2), batch("a"))
+            .await
+            .unwrap()
+            .applied
+            .base_offset,
+        Offset(0)
+    );
 }
 
 #[tokio::test]
@@ -324,8 +428,18 @@ async fn a_proposal_in_a_term_that_is_over_is_refused() {
     let disk = MemDisk::inline();
     let life = start_group(&disk).await;
     let term = life.group.term().unwrap();
-    assert_eq!(propose(&life, term.next(), batch("a")).await.unwrap_err(), ProposeError::NotLeader);
-    assert_eq!(propose(&life, term, batch("b")).await.unwrap().applied.base_offset, Offset(0));
+    assert_eq!(
+        propose(&life, term.next(), batch("a")).await.unwrap_err(),
+        ProposeError::NotLeader
+    );
+    assert_eq!(
+        propose(&life, term, batch("b"))
+            .await
+            .unwrap()
+            .applied
+            .base_offset,
+        Offset(0)
+    );
 }
 
 #[tokio::test]
@@ -333,12 +447,15 @@ async fn a_stopped_group_answers_what_it_is_asked() {
     let life = start_group(&MemDisk::inline()).await;
     let term = life.group.term().unwrap();
     life.group.stop().await;
-    assert_eq!(propose(&life, term, batch("a")).await.unwrap_err(), ProposeError::Stopped);
+    assert_eq!(
+        propose(&life, term, batch("a")).await.unwrap_err(),
+        ProposeError::Stopped
+    );
 }
 
 #[tokio::test]
 async fn moving_log_start_lets_the_log_be_purged() {
-    use crate::machine::partition::Command as PartitionCommand;
+    use ottla_state::partition::Command as PartitionCommand;
     let disk = MemDisk::inline();
     let life = start_group(&disk).await;
     let term = life.group.term().unwrap();
@@ -356,9 +473,17 @@ async fn moving_log_start_lets_the_log_be_purged() {
             break;
         }
     }
-    let purged = life.group.log().state().purged.expect("the log has been purged");
+    let purged = life
+        .group
+        .log()
+        .state()
+        .purged
+        .expect("the log has been purged");
     let first = life.group.log().local_log_start_offset();
-    assert!(first > Offset(0) && first <= Offset(30), "the log starts at {first} and is purged up to {purged}");
+    assert!(
+        first > Offset(0) && first <= Offset(30),
+        "the log starts at {first} and is purged up to {purged}"
+    );
     let disk = disk.crash_process();
     let again = start_group(&disk).await;
     assert_eq!(again.machine.lock().log_start(), Offset(30));
@@ -366,19 +491,30 @@ async fn moving_log_start_lets_the_log_be_purged() {
 
 #[tokio::test]
 async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_again() {
-    use crate::machine::partition::Command as PartitionCommand;
+    use ottla_state::partition::Command as PartitionCommand;
     const KEYS: usize = 30;
     let mut disk = MemDisk::inline();
     let (mut snapshots, mut log_bytes, mut number) = (0, 0, 0);
     for round in 0..6 {
         let life = start_group_with(&disk, PartitionState::coordinator).await;
         let term = life.group.term().unwrap();
-        let described = || life.journal.group(ID).checkpoint().map(|checkpoint| checkpoint.id);
+        let described = || {
+            life.journal
+                .group(ID)
+                .checkpoint()
+                .map(|checkpoint| checkpoint.id)
+        };
         let mut last = described();
         for _ in 0..40 {
             let value = format!("{number:0>300}");
             log_bytes += u64::try_from(value.len()).unwrap();
-            propose(&life, term, keyed(Some(&format!("key {}", number % KEYS)), &value)).await.unwrap();
+            propose(
+                &life,
+                term,
+                keyed(Some(&format!("key {}", number % KEYS)), &value),
+            )
+            .await
+            .unwrap();
             number += 1;
             snapshots += u64::from(std::mem::replace(&mut last, described()) != last);
             if number % 10 == 0 {
@@ -392,17 +528,30 @@ async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_
         life.group.purge().await;
         // The purge is asynchronous, but the core performs it before it handles later proposals.
         for _ in 0..5 {
-            propose(&life, term, keyed(Some("key"), "behind")).await.unwrap();
+            propose(&life, term, keyed(Some("key"), "behind"))
+                .await
+                .unwrap();
         }
         let values = life.machine.lock().values().unwrap().clone();
         assert!((round == 0 || values.bytes() > 4 * 2048) && values.get(b"key 7").is_some());
-        disk = if round % 2 == 0 { disk.crash_process() } else { disk.after_power_cut() };
+        disk = if round % 2 == 0 {
+            disk.crash_process()
+        } else {
+            disk.after_power_cut()
+        };
         let again = start_group_with(&disk, PartitionState::coordinator).await;
-        assert_eq!(again.machine.lock().values(), Some(&values), "round {round}");
+        assert_eq!(
+            again.machine.lock().values(),
+            Some(&values),
+            "round {round}"
+        );
         disk = disk.crash_process();
     }
     let life = start_group_with(&disk, PartitionState::coordinator).await;
-    let (state, kept) = (life.machine.lock().snapshot_size_hint(), life.group.log().segments());
+    let (state, kept) = (
+        life.machine.lock().snapshot_size_hint(),
+        life.group.log().segments(),
+    );
     assert!(
         snapshots >= 2 && snapshots <= 2 * log_bytes / state + 6,
         "{snapshots} snapshots for {log_bytes} bytes of log and {state} bytes of state"
@@ -414,22 +563,47 @@ async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_
 #[test]
 fn a_log_is_taken_over_by_a_later_incarnation_of_its_only_voter_and_by_no_other_replica() {
     let disk = MemDisk::inline();
-    let parts = open(&disk, LogConfig { segment_bytes: 1 << 20, ..LogConfig::default() });
-    let flusher = LogFlusher::new(Arc::clone(&parts.flusher), Arc::clone(&parts.log), false, Flaws::NONE);
+    let parts = open(
+        &disk,
+        LogConfig {
+            segment_bytes: 1 << 20,
+            ..LogConfig::default()
+        },
+    );
+    let flusher = LogFlusher::new(
+        Arc::clone(&parts.flusher),
+        Arc::clone(&parts.log),
+        false,
+        Flaws::NONE,
+    );
     let store = LogStore::new(Arc::clone(&parts.log), Arc::clone(&parts.journal), flusher);
-    let replica = |broker, incarnation| ReplicaId { broker: BrokerId(broker), incarnation: Incarnation(incarnation) };
+    let replica = |broker, incarnation| ReplicaId {
+        broker: BrokerId(broker),
+        incarnation: Incarnation(incarnation),
+    };
     let last = || parts.log.state().last.map(|last| last.index.0);
     bootstrap_single_voter(&store, replica(1, 5)).unwrap();
     bootstrap_single_voter(&store, replica(1, 5)).unwrap();
-    assert_eq!(last(), Some(0), "the initial membership should be written only once");
+    assert_eq!(
+        last(),
+        Some(0),
+        "the initial membership should be written only once"
+    );
     let refused = bootstrap_single_voter(&store, replica(1, 4)).unwrap_err();
     assert!(refused.to_string().contains("is not a voter"), "{refused}");
     bootstrap_single_voter(&store, replica(2, 9)).unwrap();
-    assert_eq!(last(), Some(0), "a replica on another broker should wait for the leader");
+    assert_eq!(
+        last(),
+        Some(0),
+        "a replica on another broker should wait for the leader"
+    );
     bootstrap_single_voter(&store, replica(1, 6)).unwrap();
     bootstrap_single_voter(&store, replica(1, 6)).unwrap();
     assert_eq!(last(), Some(1));
-    assert!(bootstrap_single_voter(&store, replica(1, 5)).is_err(), "a replaced incarnation should be rejected");
+    assert!(
+        bootstrap_single_voter(&store, replica(1, 5)).is_err(),
+        "a replaced incarnation should be rejected"
+    );
 }
 
 #[tokio::test]
@@ -446,17 +620,38 @@ async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
     life.group.log().mark_flushed();
     life.journal.sync(Box::new(|outcome| outcome.unwrap()));
     let disk = disk.crash_process();
-    let dir = crate::log::directory(ID);
-    let name = disk.list(&dir).unwrap().into_iter().rfind(|entry| entry.name.ends_with(".log")).unwrap().name;
+    let dir = ottla_log::directory(ID);
+    let name = disk
+        .list(&dir)
+        .unwrap()
+        .into_iter()
+        .rfind(|entry| entry.name.ends_with(".log"))
+        .unwrap()
+        .name;
     disk.flip_bit(&format!("{dir}/{name}"), 500, 2).unwrap();
     let group = Journal::inspect(&disk).unwrap().remove(&ID).unwrap();
-    let examined = crate::log::repair::examine(&disk, &group, ID).unwrap();
-    let lost = examined.first_hole_after_checkpoint().expect("the corrupt entry is after the checkpoint").damage.clone();
+    let examined = ottla_log::repair::examine(&disk, &group, ID).unwrap();
+    let lost = examined
+        .first_hole_after_checkpoint()
+        .expect("the corrupt entry is after the checkpoint")
+        .damage
+        .clone();
     examined.apply(&disk).unwrap();
     let life = start_group(&disk).await;
-    assert_eq!(life.seen.0.lock().unwrap().next_offset, Offset(next), "{lost}");
+    assert_eq!(
+        life.seen.0.lock().unwrap().next_offset,
+        Offset(next),
+        "{lost}"
+    );
     let term = life.group.term().unwrap();
-    assert_eq!(propose(&life, term, batch("on")).await.unwrap().applied.base_offset, Offset(next));
+    assert_eq!(
+        propose(&life, term, batch("on"))
+            .await
+            .unwrap()
+            .applied
+            .base_offset,
+        Offset(next)
+    );
 }
 
 /// A state machine that panics when it applies a command.
@@ -464,11 +659,14 @@ async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
 struct PanickingMachine(u64);
 
 impl StateMachine for PanickingMachine {
-    type Lock = crate::sync::order::Partition;
+    type Lock = ottla_base::sync::order::Partition;
 
     fn apply(&mut self, entry: CommittedEntry<'_>) -> Result<(), MachineError> {
         self.0 += 1;
-        assert!(!matches!(entry.payload, Payload::Command(_)), "a planted bug");
+        assert!(
+            !matches!(entry.payload, Payload::Command(_)),
+            "a planted bug"
+        );
         Ok(())
     }
 
@@ -483,13 +681,24 @@ impl StateMachine for PanickingMachine {
 
 #[tokio::test]
 async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
-    let parts = open(&MemDisk::inline(), LogConfig { segment_bytes: 2048, ..LogConfig::default() });
+    let parts = open(
+        &MemDisk::inline(),
+        LogConfig {
+            segment_bytes: 2048,
+            ..LogConfig::default()
+        },
+    );
     let machine = Arc::new(Mutex::new(PanickingMachine::default()));
     let group = Group::lead(GroupConfig {
         me: ME,
         initial_voters: BTreeSet::from([ME]),
         order: Vec::new(),
-        node: Node::new(ME.broker, Peers::new(Arc::new(TokioNetwork), "test"), 1, Flaws::NONE),
+        node: Node::new(
+            ME.broker,
+            Peers::new(Arc::new(TokioNetwork), "test"),
+            1,
+            Flaws::NONE,
+        ),
         log: parts.log,
         journal: parts.journal,
         flusher: parts.flusher,
@@ -505,7 +714,11 @@ async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
     let (tell, outcome) = tokio::sync::oneshot::channel();
     let term = group.term().unwrap();
     group
-        .propose(term, Command::Machine(Bytes::from_static(b"x")), move |result| assert!(tell.send(result).is_ok()))
+        .propose(
+            term,
+            Command::Machine(Bytes::from_static(b"x")),
+            move |result| assert!(tell.send(result).is_ok()),
+        )
         .await;
     assert!(outcome.await.unwrap().is_err());
     while group.member().standing().alive {
@@ -516,27 +729,49 @@ async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
 
 #[tokio::test(start_paused = true)]
 async fn a_page_cache_log_is_synced_when_its_topic_says_at_the_latest() {
-    use crate::ids::{LogId, RaftIndex};
-    use crate::log::entry::{EntryBody, NewEntry};
+    use ottla_base::ids::{LogId, RaftIndex};
+    use ottla_log::entry::{EntryBody, NewEntry};
     use tokio::time::{Duration, sleep};
     let mut one = BatchBuilder::new(Compression::None);
     one.push(&NewRecord::default());
     let one = one.build();
     let parts = open(&MemDisk::inline(), LogConfig::default());
-    let flusher = LogFlusher::new(Arc::clone(&parts.flusher), Arc::clone(&parts.log), true, Flaws::NONE);
+    let flusher = LogFlusher::new(
+        Arc::clone(&parts.flusher),
+        Arc::clone(&parts.log),
+        true,
+        Flaws::NONE,
+    );
     flusher.set_intervals(3, 5000);
-    let id = |index| LogId { term: Term(1), index: RaftIndex(index) };
+    let id = |index| LogId {
+        term: Term(1),
+        index: RaftIndex(index),
+    };
     let is_synced_with = |index| {
-        parts.log.append(&[NewEntry { id: id(index), body: EntryBody::Records(one.clone()) }]).unwrap();
-        flusher.appended(RaftIndex(index), (1, 100), false, Box::new(|outcome| outcome.unwrap()));
+        parts
+            .log
+            .append(&[NewEntry {
+                id: id(index),
+                body: EntryBody::Records(one.clone()),
+            }])
+            .unwrap();
+        flusher.appended(
+            RaftIndex(index),
+            (1, 100),
+            false,
+            Box::new(|outcome| outcome.unwrap()),
+        );
         parts.log.state().flushed == Some(id(index))
     };
-    assert_eq!([0, 1, 2, 3].map(is_synced_with), [false, false, true, false], "the third record waits for a sync");
+    assert_eq!(
+        [0, 1, 2, 3].map(is_synced_with),
+        [false, false, true, false],
+        "the third record waits for a sync"
+    );
     sleep(Duration::from_millis(4999)).await;
     assert_eq!(parts.log.state().flushed, Some(id(2)));
     sleep(Duration::from_millis(2)).await;
     assert_eq!(parts.log.state().flushed, Some(id(3)));
 }
 
-#[path = "disk_tests.rs"]
 mod disk;

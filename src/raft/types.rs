@@ -1,28 +1,31 @@
 //! The openraft type configuration, and the storage encoding of votes and memberships.
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::impls::leader_id_std;
 use openraft::vote::RaftLeaderId;
+use ottla_base::ids::{BrokerId, Incarnation, LogId, Offset, RaftIndex, ReplicaId, Term};
+use ottla_log::entry::EntrySummary;
 
-use crate::ids::{BrokerId, Incarnation, LogId, Offset, RaftIndex, ReplicaId, Term};
-use crate::log::entry::EntrySummary;
-
-/// The application payload of a Raft entry, as proposed by a leader or passed to the applier after commit.
+/// The application payload of a Raft entry, as proposed by a leader or passed to the applier after
+/// commit.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// One whole v2 record batch. The log overwrites its base offset and leader epoch.
     Records(Bytes),
-    /// One whole batch with the offset and epoch that the leader assigned. The replica stops if it would assign a different offset or epoch.
+    /// One whole batch with the offset and epoch that the leader assigned. The replica stops if it
+    /// would assign a different offset or epoch.
     Replicated(Bytes),
     /// A state machine command, stored as an entry without records.
     Machine(Bytes),
-    /// A command that is only valid at the given index and base offset. If it would land elsewhere, a blank entry is stored instead. That happens when an entry that the command depends on was rejected, or when another entry was appended first.
+    /// A command that is only valid at the given index and base offset. If it would land elsewhere,
+    /// a blank entry is stored instead. That happens when an entry that the command depends on was
+    /// rejected, or when another entry was appended first.
     Conditional(RaftIndex, Offset, ConditionalPayload),
-    /// An entry read back from the log to be applied. Contains the batch header but not the records.
+    /// An entry read back from the log to be applied. Contains the batch header but not the
+    /// records.
     Stored(Box<EntrySummary>),
 }
 
@@ -38,7 +41,9 @@ pub enum ConditionalPayload {
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Records(batch) | Self::Replicated(batch) => write!(f, "records({} bytes)", batch.len()),
+            Self::Records(batch) | Self::Replicated(batch) => {
+                write!(f, "records({} bytes)", batch.len())
+            }
             Self::Machine(body) => write!(f, "command({} bytes)", body.len()),
             Self::Conditional(index, ..) => write!(f, "at({index})"),
             Self::Stored(summary) => write!(f, "stored({})", summary.id),
@@ -51,11 +56,13 @@ impl fmt::Display for Command {
 pub struct Applied {
     /// The offset of the entry's first record, or of the next record if the entry has no records.
     pub base_offset: Offset,
-    /// Whether the entry is blank. A [`Command::Conditional`] that did not land at its expected position is stored as a blank entry.
+    /// Whether the entry is blank. A [`Command::Conditional`] that did not land at its expected
+    /// position is stored as a blank entry.
     pub is_blank: bool,
 }
 
-/// A responder that calls a closure with a proposal's outcome. The closure runs on the task that applied the entry, which avoids waking another task.
+/// A responder that calls a closure with a proposal's outcome. The closure runs on the task that
+/// applied the entry, which avoids waking another task.
 pub struct Callback<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Callback<T> {
@@ -71,10 +78,12 @@ impl<T: 'static> openraft::raft::responder::Responder<TypeConfig, T> for Callbac
     }
 }
 
-/// The async runtime for openraft: tokio, with the group's seed as the only source of randomness so that simulations are reproducible.
-pub type Runtime = openraft_rt::deterministic_rng::DeterministicRng<super::runtime::OrderedRuntime>;
+/// The async runtime for openraft: tokio, with the group's seed as the only source of randomness so
+/// that simulations are reproducible.
+pub type Runtime = openraft_rt::deterministic_rng::DeterministicRng<crate::runtime::OrderedRuntime>;
 
-/// Ottla's openraft type configuration. `leader_id_std` allows only one leader per term, so the term can serve as the Kafka leader epoch.
+/// Ottla's openraft type configuration. `leader_id_std` allows only one leader per term, so the
+/// term can serve as the Kafka leader epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
@@ -116,7 +125,10 @@ pub type RaftStoredMembership = openraft::type_config::alias::StoredMembershipOf
 /// Converts an openraft log id to a [`LogId`].
 #[must_use]
 pub fn log_id(id: &RaftLogId) -> LogId {
-    LogId { term: Term(**id.committed_leader_id()), index: RaftIndex(id.index()) }
+    LogId {
+        term: Term(**id.committed_leader_id()),
+        index: RaftIndex(id.index()),
+    }
 }
 
 /// Converts a [`LogId`] to an openraft log id.
@@ -144,7 +156,8 @@ pub fn encode_vote(vote: &RaftVote) -> Bytes {
 /// Decodes a vote written by [`encode_vote`].
 ///
 /// # Errors
-/// Returns `InvalidData` if the bytes are not a valid vote. The replica has then lost its vote and must not open its group.
+/// Returns `InvalidData` if the bytes are not a valid vote. The replica has then lost its vote and
+/// must not open its group.
 pub fn decode_vote(mut bytes: &[u8]) -> io::Result<RaftVote> {
     if bytes.len() != 22 || bytes.get_u8() != VOTE_FORMAT {
         return Err(corrupt_error("vote"));
@@ -152,7 +165,10 @@ pub fn decode_vote(mut bytes: &[u8]) -> io::Result<RaftVote> {
     let term = bytes.get_u64();
     let voted_for = get_replica(&mut bytes);
     let leader_id = leader_id_std::LeaderId { term, voted_for };
-    Ok(RaftVote { leader_id, committed: bytes.get_u8() == 1 })
+    Ok(RaftVote {
+        leader_id,
+        committed: bytes.get_u8() == 1,
+    })
 }
 
 /// Encodes a membership for storage: the voter sets, followed by all nodes.
@@ -164,10 +180,13 @@ pub fn encode_membership(membership: &RaftMembership) -> Bytes {
     out.put_u16(count(membership.get_joint_config().len()));
     for set in membership.get_joint_config() {
         out.put_u16(count(set.len()));
-        set.iter().for_each(|replica| put_replica(&mut out, replica));
+        set.iter()
+            .for_each(|replica| put_replica(&mut out, replica));
     }
     out.put_u16(count(membership.nodes().count()));
-    membership.nodes().for_each(|(replica, ())| put_replica(&mut out, replica));
+    membership
+        .nodes()
+        .for_each(|(replica, ())| put_replica(&mut out, replica));
     out.freeze()
 }
 
@@ -191,7 +210,8 @@ pub fn decode_membership(mut bytes: &[u8]) -> io::Result<RaftMembership> {
     if configs.is_empty() && nodes.is_empty() {
         return Ok(RaftMembership::default());
     }
-    let nodes: std::collections::BTreeMap<ReplicaId, ()> = nodes.into_iter().map(|replica| (replica, ())).collect();
+    let nodes: std::collections::BTreeMap<ReplicaId, ()> =
+        nodes.into_iter().map(|replica| (replica, ())).collect();
     RaftMembership::new(configs, nodes).map_err(|_| corrupt_error("membership"))
 }
 
@@ -208,7 +228,11 @@ fn get_count(bytes: &mut &[u8]) -> io::Result<usize> {
         return Err(corrupt_error("membership"));
     }
     let count = usize::from(bytes.get_u16());
-    if count > MEMBERS_MAX { Err(corrupt_error("membership")) } else { Ok(count) }
+    if count > MEMBERS_MAX {
+        Err(corrupt_error("membership"))
+    } else {
+        Ok(count)
+    }
 }
 
 fn put_replica(out: &mut BytesMut, replica: &ReplicaId) {
@@ -217,11 +241,17 @@ fn put_replica(out: &mut BytesMut, replica: &ReplicaId) {
 }
 
 fn get_replica(bytes: &mut &[u8]) -> ReplicaId {
-    ReplicaId { broker: BrokerId(bytes.get_i32()), incarnation: Incarnation(bytes.get_u64()) }
+    ReplicaId {
+        broker: BrokerId(bytes.get_i32()),
+        incarnation: Incarnation(bytes.get_u64()),
+    }
 }
 
 fn corrupt_error(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("stored {what} is corrupt"))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("stored {what} is corrupt"),
+    )
 }
 
 #[cfg(test)]
@@ -229,13 +259,22 @@ mod tests {
     use super::*;
 
     fn replica(broker: i32, incarnation: u64) -> ReplicaId {
-        ReplicaId { broker: BrokerId(broker), incarnation: Incarnation(incarnation) }
+        ReplicaId {
+            broker: BrokerId(broker),
+            incarnation: Incarnation(incarnation),
+        }
     }
 
     #[test]
     fn a_vote_reads_back_as_it_was_stored() {
         for committed in [false, true] {
-            let vote = RaftVote { leader_id: leader_id_std::LeaderId { term: 9, voted_for: replica(3, 7) }, committed };
+            let vote = RaftVote {
+                leader_id: leader_id_std::LeaderId {
+                    term: 9,
+                    voted_for: replica(3, 7),
+                },
+                committed,
+            };
             assert_eq!(decode_vote(&encode_vote(&vote)).unwrap(), vote);
         }
         assert!(decode_vote(b"").is_err());
@@ -244,14 +283,22 @@ mod tests {
 
     #[test]
     fn a_membership_reads_back_as_it_was_stored() {
-        let sets = vec![BTreeSet::from([replica(1, 1), replica(2, 5)]), BTreeSet::from([replica(1, 1)])];
-        let nodes: std::collections::BTreeMap<_, _> =
-            [replica(1, 1), replica(2, 5), replica(3, 2)].into_iter().map(|r| (r, ())).collect();
+        let sets = vec![
+            BTreeSet::from([replica(1, 1), replica(2, 5)]),
+            BTreeSet::from([replica(1, 1)]),
+        ];
+        let nodes: std::collections::BTreeMap<_, _> = [replica(1, 1), replica(2, 5), replica(3, 2)]
+            .into_iter()
+            .map(|r| (r, ()))
+            .collect();
         let membership = RaftMembership::new(sets, nodes).unwrap();
         let bytes = encode_membership(&membership);
         assert_eq!(decode_membership(&bytes).unwrap(), membership);
         for cut in 0..bytes.len() {
-            assert!(decode_membership(&bytes[..cut]).is_err(), "truncated at {cut}");
+            assert!(
+                decode_membership(&bytes[..cut]).is_err(),
+                "truncated at {cut}"
+            );
         }
     }
 }

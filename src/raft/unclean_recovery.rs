@@ -1,6 +1,11 @@
-//! Restarts a group from one replica's log, with that replica as the only voter. This is the only form of unclean recovery, and an operator must request it.
+//! Restarts a group from one replica's log, with that replica as the only voter. This is the only
+//! form of unclean recovery, and an operator must request it.
 //!
-//! The replica gets a new incarnation so that peers do not mistake it for the old one. Its term jumps far above any term that the lost majority could have reached, so that clients and brokers that have seen later terms still accept it as the leader. All entries in its log are then treated as committed, whether or not they were before. Entries that existed only on the lost replicas are gone.
+//! The replica gets a new incarnation so that peers do not mistake it for the old one. Its term
+//! jumps far above any term that the lost majority could have reached, so that clients and brokers
+//! that have seen later terms still accept it as the leader. All entries in its log are then
+//! treated as committed, whether or not they were before. Entries that existed only on the lost
+//! replicas are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,21 +13,33 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
+use ottla_base::ids::{LogId, RaftIndex, ReplicaId, Term};
+use ottla_log::entry::{EntryBody, NewEntry, RaftEntryKind};
+use ottla_log::journal::Journal;
+use ottla_log::{Log, LogError};
 
-use super::applier::decode_stored_membership;
-use super::types::{RaftMembership, RaftVote, decode_membership, decode_vote, encode_membership, encode_vote};
-use crate::ids::{LogId, RaftIndex, ReplicaId, Term};
-use crate::log::entry::{EntryBody, NewEntry, RaftEntryKind};
-use crate::log::journal::Journal;
-use crate::log::{Log, LogError};
+use crate::applier::decode_stored_membership;
+use crate::types::{
+    RaftMembership, RaftVote, decode_membership, decode_vote, encode_membership, encode_vote,
+};
 
-/// The number of terms to skip, because the lost majority may have held elections without this replica.
+/// The number of terms to skip, because the lost majority may have held elections without this
+/// replica.
 const TERMS_SKIPPED: u64 = 1000;
 
-/// Returns the encoded self-vote with which a replica recovers as the only voter, and the vote's term.
-pub(super) fn only_voter_vote(journal: &Journal, log: &Log, me: ReplicaId) -> io::Result<(Bytes, Term)> {
+/// Returns the encoded self-vote with which a replica recovers as the only voter, and the vote's
+/// term.
+pub(super) fn only_voter_vote(
+    journal: &Journal,
+    log: &Log,
+    me: ReplicaId,
+) -> io::Result<(Bytes, Term)> {
     let id = log.id();
-    let voted = journal.group(id).vote.map(|vote| decode_vote(&vote)).transpose()?;
+    let voted = journal
+        .group(id)
+        .vote
+        .map(|vote| decode_vote(&vote))
+        .transpose()?;
     let voted = voted.map_or(0, |vote| vote.leader_id.term);
     let last = log.state().last.map_or(0, |last| last.term.0);
     let term = voted.max(last) + TERMS_SKIPPED;
@@ -32,7 +49,13 @@ pub(super) fn only_voter_vote(journal: &Journal, log: &Log, me: ReplicaId) -> io
             voted.max(last)
         )));
     }
-    let vote = RaftVote { leader_id: leader_id_std::LeaderId { term, voted_for: me }, committed: false };
+    let vote = RaftVote {
+        leader_id: leader_id_std::LeaderId {
+            term,
+            voted_for: me,
+        },
+        committed: false,
+    };
     Ok((encode_vote(&vote), Term(term)))
 }
 
@@ -40,7 +63,10 @@ pub(super) fn only_voter_vote(journal: &Journal, log: &Log, me: ReplicaId) -> io
 pub(super) fn only_voter_membership(me: ReplicaId) -> io::Result<EntryBody> {
     let membership = RaftMembership::new(vec![BTreeSet::from([me])], BTreeMap::from([(me, ())]));
     let body = encode_membership(&membership.map_err(io::Error::other)?);
-    Ok(EntryBody::Raft { kind: RaftEntryKind::Membership, body })
+    Ok(EntryBody::Raft {
+        kind: RaftEntryKind::Membership,
+        body,
+    })
 }
 
 /// Decodes the voters of a membership entry. There are two sets during joint consensus.
@@ -56,10 +82,14 @@ pub fn logged_voters(body: &[u8]) -> io::Result<Vec<BTreeSet<ReplicaId>>> {
 /// # Errors
 /// Fails if `stored` is not a valid membership.
 pub fn stored_voters(stored: &[u8]) -> io::Result<Vec<BTreeSet<ReplicaId>>> {
-    Ok(decode_stored_membership(stored)?.membership().get_joint_config().clone())
+    Ok(decode_stored_membership(stored)?
+        .membership()
+        .get_joint_config()
+        .clone())
 }
 
-/// Makes `me` the only voter of the log's group and then appends `commands`. Blocks until all changes are durable. The caller must have exclusive access to the log.
+/// Makes `me` the only voter of the log's group and then appends `commands`. Blocks until all
+/// changes are durable. The caller must have exclusive access to the log.
 ///
 /// # Errors
 /// Fails on a disk error, or if the new term would exceed the maximum.
@@ -71,16 +101,35 @@ pub fn recover_as_only_voter(
 ) -> io::Result<LogId> {
     let (vote, term) = only_voter_vote(journal, log, me)?;
     let (tell, done) = std::sync::mpsc::channel();
-    // Persist the vote first, because the log must not contain a term later than the replica's vote.
-    journal.put_vote(log.id(), vote, Box::new(move |outcome| drop(tell.send(outcome))));
+    // Persist the vote first, because the log must not contain a term later than the replica's
+    // vote.
+    journal.put_vote(
+        log.id(),
+        vote,
+        Box::new(move |outcome| drop(tell.send(outcome))),
+    );
     done.recv().map_err(io::Error::other)??;
 
-    let first = log.state().last.map_or(RaftIndex(0), |last| last.index.next());
-    let commands = commands.into_iter().map(|body| EntryBody::Raft { kind: RaftEntryKind::Command, body });
-    let bodies: Vec<EntryBody> = std::iter::once(only_voter_membership(me)?).chain(commands).collect();
+    let first = log
+        .state()
+        .last
+        .map_or(RaftIndex(0), |last| last.index.next());
+    let commands = commands.into_iter().map(|body| EntryBody::Raft {
+        kind: RaftEntryKind::Command,
+        body,
+    });
+    let bodies: Vec<EntryBody> = std::iter::once(only_voter_membership(me)?)
+        .chain(commands)
+        .collect();
     let entries: Vec<NewEntry> = (first.0..)
         .zip(bodies)
-        .map(|(index, body)| NewEntry { id: LogId { term, index: RaftIndex(index) }, body })
+        .map(|(index, body)| NewEntry {
+            id: LogId {
+                term,
+                index: RaftIndex(index),
+            },
+            body,
+        })
         .collect();
     let other = |error: LogError| io::Error::other(error);
     let last = log.append(&entries).map_err(other)?.last;

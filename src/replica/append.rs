@@ -1,21 +1,23 @@
-//! Appends a batch in two steps: first enqueue it, then await its outcome. This keeps a connection's batches in order while earlier batches are still in flight.
+//! Appends a batch in two steps: first enqueue it, then await its outcome. This keeps a
+//! connection's batches in order while earlier batches are still in flight.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::RaftIndex;
+use ottla_protocol::batch::BatchHeader;
+use ottla_raft::reserve::Purpose;
+use ottla_state::transaction_state::Admission;
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, timeout_at};
 
-use super::state::Replica;
-use super::submission::{Submission, SubmitError, Submitted};
-use crate::ids::RaftIndex;
-use crate::machine::transaction_state::Admission;
-use crate::protocol::batch::BatchHeader;
-use crate::raft::reserve::Purpose;
+use crate::state::Replica;
+use crate::submission::{Submission, SubmitError, Submitted};
 
 /// How often a pending append checks whether the leader still holds its lease.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A leader that has had no lease for this long is considered partitioned from its followers, which may have elected a new leader.
+/// A leader that has had no lease for this long is considered partitioned from its followers, which
+/// may have elected a new leader.
 const CUT_OFF_AFTER: Duration = Duration::from_millis(400);
 
 /// A batch that has been submitted to its partition and is awaiting its outcome.
@@ -31,25 +33,35 @@ pub struct PendingAppend {
 pub enum AppendWaitResult {
     /// The append succeeded or failed.
     Outcome(Result<Submitted, SubmitError>),
-    /// The leader is partitioned from its followers and cannot commit. The batch may still be committed, and the caller can keep waiting for the outcome.
+    /// The leader is partitioned from its followers and cannot commit. The batch may still be
+    /// committed, and the caller can keep waiting for the outcome.
     CutOff,
     /// The deadline passed. The batch may still be committed.
     TimeUp,
 }
 
 impl Replica {
-    /// Submits a batch to the partition. `batch` must be one whole v2 batch that has passed all stateless checks. Waits while the queue is full, so that a connection's batches stay in order.
+    /// Submits a batch to the partition. `batch` must be one whole v2 batch that has passed all
+    /// stateless checks. Waits while the queue is full, so that a connection's batches stay in
+    /// order.
     pub async fn append(self: &Arc<Self>, batch: Bytes, header: BatchHeader) -> PendingAppend {
         self.append_as(batch, header, Admission::Unverified).await
     }
 
     /// Like [`Replica::append`], but for a batch that may belong to a transaction.
-    pub async fn append_as(self: &Arc<Self>, batch: Bytes, header: BatchHeader, admission: Admission) -> PendingAppend {
-        self.append_for(batch, header, admission, Purpose::Records).await
+    pub async fn append_as(
+        self: &Arc<Self>,
+        batch: Bytes,
+        header: BatchHeader,
+        admission: Admission,
+    ) -> PendingAppend {
+        self.append_for(batch, header, admission, Purpose::Records)
+            .await
     }
 
-    /// Like [`Replica::append_as`], but with [`Purpose::Commands`] the batch may use the space held in reserve on a full disk.
-    pub(crate) async fn append_for(
+    /// Like [`Replica::append_as`], but with [`Purpose::Commands`] the batch may use the space held
+    /// in reserve on a full disk.
+    pub async fn append_for(
         self: &Arc<Self>,
         batch: Bytes,
         header: BatchHeader,
@@ -59,13 +71,27 @@ impl Replica {
         let (tell, outcome) = oneshot::channel();
         // The receiver is gone if the client has disconnected.
         let done = Box::new(move |result| drop(tell.send(result)));
-        self.submit_for(Submission { batch, header, admission, done }, purpose).await;
-        PendingAppend { replica: Arc::clone(self), outcome, cut_off: None }
+        self.submit_for(
+            Submission {
+                batch,
+                header,
+                admission,
+                done,
+            },
+            purpose,
+        )
+        .await;
+        PendingAppend {
+            replica: Arc::clone(self),
+            outcome,
+            cut_off: None,
+        }
     }
 }
 
 impl PendingAppend {
-    /// Waits for the append's outcome. May be called repeatedly until it returns [`Waited::Outcome`], but not after that.
+    /// Waits for the append's outcome. May be called repeatedly until it returns
+    /// [`AppendWaitResult::Outcome`], but not after that.
     pub async fn outcome(&mut self, deadline: Option<Instant>) -> AppendWaitResult {
         loop {
             let look = Instant::now() + LEASE_POLL_INTERVAL;
@@ -84,9 +110,15 @@ impl PendingAppend {
         }
     }
 
-    /// Waits until at least `replicas` replicas have every entry committed so far, including this batch, which must already be committed. Returns `false` if the deadline passes or this replica loses leadership first.
+    /// Waits until at least `replicas` replicas have every entry committed so far, including this
+    /// batch, which must already be committed. Returns `false` if the deadline passes or this
+    /// replica loses leadership first.
     pub async fn is_held_by(&self, replicas: usize, deadline: Option<Instant>) -> bool {
-        let committed = self.replica.watermarks().applied.map_or(RaftIndex(0), |applied| applied.index);
+        let committed = self
+            .replica
+            .watermarks()
+            .applied
+            .map_or(RaftIndex(0), |applied| applied.index);
         let held = self.replica.group().is_held_by(replicas, committed);
         match deadline {
             Some(deadline) => timeout_at(deadline, held).await.unwrap_or(false),
@@ -96,5 +128,4 @@ impl PendingAppend {
 }
 
 #[cfg(test)]
-#[path = "append_tests.rs"]
 mod tests;

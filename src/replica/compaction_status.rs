@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// A partition's compaction status as of the leader's last check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct CompactionStatus {
     /// The total size of the partition's segments.
     pub size_bytes: u64,
@@ -15,7 +14,8 @@ pub struct CompactionStatus {
     pub dirty_bytes: u64,
     /// The offset below which the log is compacted.
     pub cleaned_end: i64,
-    /// When all replicas last finished compacting new records, in milliseconds since the Unix epoch.
+    /// When all replicas last finished compacting new records, in milliseconds since the Unix
+    /// epoch.
     pub last_cleaning_ms: Option<i64>,
     /// The condition that the current or next compaction pass is waiting for.
     pub waits_for: Option<String>,

@@ -1,94 +1,38 @@
-//! Tests a partition on a disk that fills up: the responses to producers and consumers, and recovery once space is freed.
+//! Tests a partition on a disk that fills up: the responses to producers and consumers, and
+//! recovery once space is freed.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, Timestamp};
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::{LogReadOutcome, ReadError};
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::{BatchBuilder, NewRecord};
+use ottla_state::partition::{Command, PartitionState};
+use ottla_state::topic_config::TopicConfig;
 
 use super::*;
-use crate::flaws::Flaws;
-use crate::ids::{BrokerId, Incarnation, LogId, PartitionIndex, ReplicaId, TopicId};
-use crate::ids::{Offset, PartitionId, Timestamp};
-use crate::log::Log;
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::journal::Journal;
-use crate::log::{PreviousShutdown, ReadError, LogReadOutcome};
-use crate::machine::StateMachine;
-use crate::machine::partition::Command;
-use crate::machine::partition::PartitionState;
-use crate::machine::topic_config::TopicConfig;
-use crate::machine::topic_config::{BrokerValues, Values};
-use crate::metrics::Metrics;
-use crate::net::TokioNetwork;
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::compression::Compression;
-use crate::protocol::record::{BatchBuilder, NewRecord};
-use crate::raft::applier::SnapshotSource;
-use crate::raft::{Flusher, GroupConfig};
-use crate::raft::{Node, Peers};
-use crate::sync::Mutex;
+use crate::test_kit::{ID, TestPartition, config, open};
 
-const ID: PartitionId = PartitionId { topic: TopicId([9; 16]), partition: PartitionIndex(0) };
 /// The value size of the single record in each test batch.
 pub(crate) const BATCH_BYTES: usize = 20_000;
 const CAPACITY: u64 = 12 << 20;
-
-pub(crate) struct TestPartition {
-    pub(crate) replica: Arc<Replica>,
-    disk: MemDisk,
-    journal: Arc<Journal>,
-}
-
-/// Builds a topic config from name-value pairs.
-pub(crate) fn config(values: &[(&str, &str)]) -> Arc<TopicConfig> {
-    let values: Values = values.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-    let none = Values::default();
-    Arc::new(TopicConfig::resolve(&values, BrokerValues { dynamic: &none, dynamic_default: &none, from_file: &none }))
-}
 
 async fn open_partition(disk: MemDisk, config: Arc<TopicConfig>) -> TestPartition {
     open(disk, config, PartitionState::default()).await
 }
 
-/// Opens a partition. A new partition uses `machine` as its initial state.
-pub(crate) async fn open(disk: MemDisk, config: Arc<TopicConfig>, machine: PartitionState) -> TestPartition {
-    let shared: Arc<dyn crate::log::disk::Disk> = Arc::new(disk.clone());
-    let journal = Journal::open(Arc::clone(&shared)).or_else(|_| Journal::create(Arc::clone(&shared))).unwrap();
-    let (log, recovered) =
-        Log::open(Arc::clone(&shared), Arc::clone(&journal), ID, log_config(&config), PreviousShutdown { clean: false })
-            .unwrap();
-    let machine = match &recovered.checkpoint {
-        Some(checkpoint) => PartitionState::restore(&checkpoint.machine).unwrap(),
-        None => machine,
-    };
-    let machine = Arc::new(Mutex::new(machine));
-    let me = ReplicaId { broker: BrokerId(1), incarnation: Incarnation(1) };
-    let node = Node::new(me.broker, Peers::new(Arc::new(TokioNetwork), "test"), 1, Flaws::NONE);
-    let published = Publisher::new(ID, Arc::default(), Arc::clone(&node));
-    let group = GroupConfig {
-        me,
-        initial_voters: BTreeSet::from([me]),
-        order: Vec::new(),
-        node,
-        log: Arc::new(log),
-        journal: Arc::clone(&journal),
-        flusher: Flusher::new(shared, Arc::new(Metrics::new(&[], &[])), Arc::new(|fatal| panic!("{fatal:?}"))),
-        page_cache: false,
-        machine: Arc::clone(&machine) as _,
-        checkpoint: recovered.checkpoint,
-        observer: Arc::clone(&published) as _,
-        snapshots: SnapshotSource::AtLogStart,
-        seed: 5,
-    };
-    let replica = Replica::open(group, machine, config, published, |task| drop(tokio::spawn(task))).await.unwrap();
-    replica.serves(replica.group().term());
-    TestPartition { replica, disk, journal }
-}
-
 fn batch(bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(&NewRecord { timestamp: 1000, key: None, value: Some(&vec![7; bytes]), headers: &[] });
+    builder.push(&NewRecord {
+        timestamp: 1000,
+        key: None,
+        value: Some(&vec![7; bytes]),
+        headers: &[],
+    });
     builder.build()
 }
 
@@ -107,7 +51,9 @@ impl TestPartition {
         for _ in 0..1000 {
             match self.produce().await {
                 Ok(_) => {}
-                Err(SubmitError::StorageFull(ID)) => return self.replica.watermarks().high_watermark.0,
+                Err(SubmitError::StorageFull(ID)) => {
+                    return self.replica.watermarks().high_watermark.0;
+                }
                 Err(other) => panic!("{other}"),
             }
         }
@@ -118,14 +64,23 @@ impl TestPartition {
         let end = self.replica.watermarks().high_watermark;
         match self.replica.log().read(Offset(offset), 1, end)? {
             LogReadOutcome::Fetched(fetched) => Ok(fetched.bytes),
-            LogReadOutcome::NeedsDevice(_) => panic!("a batch that was just written should be cached"),
+            LogReadOutcome::NeedsDevice(_) => {
+                panic!("a batch that was just written should be cached")
+            }
         }
     }
 
     /// Runs one round of housekeeping for the partition.
     async fn housekeeping(&self) {
-        if let Some(due) = self.replica.retention_due(Timestamp(1 << 40), true).unwrap() {
-            self.replica.move_log_start(due.log_start).await.expect("a full disk should accept commands that free space");
+        if let Some(due) = self
+            .replica
+            .retention_due(Timestamp(1 << 40), true)
+            .unwrap()
+        {
+            self.replica
+                .move_log_start(due.log_start)
+                .await
+                .expect("a full disk should accept commands that free space");
         }
         if self.replica.take_purgeable() {
             self.replica.roll_below_log_start().unwrap();
@@ -162,11 +117,17 @@ async fn a_full_disk_refuses_batches_serves_reads_and_recovers_when_retention_ma
         for offset in 0..held {
             assert!(life.read(offset).expect("reads should work on a full disk") > BATCH_BYTES);
         }
-        assert!(matches!(life.produce().await, Err(SubmitError::StorageFull(ID))), "still full");
+        assert!(
+            matches!(life.produce().await, Err(SubmitError::StorageFull(ID))),
+            "still full"
+        );
         life.replica.configure(config(&[kept[0], setting]));
         life.housekeeping().await;
         life.purged(None).await;
-        let again = life.produce().await.unwrap_or_else(|error| panic!("{setting:?}: {error}"));
+        let again = life
+            .produce()
+            .await
+            .unwrap_or_else(|error| panic!("{setting:?}: {error}"));
         assert_eq!(again.base_offset, Offset(held));
         assert!(life.replica.watermarks().log_start > Offset(0));
         assert!(life.read(held).is_ok());
@@ -180,11 +141,15 @@ async fn a_disk_that_others_have_filled_to_the_last_byte_still_takes_commands_an
     for _ in 0..130 {
         life.produce().await.unwrap();
     }
-    // From here on, the only space left is the space that the logs and the journal have already reserved.
+    // From here on, the only space left is the space that the logs and the journal have already
+    // reserved.
     life.disk.set_capacity(Some(0));
     life.fill().await;
     for start in 1..20 {
-        life.replica.move_log_start(Offset(start)).await.expect("a command should fit in the reserved space");
+        life.replica
+            .move_log_start(Offset(start))
+            .await
+            .expect("a command should fit in the reserved space");
     }
     assert_eq!(life.replica.watermarks().log_start, Offset(19));
     let held = life.replica.watermarks().high_watermark.0;
@@ -192,13 +157,22 @@ async fn a_disk_that_others_have_filled_to_the_last_byte_still_takes_commands_an
     let life = open_partition(life.disk.crash_process(), config).await;
     assert_eq!(life.fill().await, held);
     assert!(life.read(held - 1).is_ok());
-    life.replica.move_log_start(Offset(60)).await.expect("a command should fit in the reserved space");
+    life.replica
+        .move_log_start(Offset(60))
+        .await
+        .expect("a command should fit in the reserved space");
     let used = life.disk.clone();
     life.replica.group().checkpoint().await;
     life.replica.group().purge().await;
     life.purged(None).await;
     used.set_capacity(Some(CAPACITY));
-    assert_eq!(life.produce().await.expect("space has been freed").base_offset, Offset(held));
+    assert_eq!(
+        life.produce()
+            .await
+            .expect("space has been freed")
+            .base_offset,
+        Offset(held)
+    );
 }
 
 #[tokio::test]
@@ -211,7 +185,11 @@ async fn commands_without_end_on_a_full_disk_are_refused_before_raft_sees_them()
     life.fill().await;
     let mut refused = None;
     for n in 0..2000 {
-        match life.replica.command(Command::LogStart(Offset(1)).encode()).await {
+        match life
+            .replica
+            .command(Command::LogStart(Offset(1)).encode())
+            .await
+        {
             Ok(()) => {}
             Err(SubmitError::StorageFull(_)) => {
                 refused = Some(n);
@@ -221,7 +199,12 @@ async fn commands_without_end_on_a_full_disk_are_refused_before_raft_sees_them()
         }
     }
     let refused = refused.expect("the reserved space should run out");
-    assert!(refused > 50, "only {refused} commands fit in the reserved space");
+    assert!(
+        refused > 50,
+        "only {refused} commands fit in the reserved space"
+    );
     life.disk.set_capacity(None);
-    life.produce().await.expect("the group should still be running");
+    life.produce()
+        .await
+        .expect("the group should still be running");
 }

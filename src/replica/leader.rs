@@ -1,14 +1,19 @@
 //! Lets the leader validate a batch while earlier batches are still uncommitted.
 //!
-//! The leader validates against the committed state plus an overlay of in-flight batches, and predicts the index and offset of each proposal. The predictions hold because a single task proposes in order. The first proposal that is not appended as predicted poisons the overlay. The leader then makes no decisions until all appended entries are applied and the overlay is rebuilt (`overlay-predicts`). Any response that depends on an in-flight batch, including a rejection, is delayed until that batch's entry is applied (`reply-names-its-entry`).
+//! The leader validates against the committed state plus an overlay of in-flight batches, and
+//! predicts the index and offset of each proposal. The predictions hold because a single task
+//! proposes in order. The first proposal that is not appended as predicted poisons the overlay. The
+//! leader then makes no decisions until all appended entries are applied and the overlay is rebuilt
+//! (`overlay-predicts`). Any response that depends on an in-flight batch, including a rejection, is
+//! delayed until that batch's entry is applied (`reply-names-its-entry`).
 
 use std::collections::BTreeMap;
 
-use crate::ids::{LogId, Offset, ProducerEpoch, ProducerId, RaftIndex, Term};
-use crate::machine::partition::PartitionState;
-use crate::machine::producer_state::{PendingBatches, ProducerError, BatchDecision};
-use crate::machine::transaction_state::{Admission, TransactionalProducer};
-use crate::protocol::batch::BatchHeader;
+use ottla_base::ids::{LogId, Offset, ProducerEpoch, ProducerId, RaftIndex, Term};
+use ottla_protocol::batch::BatchHeader;
+use ottla_state::partition::PartitionState;
+use ottla_state::producer_state::{BatchDecision, PendingBatches, ProducerError};
+use ottla_state::transaction_state::{Admission, TransactionalProducer};
 
 /// The leader's decision about a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,13 +59,15 @@ pub enum BatchResponse {
     Refused(ProducerError),
 }
 
-/// The state that a partition leader uses to validate batches ahead of the commit. The caller supplies the committed state and reports the outcome of each proposal.
+/// The state that a partition leader uses to validate batches ahead of the commit. The caller
+/// supplies the committed state and reports the outcome of each proposal.
 #[derive(Debug)]
 pub struct Leader {
     term: Term,
     next: PredictedPosition,
     overlay: PendingBatches,
-    /// For each transactional producer with in-flight proposals, its last proposal and its state after that proposal.
+    /// For each transactional producer with in-flight proposals, its last proposal and its state
+    /// after that proposal.
     transactional: BTreeMap<ProducerId, (LogId, TransactionalProducer)>,
     /// The producer of each in-flight transactional proposal, by index.
     transactional_at: BTreeMap<RaftIndex, ProducerId>,
@@ -68,7 +75,8 @@ pub struct Leader {
     in_flight: BTreeMap<RaftIndex, u64>,
     in_flight_bytes: u64,
     poisoned: bool,
-    /// For each producer, the earliest batch that was rejected with a retriable error. The producer's later batches must not be accepted until that batch is retried.
+    /// For each producer, the earliest batch that was rejected with a retriable error. The
+    /// producer's later batches must not be accepted until that batch is retried.
     sent_back: BTreeMap<ProducerId, AwaitedRetry>,
 }
 
@@ -81,14 +89,16 @@ struct AwaitedRetry {
     waits: u8,
 }
 
-/// The maximum number of later batches that are rejected while waiting for a retry. After that, the producer is assumed to have dropped the missing batch.
+/// The maximum number of later batches that are rejected while waiting for a retry. After that, the
+/// producer is assumed to have dropped the missing batch.
 const WAITS_MAX: u8 = 100;
 
 /// The maximum number of producers tracked in `sent_back`.
 const AWAITED_RETRIES_MAX: usize = 10_000;
 
 impl Leader {
-    /// Creates a leader for `term` whose next entry lands at `next`. All earlier entries must be applied.
+    /// Creates a leader for `term` whose next entry lands at `next`. All earlier entries must be
+    /// applied.
     #[must_use]
     pub fn new(term: Term, next: PredictedPosition) -> Self {
         Self {
@@ -104,14 +114,23 @@ impl Leader {
         }
     }
 
-    /// Records that a batch was rejected with a retriable error. The producer will retry it, but its later batches may arrive first. An unknown producer may start at any sequence number, so without this record the leader would accept those batches and leave a gap.
+    /// Records that a batch was rejected with a retriable error. The producer will retry it, but
+    /// its later batches may arrive first. An unknown producer may start at any sequence number, so
+    /// without this record the leader would accept those batches and leave a gap.
     pub fn expect_retry(&mut self, header: &BatchHeader) {
         if !header.has_producer() || header.is_control() {
             return;
         }
         let (epoch, sequence) = (header.producer_epoch, header.base_sequence);
-        let new = AwaitedRetry { epoch, sequence, waits: WAITS_MAX };
-        let noted = self.sent_back.entry(ProducerId(header.producer_id)).or_insert(new);
+        let new = AwaitedRetry {
+            epoch,
+            sequence,
+            waits: WAITS_MAX,
+        };
+        let noted = self
+            .sent_back
+            .entry(ProducerId(header.producer_id))
+            .or_insert(new);
         if epoch > noted.epoch || (epoch == noted.epoch && is_before(sequence, noted.sequence)) {
             *noted = new;
         }
@@ -122,18 +141,29 @@ impl Leader {
 
     /// Returns whether a batch must wait for the retry of an earlier batch from the same producer.
     ///
-    /// Returning an out-of-order error instead would make the producer bump its epoch and resend stored but unacknowledged batches as new ones. The batch only waits if the rejected batch is exactly the next expected one, because the producer may have dropped any other batch.
-    pub fn must_wait_for_retry(&mut self, committed: &PartitionState, header: &BatchHeader) -> bool {
+    /// Returning an out-of-order error instead would make the producer bump its epoch and resend
+    /// stored but unacknowledged batches as new ones. The batch only waits if the rejected batch is
+    /// exactly the next expected one, because the producer may have dropped any other batch.
+    pub fn must_wait_for_retry(
+        &mut self,
+        committed: &PartitionState,
+        header: &BatchHeader,
+    ) -> bool {
         let producer = ProducerId(header.producer_id);
-        let Some(noted) = self.sent_back.get_mut(&producer) else { return false };
+        let Some(noted) = self.sent_back.get_mut(&producer) else {
+            return false;
+        };
         let (epoch, missing) = (noted.epoch, noted.sequence);
         let expected = committed.producers().expected(&self.overlay, producer);
         let is_over = header.producer_epoch > epoch
             || (header.producer_epoch == epoch && header.base_sequence == missing)
-            || expected.is_some_and(|(known, next)| known.0 > epoch || (known.0 == epoch && is_before(missing, next)));
+            || expected.is_some_and(|(known, next)| {
+                known.0 > epoch || (known.0 == epoch && is_before(missing, next))
+            });
         let is_behind = header.producer_epoch == epoch && is_before(missing, header.base_sequence);
-        let waits =
-            is_behind && expected.is_none_or(|(known, next)| missing == if known.0 == epoch { next } else { 0 });
+        let waits = is_behind
+            && expected
+                .is_none_or(|(known, next)| missing == if known.0 == epoch { next } else { 0 });
 
         if is_over || (waits && noted.waits == 0) {
             self.sent_back.remove(&producer);
@@ -143,12 +173,16 @@ impl Leader {
         waits
     }
 
-    /// Returns whether an unknown producer starts with a nonzero sequence number. Its earlier batches may have reached this broker before the replica was ready to accept them.
+    /// Returns whether an unknown producer starts with a nonzero sequence number. Its earlier
+    /// batches may have reached this broker before the replica was ready to accept them.
     #[must_use]
     pub fn starts_mid_sequence(&self, committed: &PartitionState, header: &BatchHeader) -> bool {
         header.has_producer()
             && header.base_sequence != 0
-            && committed.producers().expected(&self.overlay, ProducerId(header.producer_id)).is_none()
+            && committed
+                .producers()
+                .expected(&self.overlay, ProducerId(header.producer_id))
+                .is_none()
     }
 
     /// Returns the term in which this leader proposes.
@@ -163,14 +197,16 @@ impl Leader {
         self.in_flight_bytes
     }
 
-    /// Returns the number of proposed bytes that are not yet in the log, given the log's last index.
+    /// Returns the number of proposed bytes that are not yet in the log, given the log's last
+    /// index.
     #[must_use]
     pub fn unappended_bytes(&self, last: Option<RaftIndex>) -> u64 {
         let from = last.map_or(RaftIndex(0), RaftIndex::next);
         self.in_flight.range(from..).map(|(_, bytes)| bytes).sum()
     }
 
-    /// Returns whether a proposal has failed. If so, no decision can be made until [`Leader::rebuild`] is called.
+    /// Returns whether a proposal has failed. If so, no decision can be made until
+    /// [`Leader::rebuild`] is called.
     #[must_use]
     pub fn is_poisoned(&self) -> bool {
         self.poisoned
@@ -188,16 +224,25 @@ impl Leader {
         self.in_flight.is_empty()
     }
 
-    /// Returns whether the leader can make decisions. After a term change or a failed proposal, this returns `false` until all appended entries are applied, and then rebuilds the overlay.
+    /// Returns whether the leader can make decisions. After a term change or a failed proposal,
+    /// this returns `false` until all appended entries are applied, and then rebuilds the overlay.
     pub fn is_ready(&mut self, progress: &ReplicaProgress) -> bool {
-        let Some(term) = progress.term else { return false };
+        let Some(term) = progress.term else {
+            return false;
+        };
         if self.term == term && !self.poisoned {
             return true;
         }
         let all_applied = self.is_idle() && progress.applied == progress.last;
         if all_applied {
             let index = progress.last.map_or(RaftIndex(0), |last| last.index.next());
-            self.rebuild(term, PredictedPosition { index, base_offset: progress.next_offset });
+            self.rebuild(
+                term,
+                PredictedPosition {
+                    index,
+                    base_offset: progress.next_offset,
+                },
+            );
         }
         all_applied
     }
@@ -210,7 +255,12 @@ impl Leader {
 
     /// Like [`Leader::decide`], but for a batch that may belong to a transaction.
     #[must_use]
-    pub fn decide_as(&self, committed: &PartitionState, header: &BatchHeader, admission: Admission) -> Decision {
+    pub fn decide_as(
+        &self,
+        committed: &PartitionState,
+        header: &BatchHeader,
+        admission: Admission,
+    ) -> Decision {
         if self.poisoned {
             return Decision::NotNow;
         }
@@ -221,22 +271,37 @@ impl Leader {
             return self.answer(depends_on, BatchResponse::Refused(why));
         }
         match admission {
-            Admission::Marker(_) | Admission::ForcedAbort(..) => return Decision::Propose(self.next),
-            Admission::Verified { starts_at_zero: true, .. } if self.starts_mid_sequence(committed, header) => {
+            Admission::Marker(_) | Admission::ForcedAbort(..) => {
+                return Decision::Propose(self.next);
+            }
+            Admission::Verified {
+                starts_at_zero: true,
+                ..
+            } if self.starts_mid_sequence(committed, header) => {
                 let (epoch, got) = (ProducerEpoch(header.producer_epoch), header.base_sequence);
-                return Decision::Now(BatchResponse::Refused(ProducerError::NewEpochNotAtZero { producer, epoch, got }));
+                return Decision::Now(BatchResponse::Refused(ProducerError::NewEpochNotAtZero {
+                    producer,
+                    epoch,
+                    got,
+                }));
             }
             Admission::Verified { .. } | Admission::Unverified => {}
         }
 
         match committed.producers().decide(&self.overlay, header) {
             BatchDecision::Append => Decision::Propose(self.next),
-            BatchDecision::Duplicate { base_offset, depends_on } => self.answer(depends_on, BatchResponse::Duplicate(base_offset)),
-            BatchDecision::Refuse { why, depends_on } => self.answer(depends_on, BatchResponse::Refused(why)),
+            BatchDecision::Duplicate {
+                base_offset,
+                depends_on,
+            } => self.answer(depends_on, BatchResponse::Duplicate(base_offset)),
+            BatchDecision::Refuse { why, depends_on } => {
+                self.answer(depends_on, BatchResponse::Refused(why))
+            }
         }
     }
 
-    /// Returns a transactional producer's last in-flight proposal, if any, and the producer's state including all in-flight proposals.
+    /// Returns a transactional producer's last in-flight proposal, if any, and the producer's state
+    /// including all in-flight proposals.
     fn transactional(
         &self,
         committed: &PartitionState,
@@ -248,7 +313,8 @@ impl Leader {
         }
     }
 
-    /// Records how the batch about to be proposed changes its producer's transaction state. Does nothing for a non-transactional batch.
+    /// Records how the batch about to be proposed changes its producer's transaction state. Does
+    /// nothing for a non-transactional batch.
     pub fn proposes_in_transaction(
         &mut self,
         committed: &PartitionState,
@@ -256,17 +322,28 @@ impl Leader {
         admission: Admission,
     ) {
         if header.is_transactional() {
-            let (id, PredictedPosition { index, base_offset }) = (ProducerId(header.producer_id), self.next);
+            let (id, PredictedPosition { index, base_offset }) =
+                (ProducerId(header.producer_id), self.next);
             let before = self.transactional(committed, id).1.unwrap_or_default();
             let after = before.after(header, base_offset, admission.marker());
-            self.transactional.insert(id, (LogId { term: self.term, index }, after));
+            self.transactional.insert(
+                id,
+                (
+                    LogId {
+                        term: self.term,
+                        index,
+                    },
+                    after,
+                ),
+            );
             self.transactional_at.insert(index, id);
         }
     }
 
     fn answer(&self, depends_on: Option<LogId>, answer: BatchResponse) -> Decision {
         match depends_on {
-            // The entry may already be applied. In that case its callback is about to run and will release the response.
+            // The entry may already be applied. In that case its callback is about to run and will
+            // release the response.
             Some(id) if self.in_flight.contains_key(&id.index) => Decision::After(id.index, answer),
             _ => Decision::Now(answer),
         }
@@ -275,8 +352,17 @@ impl Leader {
     /// Records that a batch was proposed at the position returned by [`Leader::decide`].
     pub fn proposed_batch(&mut self, header: &BatchHeader, bytes: u64) -> PredictedPosition {
         let place = self.proposed_command(bytes);
-        self.overlay.note(LogId { term: self.term, index: place.index }, place.base_offset, header);
-        self.next.base_offset = place.base_offset.plus(i64::from(header.last_offset_delta) + 1);
+        self.overlay.note(
+            LogId {
+                term: self.term,
+                index: place.index,
+            },
+            place.base_offset,
+            header,
+        );
+        self.next.base_offset = place
+            .base_offset
+            .plus(i64::from(header.last_offset_delta) + 1);
         place
     }
 
@@ -294,13 +380,17 @@ impl Leader {
         self.forget(index);
         self.overlay.applied(index);
         if let Some(id) = self.transactional_at.remove(&index)
-            && self.transactional.get(&id).is_some_and(|(last, _)| last.index == index)
+            && self
+                .transactional
+                .get(&id)
+                .is_some_and(|(last, _)| last.index == index)
         {
             self.transactional.remove(&id);
         }
     }
 
-    /// Records that the entry proposed at `index` was not appended, or may not have been. This invalidates all predictions.
+    /// Records that the entry proposed at `index` was not appended, or may not have been. This
+    /// invalidates all predictions.
     pub fn failed(&mut self, index: RaftIndex) {
         self.forget(index);
         self.poisoned = true;
@@ -313,26 +403,32 @@ impl Leader {
         }
     }
 
-    /// Discards the overlay and restarts from the committed state. All appended entries must be applied.
+    /// Discards the overlay and restarts from the committed state. All appended entries must be
+    /// applied.
     ///
     /// # Panics
     /// Panics if a proposal is in flight.
     pub fn rebuild(&mut self, term: Term, next: PredictedPosition) {
-        assert!(self.in_flight.is_empty(), "overlay-predicts: rebuilt with proposals outstanding");
+        assert!(
+            self.in_flight.is_empty(),
+            "overlay-predicts: rebuilt with proposals outstanding"
+        );
         let sent_back = std::mem::take(&mut self.sent_back);
-        *self = Self { sent_back, ..Self::new(term, next) };
+        *self = Self {
+            sent_back,
+            ..Self::new(term, next)
+        };
     }
 }
 
-/// Returns whether `sequence` precedes `other` within one epoch. Sequence numbers wrap around to 0 after `i32::MAX`.
+/// Returns whether `sequence` precedes `other` within one epoch. Sequence numbers wrap around to 0
+/// after `i32::MAX`.
 const fn is_before(sequence: i32, other: i32) -> bool {
     let ahead = other.wrapping_sub(sequence) & i32::MAX;
     ahead > 0 && ahead < 1 << 30
 }
 
 #[cfg(test)]
-#[path = "leader_tests.rs"]
 mod tests;
 #[cfg(test)]
-#[path = "leader_transaction_tests.rs"]
 mod transaction_tests;

@@ -1,17 +1,20 @@
 //! State shared between the leader task and the proposal callbacks, which run on other threads.
 //!
-//! Each batch is checked, decided and recorded under a single acquisition of the leader lock. Otherwise a proposal could fail in between, and a batch would be accepted even though its predecessor was rejected.
+//! Each batch is checked, decided and recorded under a single acquisition of the leader lock.
+//! Otherwise a proposal could fail in between, and a batch would be accepted even though its
+//! predecessor was rejected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::leader::{BatchResponse, Decision, Leader, PredictedPosition, ReplicaProgress};
-use crate::flaws::{Flaw, Flaws};
-use crate::ids::{RaftIndex, Term};
-use crate::machine::partition::PartitionState;
-use crate::machine::transaction_state::Admission;
-use crate::protocol::batch::BatchHeader;
-use crate::sync::{Mutex, order};
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::{RaftIndex, Term};
+use ottla_base::sync::{Mutex, order};
+use ottla_protocol::batch::BatchHeader;
+use ottla_state::partition::PartitionState;
+use ottla_state::transaction_state::Admission;
+
+use crate::leader::{BatchResponse, Decision, Leader, PredictedPosition, ReplicaProgress};
 
 /// Replies that are waiting for an entry to be applied, keyed by the entry's index.
 type Parked = BTreeMap<RaftIndex, Vec<Box<dyn FnOnce(bool) + Send>>>;
@@ -45,10 +48,16 @@ pub(super) enum MissingPrecondition {
 
 impl ProposalTracker {
     pub(super) fn new(leader: Arc<Mutex<Leader, order::Leader>>, flaws: Flaws) -> Self {
-        Self { leader, parked: Arc::default(), flaws }
+        Self {
+            leader,
+            parked: Arc::default(),
+            flaws,
+        }
     }
 
-    /// Decides what to do with a batch, and records it as in flight if it is to be proposed. `progress` is called under the leader lock. Only a proposed batch needs disk space, so a duplicate gets its response even on a full disk.
+    /// Decides what to do with a batch, and records it as in flight if it is to be proposed.
+    /// `progress` is called under the leader lock. Only a proposed batch needs disk space, so a
+    /// duplicate gets its response even on a full disk.
     pub(super) fn admit_batch(
         &self,
         header: &BatchHeader,
@@ -66,7 +75,8 @@ impl ProposalTracker {
 
         let machine = machine.lock();
         if !header.is_control()
-            && (leader.must_wait_for_retry(&machine, header) || (is_new && leader.starts_mid_sequence(&machine, header)))
+            && (leader.must_wait_for_retry(&machine, header)
+                || (is_new && leader.starts_mid_sequence(&machine, header)))
         {
             return Err(MissingPrecondition::Leadership);
         }
@@ -75,15 +85,21 @@ impl ProposalTracker {
             Decision::NotNow => Err(MissingPrecondition::Leadership),
             Decision::Now(answer) => Ok(BatchAction::Answer(answer)),
             Decision::After(index, answer) => Ok(BatchAction::After(index, answer)),
-            Decision::Propose(_) if !has_room => Err(MissingPrecondition::Room(leader.in_flight_bytes() + bytes)),
+            Decision::Propose(_) if !has_room => {
+                Err(MissingPrecondition::Room(leader.in_flight_bytes() + bytes))
+            }
             Decision::Propose(_) => {
                 leader.proposes_in_transaction(&machine, header, admission);
-                Ok(BatchAction::Propose(leader.term(), leader.proposed_batch(header, bytes)))
+                Ok(BatchAction::Propose(
+                    leader.term(),
+                    leader.proposed_batch(header, bytes),
+                ))
             }
         }
     }
 
-    /// Like [`Self::take_batch`], but for a command. A command can get space when batches cannot, because it may free space.
+    /// Like [`Self::admit_batch`], but for a command. A command can get space when batches cannot,
+    /// because it may free space.
     pub(super) fn admit_command(
         &self,
         bytes: u64,
@@ -96,12 +112,15 @@ impl ProposalTracker {
             return Err(MissingPrecondition::Leadership);
         }
         if !has_room {
-            return Err(MissingPrecondition::Room(leader.unappended_bytes(progress.last.map(|last| last.index)) + bytes));
+            return Err(MissingPrecondition::Room(
+                leader.unappended_bytes(progress.last.map(|last| last.index)) + bytes,
+            ));
         }
         Ok((leader.term(), leader.proposed_command(bytes)))
     }
 
-    /// Records that the proposal at `index` was applied or has failed, and releases the replies that are waiting for it.
+    /// Records that the proposal at `index` was applied or has failed, and releases the replies
+    /// that are waiting for it.
     pub(super) fn ended(&self, index: RaftIndex, applied: bool, batch: Option<&BatchHeader>) {
         {
             let mut leader = self.leader.lock();
@@ -123,10 +142,13 @@ impl ProposalTracker {
         }
     }
 
-    /// Delays a reply until the proposal at `index` is applied or has failed. Releases the reply immediately if that has already happened.
+    /// Delays a reply until the proposal at `index` is applied or has failed. Releases the reply
+    /// immediately if that has already happened.
     pub(super) fn park(&self, index: RaftIndex, release: impl FnOnce(bool) + Send + 'static) {
         let mut parked = self.parked.lock();
-        // `ended` removes the proposal before it takes the parked replies. If the proposal is still in flight here, `ended` will find this reply. Otherwise the entry was either applied or has poisoned the overlay.
+        // `ended` removes the proposal before it takes the parked replies. If the proposal is still
+        // in flight here, `ended` will find this reply. Otherwise the entry was either applied or
+        // has poisoned the overlay.
         let (in_flight, poisoned) = {
             let leader = self.leader.lock();
             (leader.is_in_flight(index), leader.is_poisoned())
@@ -141,5 +163,4 @@ impl ProposalTracker {
 }
 
 #[cfg(test)]
-#[path = "proposals_interleavings.rs"]
 mod interleavings;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_base::ids::{PartitionId, ReplicaId, Term};
+use ottla_base::sync::Mutex;
+use ottla_raft::{AppliedState, Node, Observer};
 use tokio::sync::Notify;
 
-use super::watermarks::PublishedWatermarks;
-use crate::ids::{PartitionId, ReplicaId, Term};
-use crate::raft::{AppliedState, Node, Observer};
-use crate::sync::Mutex;
+use crate::watermarks::PublishedWatermarks;
 
 /// Publishes the applied state of a partition's Raft group.
 #[derive(Debug)]
@@ -19,7 +19,8 @@ pub struct Publisher {
     /// The broker's node, which determines the term in which this replica serves.
     pub(super) node: Arc<Node>,
     blank: Mutex<Option<Term>>,
-    /// Set when entries are applied or the config changes. Housekeeping clears the flag and uses it to skip idle partitions.
+    /// Set when entries are applied or the config changes. Housekeeping clears the flag and uses it
+    /// to skip idle partitions.
     pub(super) touched: AtomicBool,
     /// Set when the log start offset advances, and cleared when the log below it is purged.
     pub(super) purgeable: AtomicBool,
@@ -30,10 +31,19 @@ impl Publisher {
     /// Creates a publisher that notifies `housekeeping` when the log start offset advances.
     #[must_use]
     pub fn new(id: PartitionId, housekeeping: Arc<Notify>, node: Arc<Node>) -> Arc<Self> {
-        // Start with both flags set, because the log start offset may have advanced just before the broker last stopped.
+        // Start with both flags set, because the log start offset may have advanced just before the
+        // broker last stopped.
         let (touched, purgeable) = (AtomicBool::new(true), AtomicBool::new(true));
         let (marks, blank) = (PublishedWatermarks::default(), Mutex::default());
-        Arc::new(Self { marks, id, node, blank, touched, purgeable, housekeeping })
+        Arc::new(Self {
+            marks,
+            id,
+            node,
+            blank,
+            touched,
+            purgeable,
+            housekeeping,
+        })
     }
 
     /// Returns the latest term whose first entry has been applied.

@@ -1,19 +1,21 @@
-//! Reads committed batches from the page cache, or from disk on a separate thread. A read that hits corruption waits briefly for a repair from another replica.
+//! Reads committed batches from the page cache, or from disk on a separate thread. A read that hits
+//! corruption waits briefly for a repair from another replica.
 
 use std::ops::Range;
 use std::sync::Arc;
 
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::Offset;
+use ottla_flush::blocking::{DiskStopped, on_disk};
+use ottla_log::disk::Lane;
+use ottla_log::{AbortedTxn, FetchedBatches, Log, LogReadOutcome, ReadError};
 use tokio::time::{Duration, Instant};
 
-use super::state::Replica;
-use super::watermarks::Watermarks;
-use crate::flaws::Flaw;
-use crate::ids::Offset;
-use crate::log::disk::Lane;
-use crate::log::{AbortedTxn, FetchedBatches, Log, ReadError, LogReadOutcome};
-use crate::raft::blocking::{DiskStopped, on_disk};
+use crate::state::Replica;
+use crate::watermarks::Watermarks;
 
-/// How many times a read tries to load a range into the page cache. If the pages are evicted every time, the read copies the range instead.
+/// How many times a read tries to load a range into the page cache. If the pages are evicted every
+/// time, the read copies the range instead.
 const WARM_ATTEMPTS: usize = 4;
 /// The maximum number of bytes that a read copies when it cannot use the page cache.
 const COPY_BYTES_MAX: usize = 1 << 20;
@@ -29,7 +31,8 @@ pub struct ReadLimit {
     pub bytes: usize,
     /// Whether to return the first batch even if it exceeds `bytes`.
     pub whole_first: bool,
-    /// Whether to return copies instead of views of the mapped files. Required if the caller accesses the bytes.
+    /// Whether to return copies instead of views of the mapped files. Required if the caller
+    /// accesses the bytes.
     pub is_copied: bool,
 }
 
@@ -44,18 +47,23 @@ pub enum ReadFailure {
     Stopped(#[from] DiskStopped),
 }
 
-/// The deadline for waiting on repairs, shared by all partitions in a request. The timer starts when the request first hits corruption.
+/// The deadline for waiting on repairs, shared by all partitions in a request. The timer starts
+/// when the request first hits corruption.
 #[derive(Debug, Default)]
 pub struct RepairWait(Option<Instant>);
 
 impl RepairWait {
     fn has_time_left(&mut self) -> bool {
-        Instant::now() < *self.0.get_or_insert_with(|| Instant::now() + REPAIR_TIMEOUT)
+        Instant::now()
+            < *self
+                .0
+                .get_or_insert_with(|| Instant::now() + REPAIR_TIMEOUT)
     }
 }
 
 impl Replica {
-    /// Reads whole batches, starting with the one that contains `offset` and stopping at the high watermark in `marks` (`read-past-hw`).
+    /// Reads whole batches, starting with the one that contains `offset` and stopping at the high
+    /// watermark in `marks` (`read-past-hw`).
     ///
     /// # Errors
     /// Fails if the offset is not in the log or the log cannot be read.
@@ -69,7 +77,8 @@ impl Replica {
         loop {
             let swaps = self.log().cleaned().swaps;
             match self.read_once(marks, offset, limit, patience).await {
-                // Compaction swapped segments during the read and may have removed a file, so retry.
+                // Compaction swapped segments during the read and may have removed a file, so
+                // retry.
                 Err(_) if self.log().cleaned().swaps != swaps => {}
                 read => return read,
             }
@@ -92,7 +101,9 @@ impl Replica {
         let mut attempts = 0;
         let fetched = loop {
             match log.read_as(offset, limit.bytes, end, limit.is_copied) {
-                Err(ReadError::Corrupt(_)) if patience.has_time_left() && log.repairs_corruption() => {
+                Err(ReadError::Corrupt(_))
+                    if patience.has_time_left() && log.repairs_corruption() =>
+                {
                     // This read is only done to report the corruption, which triggers the repair.
                     drop(copy(log, offset, 1, end).await?);
                     tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
@@ -114,10 +125,15 @@ impl Replica {
         };
 
         let fits = limit.whole_first || fetched.bytes <= limit.bytes;
-        Ok(if fits { fetched } else { FetchedBatches::default() })
+        Ok(if fits {
+            fetched
+        } else {
+            FetchedBatches::default()
+        })
     }
 
-    /// Like [`Replica::read`], but stops at the last stable offset. Also returns the aborted transactions that the consumer must skip.
+    /// Like [`Replica::read`], but stops at the last stable offset. Also returns the aborted
+    /// transactions that the consumer must skip.
     ///
     /// # Errors
     /// Fails if the offset is not in the log or the log cannot be read.
@@ -128,14 +144,25 @@ impl Replica {
         limit: ReadLimit,
         patience: &mut RepairWait,
     ) -> Result<(FetchedBatches, Vec<AbortedTxn>), ReadFailure> {
-        let stable = Watermarks { high_watermark: marks.last_stable(), ..marks };
+        let stable = Watermarks {
+            high_watermark: marks.last_stable(),
+            ..marks
+        };
         loop {
             let cleaned = self.log().cleaned();
             let fetched = self.read(stable, offset, limit, patience).await?;
-            // Omit aborted transactions in the compacted range. Their markers may be gone, and without the marker a consumer would also skip the producer's later committed records.
-            let from = if self.flaws.has(Flaw::AbortsToldOfCleaned) { offset } else { offset.max(cleaned.end) };
-            let aborted = self.aborted(marks, from..fetched.next_offset, patience).await;
-            // If compaction swapped segments in the meantime, the log may no longer list the aborted transactions in the fetched range, so retry.
+            // Omit aborted transactions in the compacted range. Their markers may be gone, and
+            // without the marker a consumer would also skip the producer's later committed records.
+            let from = if self.flaws.has(Flaw::AbortsToldOfCleaned) {
+                offset
+            } else {
+                offset.max(cleaned.end)
+            };
+            let aborted = self
+                .aborted(marks, from..fetched.next_offset, patience)
+                .await;
+            // If compaction swapped segments in the meantime, the log may no longer list the
+            // aborted transactions in the fetched range, so retry.
             if self.log().cleaned().swaps == cleaned.swaps {
                 return Ok((fetched, aborted?));
             }
@@ -157,8 +184,14 @@ impl Replica {
         }
         loop {
             let (log, range) = (Arc::clone(self.log()), range.clone());
-            match on_disk(&log.disk(), Lane::Read, move || log.aborted(&range, marks.high_watermark)).await? {
-                Err(ReadError::Corrupt(_)) if patience.has_time_left() && self.log().repairs_corruption() => {
+            match on_disk(&log.disk(), Lane::Read, move || {
+                log.aborted(&range, marks.high_watermark)
+            })
+            .await?
+            {
+                Err(ReadError::Corrupt(_))
+                    if patience.has_time_left() && self.log().repairs_corruption() =>
+                {
                     tokio::time::sleep(REPAIR_POLL_INTERVAL).await
                 }
                 aborted => return Ok(aborted?),
@@ -174,9 +207,11 @@ async fn copy(
     end: Offset,
 ) -> Result<Result<FetchedBatches, ReadError>, DiskStopped> {
     let copied = Arc::clone(log);
-    on_disk(&log.disk(), Lane::Read, move || copied.read_copy(offset, max_bytes, end)).await
+    on_disk(&log.disk(), Lane::Read, move || {
+        copied.read_copy(offset, max_bytes, end)
+    })
+    .await
 }
 
 #[cfg(test)]
-#[path = "read_tests.rs"]
 mod tests;

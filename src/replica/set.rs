@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::state::Replica;
-use crate::ids::PartitionId;
-use crate::machine::controller::PartitionScope;
-use crate::sync::RwLock;
+use ottla_base::ids::PartitionId;
+use ottla_base::sync::RwLock;
+use ottla_state::metadata::PartitionScope;
+
+use crate::state::Replica;
 
 /// A partition hosted on this broker.
 #[derive(Clone)]
 pub enum HostedPartition {
     /// The partition's replica is open.
     Online(Arc<Replica>),
-    /// The replica failed to open or has stopped. The reason is shown in the log and on the admin port.
+    /// The replica failed to open or has stopped. The reason is shown in the log and on the admin
+    /// port.
     Offline(Arc<str>),
 }
 
@@ -67,7 +69,11 @@ impl ReplicaSet {
     /// Returns all hosted partitions, ordered by id.
     #[must_use]
     pub fn all(&self) -> Vec<(PartitionId, HostedPartition)> {
-        self.read().held.iter().map(|(id, held)| (*id, held.clone())).collect()
+        self.read()
+            .held
+            .iter()
+            .map(|(id, held)| (*id, held.clone()))
+            .collect()
     }
 
     /// Returns the ids of the hosted partitions in `scope`, in order.
@@ -89,7 +95,8 @@ impl ReplicaSet {
         self.open_where(|_| true)
     }
 
-    /// Returns the open replicas that match `wanted`. The predicate runs under the set's lock, so it should do no more than read a flag.
+    /// Returns the open replicas that match `wanted`. The predicate runs under the set's lock, so
+    /// it should do no more than read a flag.
     #[must_use]
     pub fn open_where(&self, mut wanted: impl FnMut(&Replica) -> bool) -> Vec<Arc<Replica>> {
         let set = self.read();
@@ -106,14 +113,19 @@ impl ReplicaSet {
         let _before = self.set.write().put(id, Some(held));
     }
 
-    /// Marks a partition as offline if `replica` is still its open replica. Returns whether the partition was marked.
+    /// Marks a partition as offline if `replica` is still its open replica. Returns whether the
+    /// partition was marked.
     pub fn take_offline(&self, replica: &Arc<Replica>, reason: &Arc<str>) -> bool {
         let mut set = self.set.write();
         let known = set.held.get(&replica.id());
-        let serves =
-            known.is_some_and(|held| matches!(held, HostedPartition::Online(open) if Arc::ptr_eq(open, replica)));
+        let serves = known.is_some_and(
+            |held| matches!(held, HostedPartition::Online(open) if Arc::ptr_eq(open, replica)),
+        );
         if serves {
-            set.put(replica.id(), Some(HostedPartition::Offline(Arc::clone(reason))));
+            set.put(
+                replica.id(),
+                Some(HostedPartition::Offline(Arc::clone(reason))),
+            );
         }
         serves
     }
@@ -123,7 +135,7 @@ impl ReplicaSet {
         self.set.write().put(id, None)
     }
 
-    fn read(&self) -> crate::sync::ReadGuard<'_, Set> {
+    fn read(&self) -> ottla_base::sync::ReadGuard<'_, Set> {
         self.set.read()
     }
 }

@@ -4,30 +4,32 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::{Offset, PartitionId, ProducerId, Term, Timestamp};
+use ottla_base::sync::{Mutex, order};
+use ottla_flush::Flusher;
+use ottla_flush::blocking::on_disk;
+use ottla_log::cleaned::CompactionTarget;
+use ottla_log::disk::Lane;
+use ottla_log::retention::{NewLogStart, new_log_start};
+use ottla_log::{Log, LogConfig, LogError, SegmentInfo};
+use ottla_protocol::batch::BatchHeader;
+use ottla_raft::Group;
+use ottla_raft::reserve::Purpose;
+use ottla_state::partition::{Command, PartitionState};
+use ottla_state::producer_state::ExpiredProducer;
+use ottla_state::topic_config::{Durability, TopicConfig};
+use ottla_state::transaction_state::TransactionalProducer;
+use ottla_state::{CommittedEntry, Payload, StateMachine};
 use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant};
 
-use super::compaction_status::CompactionStatus;
-use super::leader::Leader;
-use super::publisher::Publisher;
-use super::submission::{Request, Submission, SubmitError};
-use super::watermarks::{self, Watermarks};
-use crate::flaws::{Flaw, Flaws};
-use crate::ids::{Offset, PartitionId, ProducerId, Term, Timestamp};
-use crate::log::cleaned::CompactionTarget;
-use crate::log::disk::Lane;
-use crate::log::retention::{NewLogStart, new_log_start};
-use crate::log::{Log, LogConfig, LogError, SegmentInfo};
-use crate::machine::partition::{Command, PartitionState};
-use crate::machine::producer_state::ExpiredProducer;
-use crate::machine::topic_config::{Durability, TopicConfig};
-use crate::machine::transaction_state::TransactionalProducer;
-use crate::machine::{CommittedEntry, StateMachine, Payload};
-use crate::protocol::batch::BatchHeader;
-use crate::raft::blocking::on_disk;
-use crate::raft::reserve::Purpose;
-use crate::raft::{Flusher, Group};
-use crate::sync::{Mutex, order};
+use crate::compaction_status::CompactionStatus;
+use crate::leader::Leader;
+use crate::publisher::Publisher;
+use crate::submission::{Request, Submission, SubmitError};
+use crate::watermarks;
+use crate::watermarks::Watermarks;
 
 /// For this long after a replica opens, an unknown producer must start at sequence number 0.
 pub(super) const NEW_FOR: Duration = Duration::from_secs(1);
@@ -50,7 +52,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Sets the term in which this replica serves as leader, or `None` if it does not serve. Wakes the fetches that are waiting on the partition.
+    /// Sets the term in which this replica serves as leader, or `None` if it does not serve. Wakes
+    /// the fetches that are waiting on the partition.
     pub fn serves(&self, term: Option<Term>) {
         self.published.marks.update(|marks| marks.term = term);
     }
@@ -61,11 +64,14 @@ impl Replica {
         self.coordinates
     }
 
-    /// Returns the current term if this replica may propose, meaning that it is the leader and has applied all entries of earlier terms.
+    /// Returns the current term if this replica may propose, meaning that it is the leader and has
+    /// applied all entries of earlier terms.
     #[must_use]
     pub fn term_to_propose(&self) -> Option<Term> {
         // Proposing needs no lease, because a deposed leader cannot commit anything.
-        self.group.term().filter(|term| self.published.blank() == Some(*term))
+        self.group
+            .term()
+            .filter(|term| self.published.blank() == Some(*term))
     }
 
     /// Returns the partition id.
@@ -92,10 +98,12 @@ impl Replica {
         &self.machine
     }
 
-    /// Returns the watermarks that readers currently see. The term is `None` if this replica is not serving or a sync has failed.
+    /// Returns the watermarks that readers currently see. The term is `None` if this replica is not
+    /// serving or a sync has failed.
     #[must_use]
     pub fn watermarks(&self) -> Watermarks {
-        // Check the lease first, so that the watermarks read afterward include everything committed while the lease was valid.
+        // Check the lease first, so that the watermarks read afterward include everything committed
+        // while the lease was valid.
         let serving = self.published.node.serving(self.id);
         let mut marks = self.published.marks.get();
         if self.flusher.is_dead() || serving != marks.term {
@@ -128,30 +136,38 @@ impl Replica {
         self.published.marks.subscribe(list, token)
     }
 
-    /// Records that a batch was rejected with a retriable error before it reached the leader task. Until that batch is retried, the producer's later batches are neither accepted nor rejected as out of order.
+    /// Records that a batch was rejected with a retriable error before it reached the leader task.
+    /// Until that batch is retried, the producer's later batches are neither accepted nor rejected
+    /// as out of order.
     pub fn expect_retry(&self, header: &BatchHeader) {
         self.leader.lock().expect_retry(header);
     }
 
-    /// Returns whether the replica was opened very recently in a multi-broker cluster. The replica has no record of batches that were rejected before it opened.
+    /// Returns whether the replica was opened very recently in a multi-broker cluster. The replica
+    /// has no record of batches that were rejected before it opened.
     pub(super) fn is_new(&self) -> bool {
         self.opened.elapsed() < NEW_FOR && self.published.node.has_peers()
     }
 
-    /// Submits a batch to the partition. Waits while the queue is full, so that a connection's batches stay in order.
+    /// Submits a batch to the partition. Waits while the queue is full, so that a connection's
+    /// batches stay in order.
     pub async fn submit(&self, submission: Submission) {
         self.submit_for(submission, Purpose::Records).await;
     }
 
     pub(super) async fn submit_for(&self, submission: Submission, purpose: Purpose) {
-        if let Err(mpsc::error::SendError(Request::Batch(refused, _))) =
-            self.requests.send(Request::Batch(submission, purpose)).await
+        if let Err(mpsc::error::SendError(Request::Batch(refused, _))) = self
+            .requests
+            .send(Request::Batch(submission, purpose))
+            .await
         {
             (refused.done)(Err(SubmitError::NotLeader));
         }
     }
 
-    /// Advances the log start offset to `offset` and waits until the change is committed. Used by DeleteRecords and retention. An offset at or below the current log start offset succeeds and has no effect.
+    /// Advances the log start offset to `offset` and waits until the change is committed. Used by
+    /// DeleteRecords and retention. An offset at or below the current log start offset succeeds and
+    /// has no effect.
     ///
     /// # Errors
     /// Fails if this replica is not the leader, the disk is full, or the outcome is unknown.
@@ -164,13 +180,23 @@ impl Replica {
     }
 
     fn move_log_start_here(&self, offset: Offset) {
-        let (what, id) = (Command::LogStart(offset).encode(), self.log().state().last.unwrap_or_default());
+        let (what, id) = (
+            Command::LogStart(offset).encode(),
+            self.log().state().last.unwrap_or_default(),
+        );
         let log_start = {
             let mut machine = self.machine.lock();
-            machine.apply(CommittedEntry { id, payload: Payload::Command(&what) }).map(|()| machine.log_start())
+            machine
+                .apply(CommittedEntry {
+                    id,
+                    payload: Payload::Command(&what),
+                })
+                .map(|()| machine.log_start())
         };
         if let Ok(log_start) = log_start {
-            self.published.marks.update(|marks| marks.log_start = log_start.max(marks.log_start));
+            self.published
+                .marks
+                .update(|marks| marks.log_start = log_start.max(marks.log_start));
         }
     }
 
@@ -181,13 +207,19 @@ impl Replica {
     pub async fn command(&self, command: Bytes) -> Result<(), SubmitError> {
         let (done, outcome) = tokio::sync::oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
-        if self.requests.send(Request::Command(command, done)).await.is_err() {
+        if self
+            .requests
+            .send(Request::Command(command, done))
+            .await
+            .is_err()
+        {
             return Err(SubmitError::NotLeader);
         }
         outcome.await.unwrap_or(Err(SubmitError::NotLeader))
     }
 
-    /// Returns the producers that have no open transaction, each with the offset of its last batch or marker.
+    /// Returns the producers that have no open transaction, each with the offset of its last batch
+    /// or marker.
     #[must_use]
     pub fn last_batches(&self) -> Vec<(ProducerId, Offset)> {
         self.machine.lock().expirable()
@@ -204,7 +236,8 @@ impl Replica {
     /// # Errors
     /// Fails if this replica is not the leader, the disk is full, or the outcome is unknown.
     pub async fn expire_producers(&self, expired: Vec<ExpiredProducer>) -> Result<(), SubmitError> {
-        self.command(Command::ExpireProducers(expired).encode()).await
+        self.command(Command::ExpireProducers(expired).encode())
+            .await
     }
 
     /// Returns the topic config.
@@ -218,7 +251,9 @@ impl Replica {
         let mut present = self.config.lock();
         if *present != config {
             self.log().reconfigure(log_config(&config));
-            self.group.flusher().set_page_cache(config.durability == Durability::PageCache);
+            self.group
+                .flusher()
+                .set_page_cache(config.durability == Durability::PageCache);
             set_flush_intervals(&self.group, &config);
             *present = config;
             self.published.touched.store(true, Ordering::Relaxed);
@@ -239,13 +274,15 @@ impl Replica {
         self.published.touched.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns whether the log start offset has advanced since the last call, which means that the log below it can be purged.
+    /// Returns whether the log start offset has advanced since the last call, which means that the
+    /// log below it can be purged.
     #[must_use]
     pub fn take_purgeable(&self) -> bool {
         self.published.purgeable.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns whether the topic is or was compacted. Always `false` for coordinator partitions, which keep each key's latest value in checkpoints instead.
+    /// Returns whether the topic is or was compacted. Always `false` for coordinator partitions,
+    /// which keep each key's latest value in checkpoints instead.
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         !self.coordinates && (self.config().compact || self.cleaning().upto > Offset(0))
@@ -258,7 +295,7 @@ impl Replica {
     }
 
     /// Schedules a purge of the log in the next housekeeping round.
-    pub(crate) fn purge_soon(&self) {
+    pub fn purge_soon(&self) {
         self.published.purgeable.store(true, Ordering::Relaxed);
         self.published.touched.store(true, Ordering::Relaxed);
     }
@@ -273,14 +310,19 @@ impl Replica {
     /// Returns the partition's compaction status.
     #[must_use]
     pub fn compaction_status(&self) -> CompactionStatus {
-        CompactionStatus { size_bytes: self.log().size_bytes(), ..self.compaction.lock().clone() }
+        CompactionStatus {
+            size_bytes: self.log().size_bytes(),
+            ..self.compaction.lock().clone()
+        }
     }
 
-    pub(crate) fn set_compaction_status(&self, change: impl FnOnce(&mut CompactionStatus)) {
+    /// Applies `change` to the compaction status while holding its lock.
+    pub fn set_compaction_status(&self, change: impl FnOnce(&mut CompactionStatus)) {
         change(&mut self.compaction.lock());
     }
 
-    /// Rolls the active segment if it is old enough. Blocks, because it reads timestamps from the segment files.
+    /// Rolls the active segment if it is old enough. Blocks, because it reads timestamps from the
+    /// segment files.
     ///
     /// # Errors
     /// Fails on a log error other than a full disk.
@@ -295,16 +337,23 @@ impl Replica {
         }
     }
 
-    /// Returns the log start offset that retention requires at `now`, if this replica is the leader and the offset would advance. Time-based retention only applies if `by_time` is set. Blocks, because it reads timestamps from the segment files.
+    /// Returns the log start offset that retention requires at `now`, if this replica is the leader
+    /// and the offset would advance. Time-based retention only applies if `by_time` is set. Blocks,
+    /// because it reads timestamps from the segment files.
     ///
     /// # Errors
     /// Fails if the log cannot be read.
-    pub fn retention_due(&self, now: Timestamp, by_time: bool) -> Result<Option<NewLogStart>, LogError> {
+    pub fn retention_due(
+        &self,
+        now: Timestamp,
+        by_time: bool,
+    ) -> Result<Option<NewLogStart>, LogError> {
         self.retention_due_in_round(now, by_time, true)
     }
 
-    /// Like [`Replica::retention_due`], but `retention.bytes=0` only deletes the active segment if `may_empty` is set.
-    pub(crate) fn retention_due_in_round(
+    /// Like [`Replica::retention_due`], but `retention.bytes=0` only deletes the active segment if
+    /// `may_empty` is set.
+    pub fn retention_due_in_round(
         &self,
         now: Timestamp,
         by_time: bool,
@@ -318,42 +367,74 @@ impl Replica {
         let log = self.log();
         let marks = self.watermarks();
         if self.coordinates {
-            // A coordinator's snapshots contain its whole state. Keep one segment's worth of log for operators to inspect.
+            // A coordinator's snapshots contain its whole state. Keep one segment's worth of log
+            // for operators to inspect.
             let bytes = u64::try_from(config.segment_bytes).ok();
-            return new_log_start(&log.segments(), marks.log_start, marks.high_watermark, bytes, |_| Ok(false));
+            return new_log_start(
+                &log.segments(),
+                marks.log_start,
+                marks.high_watermark,
+                bytes,
+                |_| Ok(false),
+            );
         }
         if !config.delete {
             return Ok(None);
         }
 
-        let bytes = config.retention_bytes.and_then(|bytes| u64::try_from(bytes).ok());
+        let bytes = config
+            .retention_bytes
+            .and_then(|bytes| u64::try_from(bytes).ok());
         let bytes = bytes.map(|bytes| bytes.max(u64::from(!may_empty)));
         let ms = config.retention_ms.filter(|ms| by_time && *ms >= 0);
         let oldest = ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
-        let is_old = |segment: &SegmentInfo| oldest.map_or(Ok(false), |oldest| log.is_older(segment, oldest));
-        new_log_start(&log.readable_segments(), marks.log_start, marks.high_watermark, bytes, is_old)
+        let is_old = |segment: &SegmentInfo| {
+            oldest.map_or(Ok(false), |oldest| log.is_older(segment, oldest))
+        };
+        new_log_start(
+            &log.readable_segments(),
+            marks.log_start,
+            marks.high_watermark,
+            bytes,
+            is_old,
+        )
     }
 
-    /// Rolls the active segment so that it can be deleted, if the log start offset has passed all of it or compaction has passed part of it. Blocks.
+    /// Rolls the active segment so that it can be deleted, if the log start offset has passed all
+    /// of it or compaction has passed part of it. Blocks.
     ///
     /// # Errors
     /// Fails on a log error. Housekeeping then retries in its next round.
     pub fn roll_below_log_start(&self) -> Result<(), LogError> {
         let marks = self.watermarks();
         let state = self.log().state();
-        // With `retention.bytes=0`, also roll a partially deleted segment, so that the next round can delete the rest of it.
-        let emptied = if self.config().retention_bytes == Some(0) { marks.log_start } else { Offset(0) };
+        // With `retention.bytes=0`, also roll a partially deleted segment, so that the next round
+        // can delete the rest of it.
+        let emptied = if self.config().retention_bytes == Some(0) {
+            marks.log_start
+        } else {
+            Offset(0)
+        };
         let removed_below = self.log().cleaned().cut_limit.max(emptied);
-        let has_removed = self.log().active_start().is_some_and(|(_, first)| first < removed_below);
-        if !has_removed && (marks.log_start == Offset(0) || marks.log_start != state.log_end_offset) {
+        let has_removed = self
+            .log()
+            .active_start()
+            .is_some_and(|(_, first)| first < removed_below);
+        if !has_removed && (marks.log_start == Offset(0) || marks.log_start != state.log_end_offset)
+        {
             return Ok(());
         }
-        self.log().roll().inspect_err(|_| self.published.purgeable.store(true, Ordering::Relaxed))
+        self.log()
+            .roll()
+            .inspect_err(|_| self.published.purgeable.store(true, Ordering::Relaxed))
     }
 
     /// Returns whether full disks on followers would prevent a new batch from reaching a majority.
-    pub(crate) fn has_full_followers(&self) -> bool {
-        self.published.node.full_disks.block_majority(self.group.me().broker, || self.group.members().voters)
+    pub fn has_full_followers(&self) -> bool {
+        self.published
+            .node
+            .full_disks
+            .block_majority(self.group.me().broker, || self.group.members().voters)
     }
 
     /// Stops the replica. Pending requests fail with a retriable error.
@@ -361,7 +442,8 @@ impl Replica {
         self.published.node.close(self.id);
         self.published.marks.update(|marks| marks.term = None);
         self.group.stop().await;
-        // Wait for the log to close. Until then a thread may still create a file, which the next replica to open this log would miss.
+        // Wait for the log to close. Until then a thread may still create a file, which the next
+        // replica to open this log would miss.
         close_log(self.log()).await;
     }
 }
@@ -380,7 +462,9 @@ pub async fn close_log(log: &Arc<Log>) {
 
 pub(super) fn set_flush_intervals(group: &Group, config: &TopicConfig) {
     let least = |number: i64| u64::try_from(number).unwrap_or(0);
-    group.flusher().set_intervals(least(config.flush_messages), least(config.flush_ms));
+    group
+        .flusher()
+        .set_intervals(least(config.flush_messages), least(config.flush_ms));
 }
 
 /// Returns the segment settings for a topic config.

@@ -1,12 +1,11 @@
 //! The requests that a partition's leader task handles, and their results.
 
 use bytes::Bytes;
-
-use crate::ids::{Offset, PartitionId};
-use crate::machine::producer_state::ProducerError;
-use crate::machine::transaction_state::Admission;
-use crate::protocol::batch::BatchHeader;
-use crate::raft::reserve::Purpose;
+use ottla_base::ids::{Offset, PartitionId};
+use ottla_protocol::batch::BatchHeader;
+use ottla_raft::reserve::Purpose;
+use ottla_state::producer_state::ProducerError;
+use ottla_state::transaction_state::Admission;
 
 /// A batch submitted to a partition.
 pub struct Submission {

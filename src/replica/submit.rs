@@ -1,20 +1,21 @@
-//! The leader task. It reserves disk space, validates and proposes batches, and responds once the entries that a response depends on are applied.
+//! The leader task. It reserves disk space, validates and proposes batches, and responds once the
+//! entries that a response depends on are applied.
 
 use std::sync::{Arc, Weak};
 
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::sync::{Mutex, order};
+use ottla_log::LogError;
+use ottla_protocol::batch::HEADER_BYTES;
+use ottla_raft::reserve::{Purpose, reserve};
+use ottla_raft::types::ConditionalPayload;
+use ottla_raft::{Command, ProposeError};
 use tokio::sync::mpsc;
 
-use super::leader::{BatchResponse, Leader, PredictedPosition, ReplicaProgress};
-use super::proposals::{MissingPrecondition, ProposalTracker, BatchAction};
-use super::state::Replica;
-use super::submission::{SubmitCallback, Request, Submission, SubmitError, Submitted};
-use crate::flaws::{Flaw, Flaws};
-use crate::log::LogError;
-use crate::protocol::batch::HEADER_BYTES;
-use crate::raft::reserve::{Purpose, reserve};
-use crate::raft::types::ConditionalPayload;
-use crate::raft::{Command, ProposeError};
-use crate::sync::{Mutex, order};
+use crate::leader::{BatchResponse, Leader, PredictedPosition, ReplicaProgress};
+use crate::proposals::{BatchAction, MissingPrecondition, ProposalTracker};
+use crate::state::Replica;
+use crate::submission::{Request, Submission, SubmitCallback, SubmitError, Submitted};
 
 /// Runs the leader task until the replica is dropped.
 pub(super) async fn run(
@@ -25,10 +26,14 @@ pub(super) async fn run(
 ) {
     let shared = ProposalTracker::new(Arc::clone(&leader), flaws);
     while let Some(request) = queue.recv().await {
-        let Some(replica) = replica.upgrade() else { return };
+        let Some(replica) = replica.upgrade() else {
+            return;
+        };
 
         match request {
-            Request::Batch(submission, purpose) => propose_batch(&replica, &shared, submission, purpose).await,
+            Request::Batch(submission, purpose) => {
+                propose_batch(&replica, &shared, submission, purpose).await
+            }
             Request::Command(body, done) => propose_command(&replica, &shared, body, done).await,
         }
     }
@@ -46,7 +51,11 @@ fn check_reserved(replica: &Replica, reserved: Result<(), LogError>) -> Result<(
 
 fn progress(replica: &Replica) -> ReplicaProgress {
     let state = replica.log().state();
-    let term = if replica.flusher.is_dead() { None } else { replica.term_to_propose() };
+    let term = if replica.flusher.is_dead() {
+        None
+    } else {
+        replica.term_to_propose()
+    };
     ReplicaProgress {
         term,
         last: state.last,
@@ -55,7 +64,8 @@ fn progress(replica: &Replica) -> ReplicaProgress {
     }
 }
 
-/// Runs `step`, reserving disk space and retrying if the step needs space. Space must be reserved before Raft sees the entry, because a failed append stops the Raft core.
+/// Runs `step`, reserving disk space and retrying if the step needs space. Space must be reserved
+/// before Raft sees the entry, because a failed append stops the Raft core.
 async fn with_reserved_space<T>(
     replica: &Replica,
     what: Purpose,
@@ -66,34 +76,67 @@ async fn with_reserved_space<T>(
         match step(has_room) {
             Ok(taken) => return Ok(taken),
             Err(MissingPrecondition::Leadership) => return Err(SubmitError::NotLeader),
-            // Reject a batch that cannot reach a majority. Otherwise transaction markers and deletions would be stuck behind it.
-            Err(MissingPrecondition::Room(_)) if what == Purpose::Records && replica.has_full_followers() => {
+            // Reject a batch that cannot reach a majority. Otherwise transaction markers and
+            // deletions would be stuck behind it.
+            Err(MissingPrecondition::Room(_))
+                if what == Purpose::Records && replica.has_full_followers() =>
+            {
                 return Err(SubmitError::StorageFull(replica.id));
             }
-            Err(MissingPrecondition::Room(bytes)) => check_reserved(replica, reserve(replica.log(), bytes, what).await)?,
+            Err(MissingPrecondition::Room(bytes)) => {
+                check_reserved(replica, reserve(replica.log(), bytes, what).await)?
+            }
         }
         has_room = true;
     }
 }
 
-async fn propose_batch(replica: &Replica, shared: &ProposalTracker, submission: Submission, purpose: Purpose) {
-    let Submission { batch, header, admission, done } = submission;
-    // A marker that ends an open transaction may use the reserve on a full disk, because consumers are waiting for it. Such markers are few, since no new transaction can start on a full disk.
-    let ended = admission.marker().and_then(|marker| replica.transactional_producer(marker.producer.id)?.open);
-    let purpose = if ended.is_some() { Purpose::Commands } else { purpose };
+async fn propose_batch(
+    replica: &Replica,
+    shared: &ProposalTracker,
+    submission: Submission,
+    purpose: Purpose,
+) {
+    let Submission {
+        batch,
+        header,
+        admission,
+        done,
+    } = submission;
+    // A marker that ends an open transaction may use the reserve on a full disk, because consumers
+    // are waiting for it. Such markers are few, since no new transaction can start on a full disk.
+    let ended = admission
+        .marker()
+        .and_then(|marker| replica.transactional_producer(marker.producer.id)?.open);
+    let purpose = if ended.is_some() {
+        Purpose::Commands
+    } else {
+        purpose
+    };
 
     let (machine, is_new) = (replica.machine(), replica.is_new());
-    let step = |has_room| shared.admit_batch(&header, admission, has_room, is_new, machine, || progress(replica));
+    let step = |has_room| {
+        shared.admit_batch(&header, admission, has_room, is_new, machine, || {
+            progress(replica)
+        })
+    };
     match with_reserved_space(replica, purpose, step).await {
         Err(error) => {
             shared.leader.lock().expect_retry(&header);
             done(Err(error));
         }
-        // Without a lease this leader may be deposed, and could reject a batch that the current leader would accept.
-        Ok(BatchAction::Answer(BatchResponse::Refused(_))) if replica.term().is_none() => done(Err(SubmitError::NotLeader)),
+        // Without a lease this leader may be deposed, and could reject a batch that the current
+        // leader would accept.
+        Ok(BatchAction::Answer(BatchResponse::Refused(_))) if replica.term().is_none() => {
+            done(Err(SubmitError::NotLeader))
+        }
         Ok(BatchAction::Answer(answer)) => done(to_submit_result(answer)),
         Ok(BatchAction::After(index, answer)) => shared.park(index, move |applied| {
-            done(if applied { to_submit_result(answer) } else { Err(SubmitError::NotLeader) });
+            done(if applied {
+                to_submit_result(answer)
+            } else {
+                Err(SubmitError::NotLeader)
+            });
         }),
         Ok(BatchAction::Propose(term, place)) => {
             if purpose == Purpose::Records {
@@ -101,33 +144,59 @@ async fn propose_batch(replica: &Replica, shared: &ProposalTracker, submission: 
             }
             let proposal = shared.clone();
             let done = acknowledged_first(replica, done, place);
-            let ended = move |outcome: Result<crate::raft::group::Proposed, ProposeError>| {
+            let ended = move |outcome: Result<ottla_raft::group::Proposed, ProposeError>| {
                 if let Ok(proposed) = &outcome {
-                    assert_eq!(proposed.id.index, place.index, "overlay-predicts: the index");
-                    assert_eq!(proposed.applied.base_offset, place.base_offset, "overlay-predicts: the offset");
+                    assert_eq!(
+                        proposed.id.index, place.index,
+                        "overlay-predicts: the index"
+                    );
+                    assert_eq!(
+                        proposed.applied.base_offset, place.base_offset,
+                        "overlay-predicts: the offset"
+                    );
                 }
                 proposal.ended(place.index, outcome.is_ok(), Some(&header));
                 done(match outcome {
-                    Ok(_) => Ok(Submitted { base_offset: place.base_offset, duplicate: false }),
+                    Ok(_) => Ok(Submitted {
+                        base_offset: place.base_offset,
+                        duplicate: false,
+                    }),
                     Err(error) => Err(error.into()),
                 });
             };
 
-            // The decision is only valid at the predicted position. At any other position, a blank entry is stored instead of the batch.
+            // The decision is only valid at the predicted position. At any other position, a blank
+            // entry is stored instead of the batch.
             replica
                 .group
-                .propose(term, Command::Conditional(place.index, place.base_offset, ConditionalPayload::Records(batch)), ended)
+                .propose(
+                    term,
+                    Command::Conditional(
+                        place.index,
+                        place.base_offset,
+                        ConditionalPayload::Records(batch),
+                    ),
+                    ended,
+                )
                 .await;
         }
     }
 }
 
-/// Returns the completion callback unchanged, unless the `AckBeforeMajority` bug is planted, which acknowledges the batch immediately.
-fn acknowledged_first(replica: &Replica, done: SubmitCallback, place: PredictedPosition) -> SubmitCallback {
+/// Returns the completion callback unchanged, unless the `AckBeforeMajority` bug is planted, which
+/// acknowledges the batch immediately.
+fn acknowledged_first(
+    replica: &Replica,
+    done: SubmitCallback,
+    place: PredictedPosition,
+) -> SubmitCallback {
     if !replica.flaws.has(Flaw::AckBeforeMajority) {
         return done;
     }
-    done(Ok(Submitted { base_offset: place.base_offset, duplicate: false }));
+    done(Ok(Submitted {
+        base_offset: place.base_offset,
+        duplicate: false,
+    }));
     Box::new(drop)
 }
 
@@ -142,7 +211,10 @@ impl From<ProposeError> for SubmitError {
 
 fn to_submit_result(answer: BatchResponse) -> Result<Submitted, SubmitError> {
     match answer {
-        BatchResponse::Duplicate(base_offset) => Ok(Submitted { base_offset, duplicate: true }),
+        BatchResponse::Duplicate(base_offset) => Ok(Submitted {
+            base_offset,
+            duplicate: true,
+        }),
         BatchResponse::Refused(refusal) => Err(SubmitError::Refused(refusal)),
     }
 }
@@ -161,12 +233,20 @@ async fn propose_command(
     };
 
     let proposal = shared.clone();
-    let ended = move |outcome: Result<crate::raft::group::Proposed, ProposeError>| {
+    let ended = move |outcome: Result<ottla_raft::group::Proposed, ProposeError>| {
         proposal.ended(place.index, outcome.is_ok(), None);
         done(outcome.map(drop).map_err(SubmitError::from));
     };
     replica
         .group
-        .propose(term, Command::Conditional(place.index, place.base_offset, ConditionalPayload::Machine(body)), ended)
+        .propose(
+            term,
+            Command::Conditional(
+                place.index,
+                place.base_offset,
+                ConditionalPayload::Machine(body),
+            ),
+            ended,
+        )
         .await;
 }

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
+use ottla_base::ids::{LogId, Offset, Term};
+use ottla_base::sync::{Mutex, order};
+use ottla_state::transaction_state::TransactionOffsets;
 use tokio::sync::Notify;
-
-use crate::ids::{LogId, Offset, Term};
-use crate::machine::transaction_state::TransactionOffsets;
-use crate::sync::{Mutex, order};
 
 /// A consistent view of the offsets that are visible to readers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,11 +27,14 @@ impl Watermarks {
     /// Returns the last stable offset. All transactions with records below it have completed.
     #[must_use]
     pub fn last_stable(&self) -> Offset {
-        self.transactions.first_open.map_or(self.high_watermark, |first| first.max(self.log_start))
+        self.transactions
+            .first_open
+            .map_or(self.high_watermark, |first| first.max(self.log_start))
     }
 }
 
-/// The set of partitions whose watermarks have changed, so that a woken fetch only checks those partitions.
+/// The set of partitions whose watermarks have changed, so that a woken fetch only checks those
+/// partitions.
 #[derive(Debug, Default)]
 pub struct ReadyList {
     ready: Mutex<BTreeSet<usize>>,
@@ -51,13 +53,15 @@ impl ReadyList {
         self.notify.notify_one();
     }
 
-    /// Returns and clears the tokens of the partitions whose watermarks changed since the last call.
+    /// Returns and clears the tokens of the partitions whose watermarks changed since the last
+    /// call.
     #[must_use]
     pub fn take(&self) -> BTreeSet<usize> {
         std::mem::take(&mut *self.ready.lock())
     }
 
-    /// Waits until the watermarks of any subscribed partition change. A change before the call also counts.
+    /// Waits until the watermarks of any subscribed partition change. A change before the call also
+    /// counts.
     pub async fn wait(&self) {
         self.notify.notified().await;
     }
@@ -76,7 +80,7 @@ struct State {
 }
 
 impl PublishedWatermarks {
-    fn lock(&self) -> crate::sync::MutexGuard<'_, State, order::Watermarks> {
+    fn lock(&self) -> ottla_base::sync::MutexGuard<'_, State, order::Watermarks> {
         self.state.lock()
     }
 
@@ -86,31 +90,44 @@ impl PublishedWatermarks {
         self.lock().marks
     }
 
-    /// Updates the watermarks, and wakes the subscribers if the high watermark, log start offset or term changed.
+    /// Updates the watermarks, and wakes the subscribers if the high watermark, log start offset or
+    /// term changed.
     ///
     /// # Panics
-    /// Panics if the high watermark or the log start offset would decrease (`hw-regress`, `log-start-regress`).
+    /// Panics if the high watermark or the log start offset would decrease (`hw-regress`,
+    /// `log-start-regress`).
     pub fn update(&self, change: impl FnOnce(&mut Watermarks)) {
         let mut state = self.lock();
         let before = state.marks;
         change(&mut state.marks);
         let after = state.marks;
-        assert!(after.high_watermark >= before.high_watermark, "hw-regress: {before:?} to {after:?}");
-        assert!(after.log_start >= before.log_start, "log-start-regress: {before:?} to {after:?}");
+        assert!(
+            after.high_watermark >= before.high_watermark,
+            "hw-regress: {before:?} to {after:?}"
+        );
+        assert!(
+            after.log_start >= before.log_start,
+            "log-start-regress: {before:?} to {after:?}"
+        );
 
         let moved = after.high_watermark != before.high_watermark
             || after.log_start != before.log_start
             || after.term != before.term;
         if moved && !state.subscribers.is_empty() {
-            state.subscribers.retain(|(list, token)| list.upgrade().map(|list| list.push(*token)).is_some());
+            state
+                .subscribers
+                .retain(|(list, token)| list.upgrade().map(|list| list.push(*token)).is_some());
         }
     }
 
-    /// Subscribes `list` under `token` until the list is dropped. Returns the watermarks as of the subscription.
+    /// Subscribes `list` under `token` until the list is dropped. Returns the watermarks as of the
+    /// subscription.
     #[must_use]
     pub fn subscribe(&self, list: &Arc<ReadyList>, token: usize) -> Watermarks {
         let mut state = self.lock();
-        state.subscribers.retain(|(list, _)| list.strong_count() > 0);
+        state
+            .subscribers
+            .retain(|(list, _)| list.strong_count() > 0);
         state.subscribers.push((Arc::downgrade(list), token));
         state.marks
     }
@@ -122,7 +139,10 @@ mod tests {
 
     #[test]
     fn a_subscriber_learns_which_partition_moved() {
-        let (one, two) = (PublishedWatermarks::default(), PublishedWatermarks::default());
+        let (one, two) = (
+            PublishedWatermarks::default(),
+            PublishedWatermarks::default(),
+        );
         let list = ReadyList::new();
         let _ = one.subscribe(&list, 1);
         let _ = two.subscribe(&list, 2);
@@ -142,5 +162,4 @@ mod tests {
 }
 
 #[cfg(test)]
-#[path = "watermarks_interleavings.rs"]
 mod interleavings;

@@ -2,13 +2,12 @@
 
 use std::ops::Range;
 
+use ottla_config::BROKER_NAME;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose,
 };
 use time::OffsetDateTime;
-
-use crate::config::BROKER_NAME;
 
 /// A certificate and its private key, both PEM-encoded.
 #[derive(Clone)]
@@ -19,7 +18,8 @@ pub struct IssuedCertificate {
     pub key: String,
 }
 
-/// A CA and its private key. Validity times are in seconds since the Unix epoch, and errors are human-readable messages.
+/// A CA and its private key. Validity times are in seconds since the Unix epoch, and errors are
+/// human-readable messages.
 pub struct CertificateAuthority(Issuer<'static, KeyPair>);
 
 impl CertificateAuthority {
@@ -29,11 +29,16 @@ impl CertificateAuthority {
     /// Fails if a validity time is out of range.
     pub fn create(valid: Range<i64>) -> Result<IssuedCertificate, String> {
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
-        let cert = with_validity(ca_params(&key), valid)?.self_signed(&key).map_err(|error| error.to_string())?;
-        Ok(IssuedCertificate { cert: cert.pem(), key: key.serialize_pem() })
+        let cert = with_validity(ca_params(&key), valid)?
+            .self_signed(&key)
+            .map_err(|error| error.to_string())?;
+        Ok(IssuedCertificate {
+            cert: cert.pem(),
+            key: key.serialize_pem(),
+        })
     }
 
-    /// Loads a CA from the PEM private key that [`Authority::create`] generated.
+    /// Loads a CA from the PEM private key that [`CertificateAuthority::create`] generated.
     ///
     /// # Errors
     /// Fails if `key` is not a valid private key.
@@ -42,14 +47,26 @@ impl CertificateAuthority {
         Ok(Self(Issuer::new(ca_params(&key), key)))
     }
 
-    /// Issues a broker certificate for the given host names or IP addresses. The certificate is also valid for inter-broker TLS.
+    /// Issues a broker certificate for the given host names or IP addresses. The certificate is
+    /// also valid for inter-broker TLS.
     ///
     /// # Errors
     /// Fails if a host name is not valid in a certificate.
-    pub fn broker(&self, name: &str, hosts: &[String], valid: Range<i64>) -> Result<IssuedCertificate, String> {
-        let hosts: Vec<String> = hosts.iter().cloned().chain([BROKER_NAME.to_owned()]).collect();
+    pub fn broker(
+        &self,
+        name: &str,
+        hosts: &[String],
+        valid: Range<i64>,
+    ) -> Result<IssuedCertificate, String> {
+        let hosts: Vec<String> = hosts
+            .iter()
+            .cloned()
+            .chain([BROKER_NAME.to_owned()])
+            .collect();
         let mut params = CertificateParams::new(hosts).map_err(|error| error.to_string())?;
-        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        params
+            .extended_key_usages
+            .push(ExtendedKeyUsagePurpose::ServerAuth);
         self.issue(params, name, valid)
     }
 
@@ -61,21 +78,34 @@ impl CertificateAuthority {
         self.issue(CertificateParams::default(), name, valid)
     }
 
-    fn issue(&self, mut params: CertificateParams, name: &str, valid: Range<i64>) -> Result<IssuedCertificate, String> {
+    fn issue(
+        &self,
+        mut params: CertificateParams,
+        name: &str,
+        valid: Range<i64>,
+    ) -> Result<IssuedCertificate, String> {
         params.distinguished_name = common_name(name);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
+        params
+            .extended_key_usages
+            .push(ExtendedKeyUsagePurpose::ClientAuth);
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
-        let cert = with_validity(params, valid)?.signed_by(&key, &self.0).map_err(|error| error.to_string())?;
-        Ok(IssuedCertificate { cert: cert.pem(), key: key.serialize_pem() })
+        let cert = with_validity(params, valid)?
+            .signed_by(&key, &self.0)
+            .map_err(|error| error.to_string())?;
+        Ok(IssuedCertificate {
+            cert: cert.pem(),
+            key: key.serialize_pem(),
+        })
     }
 }
 
-/// Returns the CA's certificate parameters. The subject is derived from the key, so the key alone is enough to sign certificates later and different CAs get different names.
+/// Returns the CA's certificate parameters. The subject is derived from the key, so the key alone
+/// is enough to sign certificates later and different CAs get different names.
 fn ca_params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
-    let mark = crate::protocol::batch::crc32c(&[key.public_key_raw()]);
+    let mark = ottla_protocol::batch::crc32c(&[key.public_key_raw()]);
     params.distinguished_name = common_name(&format!("Ottla authority {mark:08x}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -88,8 +118,12 @@ fn common_name(name: &str) -> DistinguishedName {
     whole
 }
 
-fn with_validity(mut params: CertificateParams, valid: Range<i64>) -> Result<CertificateParams, String> {
-    let time = |seconds| OffsetDateTime::from_unix_timestamp(seconds).map_err(|error| error.to_string());
+fn with_validity(
+    mut params: CertificateParams,
+    valid: Range<i64>,
+) -> Result<CertificateParams, String> {
+    let time =
+        |seconds| OffsetDateTime::from_unix_timestamp(seconds).map_err(|error| error.to_string());
     (params.not_before, params.not_after) = (time(valid.start)?, time(valid.end)?);
     Ok(params)
 }

@@ -1,21 +1,25 @@
-//! Loads a token issuer's public keys (JWKS) from a file or a URL. While the issuer is unreachable, the last fetched keys stay in use.
+//! Loads a token issuer's public keys (JWKS) from a file or a URL. While the issuer is unreachable,
+//! the last fetched keys stay in use.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
+use ottla_base::ids::Timestamp;
+use ottla_base::sync::Mutex;
+use ottla_config::Oauth;
+use ottla_config::reloaded::Reloaded;
+use ottla_http::client;
+use ottla_http::client::{Endpoint, HttpError, RoutingPolicy};
 use tokio::time::Instant;
 
-use super::http::{self, Endpoint, HttpError, RoutingPolicy};
-use super::reloaded::Reloaded;
-use super::token::{Claims, KeySet, TokenError};
-use crate::config::Oauth;
-use crate::ids::Timestamp;
-use crate::sync::Mutex;
+use crate::token::{Claims, KeySet, TokenError};
 
-/// The key refresh interval, which bounds how long a key is still accepted after the issuer revokes it.
+/// The key refresh interval, which bounds how long a key is still accepted after the issuer revokes
+/// it.
 const REFRESH_AFTER: Duration = Duration::from_secs(300);
-/// The minimum interval between key fetches that are triggered by a token with an unknown key or by a failed fetch.
+/// The minimum interval between key fetches that are triggered by a token with an unknown key or by
+/// a failed fetch.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -40,22 +44,41 @@ struct RemoteKeys {
 impl Issuer {
     /// Creates the validator if `oauth.jwks` is set. Performs blocking I/O.
     pub(super) fn open(oauth: &Oauth) -> Result<Option<Self>, String> {
-        let Some(place) = &oauth.jwks else { return Ok(None) };
+        let Some(place) = &oauth.jwks else {
+            return Ok(None);
+        };
         let source = if place.starts_with("https://") || place.starts_with("http://") {
-            let endpoint = Endpoint::open("oauth.jwks", place, oauth.ca.as_deref(), RoutingPolicy::Indirect)?;
+            let tls = crate::tls::client_config(oauth.ca.as_deref(), None)
+                .map_err(|why| format!("oauth.ca: {why}"))?;
+            let endpoint = Endpoint::open("oauth.jwks", place, tls, RoutingPolicy::Indirect)?;
             if endpoint.is_plain() {
-                tracing::warn!("oauth.jwks is fetched without TLS: an attacker on the network path can authenticate as any user");
+                tracing::warn!(
+                    "oauth.jwks is fetched without TLS: an attacker on the network path can \
+                     authenticate as any user"
+                );
             }
-            KeySource::Url(RemoteKeys { endpoint, keys: Mutex::default(), last: Default::default() })
+            KeySource::Url(RemoteKeys {
+                endpoint,
+                keys: Mutex::default(),
+                last: Default::default(),
+            })
         } else {
-            let path = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")).unwrap_or(place);
-            let keys = Reloaded::open("oauth.jwks", vec![path.into()], |files| KeySet::parse(&files[0]))?;
+            let path = place
+                .strip_prefix("file://")
+                .or_else(|| place.strip_prefix("file:"))
+                .unwrap_or(place);
+            let keys = Reloaded::open("oauth.jwks", vec![path.into()], |files| {
+                KeySet::parse(&files[0])
+            })?;
             if keys.get().has_only_unusable() {
                 return Err("oauth.jwks: the key set contains no public signing key".to_owned());
             }
             KeySource::File(keys)
         };
-        Ok(Some(Self { rules: oauth.clone(), source }))
+        Ok(Some(Self {
+            rules: oauth.clone(),
+            source,
+        }))
     }
 
     pub(super) async fn check(&self, token: &str, now: Timestamp) -> Result<Claims, TokenError> {
@@ -64,7 +87,8 @@ impl Issuer {
             KeySource::Url(remote) => remote,
         };
         match remote.keys().check(token, &self.rules, now) {
-            // After a key rotation, a token without `kid` fails with a wrong signature rather than an unknown key.
+            // After a key rotation, a token without `kid` fails with a wrong signature rather than
+            // an unknown key.
             Err(TokenError::UnknownKey | TokenError::WrongSignature) => {
                 remote.refresh(RETRY_AFTER).await;
                 remote.keys().check(token, &self.rules, now)
@@ -73,7 +97,8 @@ impl Issuer {
         }
     }
 
-    /// Reloads the keys if they come from a file. Returns `false` if the file cannot be used. Performs blocking I/O.
+    /// Reloads the keys if they come from a file. Returns `false` if the file cannot be used.
+    /// Performs blocking I/O.
     pub(super) fn reload(&self) -> bool {
         match &self.source {
             KeySource::File(keys) => keys.reload(),
@@ -81,7 +106,8 @@ impl Issuer {
         }
     }
 
-    /// Fetches the keys from the URL if a refresh is due. Returns whether the most recent fetch succeeded.
+    /// Fetches the keys from the URL if a refresh is due. Returns whether the most recent fetch
+    /// succeeded.
     pub(super) async fn refresh(&self) -> bool {
         match &self.source {
             KeySource::File(_) => true,
@@ -98,7 +124,9 @@ impl RemoteKeys {
     async fn refresh(&self, after: Duration) -> bool {
         let mut last = self.last.lock().await;
         let before = match *last {
-            Some((at, is_good)) if at.elapsed() < if is_good { after } else { RETRY_AFTER } => return is_good,
+            Some((at, is_good)) if at.elapsed() < if is_good { after } else { RETRY_AFTER } => {
+                return is_good;
+            }
             last => last.is_none_or(|(_, is_good)| is_good),
         };
         let fetched = self.fetch().await;
@@ -114,6 +142,8 @@ impl RemoteKeys {
     }
 
     async fn fetch(&self) -> Result<KeySet, HttpError> {
-        Ok(KeySet::parse(&http::send(self.endpoint.request(Method::GET, FETCH_TIMEOUT)).await?)?)
+        Ok(KeySet::parse(
+            &client::send(self.endpoint.request(Method::GET, FETCH_TIMEOUT)).await?,
+        )?)
     }
 }

@@ -1,19 +1,21 @@
-//! Verifies passwords and rate-limits failed attempts, so that guessing is slow and does not affect other users.
+//! Verifies passwords and rate-limits failed attempts, so that guessing is slow and does not affect
+//! other users.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ottla_config::reloaded::Reloaded;
+use ottla_config::{Secret, reloaded};
+use ottla_state::access::{Credential, ScramHash};
 use tokio::time::{Instant, sleep};
 
-use super::buckets::{Bucket, Buckets};
-use super::reloaded::{self, Reloaded};
-use super::scram;
-use crate::config::Secret;
-use crate::machine::access::{Credential, ScramHash};
+use crate::buckets::{Bucket, Buckets};
+use crate::scram;
 
 /// The name of the user whose password is set by `security.admin_password`.
 pub const ADMIN: &str = "admin";
-/// The number of failed attempts allowed per second for one user from one IP address. Further attempts are delayed.
+/// The number of failed attempts allowed per second for one user from one IP address. Further
+/// attempts are delayed.
 const FAILURES_PER_SECOND: f64 = 10.0;
 
 /// A function that looks up a user's credential in the controller state.
@@ -31,22 +33,46 @@ impl Passwords {
     pub(super) fn open(admin_password: Option<&Secret>) -> Result<Self, String> {
         let credentials = |password: &str| {
             let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());
-            let of =
-                |hash| scram::credential(hash, &scram::salted_password(hash, password, &salt, rounds), &salt, rounds);
-            ScramHash::ALL.iter().map(|hash| (*hash, of(*hash))).collect::<Vec<_>>()
+            let of = |hash| {
+                scram::credential(
+                    hash,
+                    &scram::salted_password(hash, password, &salt, rounds),
+                    &salt,
+                    rounds,
+                )
+            };
+            ScramHash::ALL
+                .iter()
+                .map(|hash| (*hash, of(*hash)))
+                .collect::<Vec<_>>()
         };
-        let admin = admin_password.map(|place| reloaded::secret("security.admin_password", place, credentials));
-        Ok(Self { admin: admin.transpose()?, failures: Buckets::default(), hashing: Default::default() })
+        let admin = admin_password
+            .map(|place| reloaded::secret("security.admin_password", place, credentials));
+        Ok(Self {
+            admin: admin.transpose()?,
+            failures: Buckets::default(),
+            hashing: Default::default(),
+        })
     }
 
-    /// Returns whether this user's password comes from the broker configuration. Stored credentials are ignored for such a user.
+    /// Returns whether this user's password comes from the broker configuration. Stored credentials
+    /// are ignored for such a user.
     pub(super) fn is_configured(&self, user: &str) -> bool {
         user == ADMIN && self.admin.is_some()
     }
 
-    pub(super) fn credential(&self, stored: CredentialLookup<'_>, user: &str, hash: ScramHash) -> Option<Credential> {
+    pub(super) fn credential(
+        &self,
+        stored: CredentialLookup<'_>,
+        user: &str,
+        hash: ScramHash,
+    ) -> Option<Credential> {
         match self.admin.as_ref().filter(|_| user == ADMIN) {
-            Some(admin) => admin.get().iter().find(|(of, _)| *of == hash).map(|(_, known)| known.clone()),
+            Some(admin) => admin
+                .get()
+                .iter()
+                .find(|(of, _)| *of == hash)
+                .map(|(_, known)| known.clone()),
             None => stored(user, hash),
         }
     }
@@ -60,7 +86,8 @@ impl Passwords {
         password: &str,
     ) -> bool {
         let bucket = self.bucket(address, user);
-        // Check the rate limit again after taking the lock. Otherwise all attempts that queued for the lock together would bypass the limit.
+        // Check the rate limit again after taking the lock. Otherwise all attempts that queued for
+        // the lock together would bypass the limit.
         let _turn = loop {
             self.await_attempt(bucket).await;
             let turn = self.hashing.lock().await;
@@ -69,27 +96,45 @@ impl Passwords {
             }
         };
         let password = password.to_owned();
-        let fits = move || known.iter().any(|(hash, known)| scram::verify_password(*hash, known, &password));
+        let fits = move || {
+            known
+                .iter()
+                .any(|(hash, known)| scram::verify_password(*hash, known, &password))
+        };
         let fits = tokio::task::spawn_blocking(fits).await.unwrap_or(false);
-        self.failures.take(bucket, if fits { 0.0 } else { 1.0 }, Instant::now());
+        self.failures
+            .take(bucket, if fits { 0.0 } else { 1.0 }, Instant::now());
         fits
     }
 
-    /// Verifies a SCRAM proof under the same rate limit as passwords. Verification is cheap, so it does not take the hashing lock.
-    pub(super) async fn verify_proof<T>(&self, address: IpAddr, user: &str, verify: impl FnOnce() -> Option<T>) -> Option<T> {
+    /// Verifies a SCRAM proof under the same rate limit as passwords. Verification is cheap, so it
+    /// does not take the hashing lock.
+    pub(super) async fn verify_proof<T>(
+        &self,
+        address: IpAddr,
+        user: &str,
+        verify: impl FnOnce() -> Option<T>,
+    ) -> Option<T> {
         let bucket = self.bucket(address, user);
         self.await_attempt(bucket).await;
         let proved = verify();
-        self.failures.take(bucket, if proved.is_some() { 0.0 } else { 1.0 }, Instant::now());
+        self.failures.take(
+            bucket,
+            if proved.is_some() { 0.0 } else { 1.0 },
+            Instant::now(),
+        );
         proved
     }
 
     fn bucket(&self, address: IpAddr, user: &str) -> Bucket {
-        self.failures.of((address, user), FAILURES_PER_SECOND, Duration::from_secs(1))
+        self.failures
+            .of((address, user), FAILURES_PER_SECOND, Duration::from_secs(1))
     }
 
     async fn await_attempt(&self, bucket: Bucket) {
-        while let Some(debt) = Some(self.failures.debt(bucket, Instant::now())).filter(|debt| !debt.is_zero()) {
+        while let Some(debt) =
+            Some(self.failures.debt(bucket, Instant::now())).filter(|debt| !debt.is_zero())
+        {
             sleep(debt).await;
         }
     }
@@ -101,10 +146,23 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_thousand_guesses_at_once_take_their_time_and_hold_up_no_other_user() {
-        let (passwords, began, address) = (Passwords::open(None).unwrap(), Instant::now(), [127, 0, 0, 1].into());
-        let guesses = futures::future::join_all((0..1000).map(|_| passwords.verify_proof(address, "ann", || None::<()>)));
-        let (_, waited) = tokio::join!(guesses, passwords.verify_proof(address, "bob", || Some(began.elapsed())));
+        let (passwords, began, address) = (
+            Passwords::open(None).unwrap(),
+            Instant::now(),
+            [127, 0, 0, 1].into(),
+        );
+        let guesses = futures::future::join_all(
+            (0..1000).map(|_| passwords.verify_proof(address, "ann", || None::<()>)),
+        );
+        let (_, waited) = tokio::join!(
+            guesses,
+            passwords.verify_proof(address, "bob", || Some(began.elapsed()))
+        );
         assert_eq!(waited, Some(Duration::ZERO));
-        assert!(began.elapsed() >= Duration::from_secs(98), "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() >= Duration::from_secs(98),
+            "{:?}",
+            began.elapsed()
+        );
     }
 }

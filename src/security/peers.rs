@@ -1,4 +1,5 @@
-//! TLS for the inter-broker port and the admin port. It wraps the `Network` trait, so the servers on those ports are unaware of TLS.
+//! TLS for the inter-broker port and the admin port. It wraps the `Network` trait, so the servers
+//! on those ports are unaware of TLS.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -8,23 +9,27 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use ottla_base::sync::Mutex;
+use ottla_config::ClientCertificates;
+use ottla_config::reloaded::Reloaded;
+use ottla_metrics::SecurityMetrics;
+use ottla_net::{BoxFuture, Connection, Listener, Network, tls_error};
 use rustls::pki_types::ServerName;
 use tokio::time::{Instant, timeout};
 
-use super::certificates::{BROKER_NAME_IN, Certificates};
-use super::reloaded::Reloaded;
-use super::{tls, tls_error, trust};
-use crate::config::ClientCertificates;
-use crate::metrics::SecurityMetrics;
-use crate::net::{BoxFuture, Connection, Listener, Network};
-use crate::sync::Mutex;
+use crate::certificates::{BROKER_NAME_IN, Certificates};
+use crate::{tls, trust};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The maximum number of concurrent handshakes per port. Each uses one of the spare file descriptors. At the limit, a new connection evicts the oldest handshake, so that stalled unauthenticated clients cannot lock out brokers.
+/// The maximum number of concurrent handshakes per port. Each uses one of the spare file
+/// descriptors. At the limit, a new connection evicts the oldest handshake, so that stalled
+/// unauthenticated clients cannot lock out brokers.
 const HANDSHAKES_MAX: usize = 64;
-/// The minimum interval between handshake failure warnings, because brokers reconnect several times per second.
+/// The minimum interval between handshake failure warnings, because brokers reconnect several times
+/// per second.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(10);
-const TLS_MIGRATION_HINT: &str = "set cluster.tls = \"optional\" while enabling TLS on a running cluster";
+const TLS_MIGRATION_HINT: &str =
+    "set cluster.tls = \"optional\" while enabling TLS on a running cluster";
 
 /// A network that wraps its connections in TLS.
 #[derive(Clone)]
@@ -32,8 +37,12 @@ pub struct SecureNetwork(Arc<Shared>);
 
 /// The peers that a port accepts.
 pub(super) enum AcceptedPeers {
-    /// Brokers that present a certificate for `name`. If `is_optional` is set, plaintext connections are also accepted.
-    Brokers { name: ServerName<'static>, is_optional: bool },
+    /// Brokers that present a certificate for `name`. If `is_optional` is set, plaintext
+    /// connections are also accepted.
+    Brokers {
+        name: ServerName<'static>,
+        is_optional: bool,
+    },
     /// Any client that uses TLS.
     All,
 }
@@ -53,7 +62,13 @@ impl SecureNetwork {
         callers: AcceptedPeers,
         metrics: SecurityMetrics,
     ) -> Self {
-        Self(Arc::new(Shared { network, certificates, callers, metrics, logged: Mutex::default() }))
+        Self(Arc::new(Shared {
+            network,
+            certificates,
+            callers,
+            metrics,
+            logged: Mutex::default(),
+        }))
     }
 }
 
@@ -61,30 +76,51 @@ impl Network for SecureNetwork {
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let (listener, shared) = (self.0.network.bind(address).await?, Arc::clone(&self.0));
-            Ok(Box::new(SecureListener { listener, shared, handshakes: Default::default() }) as Box<dyn Listener>)
+            Ok(Box::new(SecureListener {
+                listener,
+                shared,
+                handshakes: Default::default(),
+            }) as Box<dyn Listener>)
         })
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
-            let Shared { network, certificates, callers, metrics, .. } = &*self.0;
-            let AcceptedPeers::Brokers { name, is_optional } = callers else { return Err(io::ErrorKind::Unsupported.into()) };
-            let config = certificates.get().to_brokers()?;
-            let error = match tls::connect(config, name.clone(), network.connect(address).await?).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => error,
+            let Shared {
+                network,
+                certificates,
+                callers,
+                metrics,
+                ..
+            } = &*self.0;
+            let AcceptedPeers::Brokers { name, is_optional } = callers else {
+                return Err(io::ErrorKind::Unsupported.into());
             };
+            let config = certificates.get().to_brokers()?;
+            let error =
+                match tls::connect(config, name.clone(), network.connect(address).await?).await {
+                    Ok(connection) => return Ok(connection),
+                    Err(error) => error,
+                };
 
             match tls_error::cause(&error) {
-                // Not a TLS error: the connection closed, for example because the other broker is shutting down.
-                None => tracing::debug!(peer = address, %error, "a broker disconnected during a TLS handshake"),
-                Some(cause @ rustls::Error::InvalidCertificate(_)) => {
-                    self.0.report_handshake_failure(address, &tls_error::explain(cause))
+                // Not a TLS error: the connection closed, for example because the other broker is
+                // shutting down.
+                None => {
+                    tracing::debug!(peer = address, %error, "a broker disconnected during a TLS handshake")
                 }
+                Some(cause @ rustls::Error::InvalidCertificate(_)) => self
+                    .0
+                    .report_handshake_failure(address, &tls_error::explain(cause)),
                 Some(_) if *is_optional => {}
                 // A broker without TLS responds with plaintext HTTP/2.
                 Some(rustls::Error::InvalidMessage(_)) => {
-                    self.0.report_handshake_failure(address, &format!("{error}: if that broker has no certificate yet, {TLS_MIGRATION_HINT}"));
+                    self.0.report_handshake_failure(
+                        address,
+                        &format!(
+                            "{error}: if that broker has no certificate yet, {TLS_MIGRATION_HINT}"
+                        ),
+                    );
                 }
                 Some(_) => self.0.report_handshake_failure(address, &error.to_string()),
             }
@@ -105,24 +141,37 @@ impl Shared {
         let (connection, is_tls) = tls::begins_with_tls(connection).await?;
         let server = |clients| self.certificates.get().server(clients);
         match &self.callers {
-            AcceptedPeers::All if is_tls => Ok(tls::accept(server(ClientCertificates::None)?, connection).await?.0),
-            AcceptedPeers::All => refused("received plaintext, but the admin port uses TLS: use https://".to_owned()),
+            AcceptedPeers::All if is_tls => {
+                Ok(tls::accept(server(ClientCertificates::None)?, connection)
+                    .await?
+                    .0)
+            }
+            AcceptedPeers::All => {
+                refused("received plaintext, but the admin port uses TLS: use https://".to_owned())
+            }
             AcceptedPeers::Brokers { name, .. } if is_tls => {
-                let (connection, certificate) = tls::accept(self.certificates.get().for_brokers()?, connection).await?;
-                match certificate.is_some_and(|it| trust::verify_name(&it, name, BROKER_NAME_IN).is_ok()) {
+                let (connection, certificate) =
+                    tls::accept(self.certificates.get().for_brokers()?, connection).await?;
+                match certificate
+                    .is_some_and(|it| trust::verify_name(&it, name, BROKER_NAME_IN).is_ok())
+                {
                     true => Ok(connection),
-                    false => {
-                        refused("not a broker certificate: it does not contain the name in cluster.tls_name".to_owned())
-                    }
+                    false => refused(
+                        "not a broker certificate: it does not contain the name in \
+                         cluster.tls_name"
+                            .to_owned(),
+                    ),
                 }
             }
-            AcceptedPeers::Brokers { is_optional: true, .. } => {
+            AcceptedPeers::Brokers {
+                is_optional: true, ..
+            } => {
                 self.metrics.plain_peer_connections.inc();
                 Ok(connection)
             }
-            AcceptedPeers::Brokers { .. } => {
-                refused(format!("received plaintext, but the inter-broker port requires TLS: {TLS_MIGRATION_HINT}"))
-            }
+            AcceptedPeers::Brokers { .. } => refused(format!(
+                "received plaintext, but the inter-broker port requires TLS: {TLS_MIGRATION_HINT}"
+            )),
         }
     }
 
@@ -142,7 +191,8 @@ impl Shared {
     }
 }
 
-/// A listener that runs TLS handshakes concurrently, so that one stalled peer does not block the others.
+/// A listener that runs TLS handshakes concurrently, so that one stalled peer does not block the
+/// others.
 struct SecureListener {
     listener: Box<dyn Listener>,
     shared: Arc<Shared>,
@@ -153,10 +203,16 @@ impl SecureListener {
     async fn next(&self, is_peer: bool) -> io::Result<Connection> {
         let mut handshakes = self.handshakes.lock().await;
         loop {
-            let accepting = if is_peer { self.listener.accept_peer() } else { self.listener.accept() };
+            let accepting = if is_peer {
+                self.listener.accept_peer()
+            } else {
+                self.listener.accept()
+            };
             let first_done = poll_fn(|task| {
-                let mut polled =
-                    handshakes.iter_mut().enumerate().map(|(at, it)| it.as_mut().poll(task).map(|it| (at, it)));
+                let mut polled = handshakes
+                    .iter_mut()
+                    .enumerate()
+                    .map(|(at, it)| it.as_mut().poll(task).map(|it| (at, it)));
                 polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
             });
             tokio::select! {
@@ -180,9 +236,15 @@ impl SecureListener {
 
 async fn handshake(shared: Arc<Shared>, connection: Connection) -> Option<Connection> {
     let peer = connection.peer;
-    let done = timeout(HANDSHAKE_TIMEOUT, shared.accept(connection)).await.ok()?;
+    let done = timeout(HANDSHAKE_TIMEOUT, shared.accept(connection))
+        .await
+        .ok()?;
     // Report only `InvalidData` errors. Any other error means that the peer disconnected.
-    if let Some(error) = done.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
+    if let Some(error) = done
+        .as_ref()
+        .err()
+        .filter(|error| error.kind() == io::ErrorKind::InvalidData)
+    {
         shared.report_handshake_failure(&peer.to_string(), &error.to_string());
     }
     done.ok()

@@ -14,7 +14,10 @@ pub struct Principal {
 impl Principal {
     pub(super) fn new(user: &str, super_users: &[String]) -> Self {
         let name = format!("User:{user}");
-        Self { is_super: super_users.contains(&name), name }
+        Self {
+            is_super: super_users.contains(&name),
+            name,
+        }
     }
 
     /// Returns the principal name used in ACLs, such as `User:ann`.

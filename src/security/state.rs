@@ -4,23 +4,26 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::clock::Clock;
+use ottla_config::reloaded::Reloaded;
+use ottla_config::{
+    CertificateFiles, ClientCertificates, Config, Listener, Mechanism, PeerTls, PrincipalRules,
+    reloaded,
+};
+use ottla_http::otlp::Collector;
+use ottla_metrics::SecurityMetrics;
+use ottla_net::{Connection, Network};
 use subtle::ConstantTimeEq as _;
 
-use super::audit::Audit;
-use super::buckets::Buckets;
-use super::certificates::PortCertificates;
-use super::collector::Collector;
-use super::jwks::Issuer;
-use super::passwords::Passwords;
-use super::peers::{AcceptedPeers, SecureNetwork};
-use super::principal::{ANONYMOUS, Principal};
-use super::reloaded::{self, Reloaded};
-use super::subject::subject;
-use super::tls;
-use crate::clock::Clock;
-use crate::config::{CertificateFiles, ClientCertificates, Config, Listener, Mechanism, PeerTls, PrincipalRules};
-use crate::metrics::SecurityMetrics;
-use crate::net::{Connection, Network};
+use crate::audit::Audit;
+use crate::buckets::Buckets;
+use crate::certificates::PortCertificates;
+use crate::jwks::Issuer;
+use crate::passwords::Passwords;
+use crate::peers::{AcceptedPeers, SecureNetwork};
+use crate::principal::{ANONYMOUS, Principal};
+use crate::subject::subject;
+use crate::tls;
 
 /// The interval at which certificate, key and secret files are reloaded.
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
@@ -63,13 +66,22 @@ impl Security {
     ///
     /// # Errors
     /// Returns a message with the config key whose value cannot be used, and the reason.
-    pub fn open(config: &Config, network: &Arc<dyn Network>, clock: &Arc<dyn Clock>) -> Result<Self, String> {
+    pub fn open(
+        config: &Config,
+        network: &Arc<dyn Network>,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<Self, String> {
         let (certificates, metrics) = (PortCertificates::open(config)?, SecurityMetrics::default());
         let secure = |callers: Option<AcceptedPeers>, own: &CertificateFiles| {
-            let Some(callers) = callers else { return Ok(Arc::clone(network)) };
-            let certificates =
-                certificates.of(own).cloned().ok_or("tls: TLS is enabled, but no certificate is configured")?;
-            let secure = SecureNetwork::new(Arc::clone(network), certificates, callers, metrics.clone());
+            let Some(callers) = callers else {
+                return Ok(Arc::clone(network));
+            };
+            let certificates = certificates
+                .of(own)
+                .cloned()
+                .ok_or("tls: TLS is enabled, but no certificate is configured")?;
+            let secure =
+                SecureNetwork::new(Arc::clone(network), certificates, callers, metrics.clone());
             Ok::<Arc<dyn Network>, String>(Arc::new(secure))
         };
         let brokers = match config.peer_tls() {
@@ -83,15 +95,24 @@ impl Security {
         let issuer = Issuer::open(&config.oauth)?;
         let mut mechanisms = config.security.mechanisms.clone();
         mechanisms.retain(|mechanism| *mechanism != Mechanism::OauthBearer || issuer.is_some());
-        let token = config.admin.token.as_ref().map(|place| reloaded::secret("admin.token", place, str::to_owned));
+        let token = config
+            .admin
+            .token
+            .as_ref()
+            .map(|place| reloaded::secret("admin.token", place, str::to_owned));
         let listeners = config.kafka.all_listeners();
-        let knows_users =
-            listeners.iter().any(|it| it.authenticates() || it.client_certificates != ClientCertificates::None);
+        let knows_users = listeners
+            .iter()
+            .any(|it| it.authenticates() || it.client_certificates != ClientCertificates::None);
 
         Ok(Self {
             peer_network: secure(brokers, &config.cluster.certificate)?,
-            admin_network: secure(config.admin.tls.then_some(AcceptedPeers::All), &config.admin.certificate)?,
-            collector: Collector::open(config)?.map(Arc::new),
+            admin_network: secure(
+                config.admin.tls.then_some(AcceptedPeers::All),
+                &config.admin.certificate,
+            )?,
+            collector: Collector::open(config, || crate::tls::client_config(None, None))?
+                .map(Arc::new),
             certificates,
             rules: config.tls.principal_rules.clone(),
             passwords: Passwords::open(config.security.admin_password.as_ref())?,
@@ -100,7 +121,8 @@ impl Security {
             clock: Arc::clone(clock),
             super_users: config.security.super_users.clone(),
             mechanisms,
-            session_max: Some(Duration::from_secs(config.security.session_seconds.into())).filter(|it| !it.is_zero()),
+            session_max: Some(Duration::from_secs(config.security.session_seconds.into()))
+                .filter(|it| !it.is_zero()),
             is_configured: knows_users || config.security.has_super_user(),
             audit: Audit::new(config, clock, &metrics),
             quotas: Buckets::default(),
@@ -129,31 +151,43 @@ impl Security {
     /// Returns whether the given `Authorization` header grants read access to the admin port.
     #[must_use]
     pub fn admits_to_admin(&self, authorization: Option<&str>) -> bool {
-        let Some(token) = &self.admin_token else { return true };
-        let given =
-            authorization.and_then(|it| it.split_once(' ')).filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Bearer"));
+        let Some(token) = &self.admin_token else {
+            return true;
+        };
+        let given = authorization
+            .and_then(|it| it.split_once(' '))
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Bearer"));
         given.is_some_and(|(_, given)| given.as_bytes().ct_eq(token.get().as_bytes()).into())
     }
 
-    /// Performs the TLS handshake with a client. Returns the connection and the subject of the client certificate, if the client presented one.
+    /// Performs the TLS handshake with a client. Returns the connection and the subject of the
+    /// client certificate, if the client presented one.
     ///
     /// # Errors
-    /// Returns the connection's I/O errors, or `InvalidData` with the reason if the client is rejected.
+    /// Returns the connection's I/O errors, or `InvalidData` with the reason if the client is
+    /// rejected.
     pub async fn accept(
         &self,
         connection: Connection,
         clients: ClientCertificates,
     ) -> io::Result<(Connection, Option<String>)> {
-        self.accept_with(&CertificateFiles::default(), connection, clients).await
+        self.accept_with(&CertificateFiles::default(), connection, clients)
+            .await
     }
 
-    /// Performs the handshake like [`Security::accept`], using the listener's own certificate if it has one.
-    pub(crate) async fn accept_on(
+    /// Performs the handshake like [`Security::accept`], using the listener's own certificate if it
+    /// has one.
+    pub async fn accept_on(
         &self,
         listener: &Listener,
         connection: Connection,
     ) -> io::Result<(Connection, Option<String>)> {
-        self.accept_with(&self.certificates.files_of(listener), connection, listener.client_certificates).await
+        self.accept_with(
+            &self.certificates.files_of(listener),
+            connection,
+            listener.client_certificates,
+        )
+        .await
     }
 
     async fn accept_with(
@@ -166,27 +200,38 @@ impl Security {
         let (connection, is_tls) = tls::begins_with_tls(connection).await?;
         if !is_tls {
             return Err(refused(
-                "plain bytes came, and this port speaks TLS: the client needs security.protocol=SSL or SASL_SSL",
+                "plain bytes came, and this port speaks TLS: the client needs \
+                 security.protocol=SSL or SASL_SSL",
             ));
         }
-        let certificates = self.certificates.of(own).ok_or_else(|| refused("this broker has no certificate"))?;
-        let (connection, certificate) = tls::accept(certificates.get().server(clients)?, connection).await?;
-        let subject =
-            certificate.map(|it| subject(&it).ok_or_else(|| refused("the certificate's subject cannot be read")));
+        let certificates = self
+            .certificates
+            .of(own)
+            .ok_or_else(|| refused("this broker has no certificate"))?;
+        let (connection, certificate) =
+            tls::accept(certificates.get().server(clients)?, connection).await?;
+        let subject = certificate.map(|it| {
+            subject(&it).ok_or_else(|| refused("the certificate's subject cannot be read"))
+        });
         Ok((connection, subject.transpose()?))
     }
 
-    /// Maps a certificate subject to a principal. Returns `None` if no principal rule produces a valid name.
+    /// Maps a certificate subject to a principal. Returns `None` if no principal rule produces a
+    /// valid name.
     #[must_use]
     pub fn principal_of_subject(&self, subject: &str) -> Option<Principal> {
-        // cert-manager issues certificates with an empty subject. As in Kafka, they map to the principal `User:`.
+        // cert-manager issues certificates with an empty subject. As in Kafka, they map to the
+        // principal `User:`.
         self.rules
             .name_of(subject)
-            .filter(|name| (!name.is_empty() || subject.is_empty()) && crate::machine::access::is_plain_name(name))
+            .filter(|name| {
+                (!name.is_empty() || subject.is_empty()) && ottla_state::access::is_plain_name(name)
+            })
             .map(|name| self.principal(&name))
     }
 
-    /// Periodically reloads certificates, secrets and keys. Returns immediately if none are configured.
+    /// Periodically reloads certificates, secrets and keys. Returns immediately if none are
+    /// configured.
     pub async fn keep_current(self: Arc<Self>) {
         let has_secrets = self.passwords.admin.is_some()
             || self.admin_token.is_some()
@@ -199,7 +244,9 @@ impl Security {
             let mut warned_on = None;
             loop {
                 let this = Arc::clone(&self);
-                let Ok(unusable) = tokio::task::spawn_blocking(move || this.reload()).await else { return };
+                let Ok(unusable) = tokio::task::spawn_blocking(move || this.reload()).await else {
+                    return;
+                };
                 self.metrics.files_unusable.set(unusable);
                 self.report_certificate_expiry(&mut warned_on);
                 tokio::time::sleep(RELOAD_EVERY).await;
@@ -207,14 +254,17 @@ impl Security {
         };
         let keys = async {
             while let Some(issuer) = &self.issuer {
-                self.metrics.keys_unreachable.set((!issuer.refresh().await).into());
+                self.metrics
+                    .keys_unreachable
+                    .set((!issuer.refresh().await).into());
                 tokio::time::sleep(RELOAD_EVERY).await;
             }
         };
         tokio::join!(files, keys);
     }
 
-    /// Reloads all files and returns the number of file sets that cannot be used. Performs blocking I/O.
+    /// Reloads all files and returns the number of file sets that cannot be used. Performs blocking
+    /// I/O.
     fn reload(&self) -> i64 {
         let reloaded = [
             self.passwords.admin.as_ref().map(Reloaded::reload),
@@ -223,11 +273,22 @@ impl Security {
             self.collector.as_deref().map(Collector::reload),
         ];
         let certificates = self.certificates.all().map(|it| Some(it.reload()));
-        reloaded.into_iter().chain(certificates).map(|is_used| i64::from(is_used == Some(false))).sum()
+        reloaded
+            .into_iter()
+            .chain(certificates)
+            .map(|is_used| i64::from(is_used == Some(false)))
+            .sum()
     }
 
     fn report_certificate_expiry(&self, warned_on: &mut Option<i64>) {
-        let Some(first) = self.certificates.all().map(Reloaded::get).min_by_key(|it| it.expiry) else { return };
+        let Some(first) = self
+            .certificates
+            .all()
+            .map(Reloaded::get)
+            .min_by_key(|it| it.expiry)
+        else {
+            return;
+        };
         let (expiry, file) = (first.expiry, first.path.display());
         self.metrics.certificate_expiry.set(expiry);
         let left = expiry - self.clock.now().0 / 1000;

@@ -1,6 +1,8 @@
-//! Admits a new connection: applies the connection rate quota of its IP address, then runs the TLS handshake and SASL authentication.
+//! Admits a new connection: applies the connection rate quota of its IP address, then runs the TLS
+//! handshake and SASL authentication.
 //!
-//! A client must authenticate within [`SIGN_IN_TIME_MAX`]. Until then it may only send small frames, which do not count against the request memory budget.
+//! A client must authenticate within [`AUTHENTICATION_TIMEOUT`]. Until then it may only send small
+//! frames, which do not count against the request memory budget.
 
 use std::io;
 use std::net::IpAddr;
@@ -9,31 +11,33 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::Protocol;
+use ottla_net::Connection;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::frame::{FrameError, SIZE_BYTES, decode_request};
+use ottla_protocol::header::{HeaderError, RequestHeader};
+use ottla_security::audit::Event;
+use ottla_state::access::Quota;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::call::{Call, reply};
-use super::context::Context;
-use super::handlers::api_versions;
-use super::listener::OpenListener;
-use super::reply::{ConnectionError, Reply, detect_other_protocol};
-use super::session::Session;
-use super::sign_in::{AUTHENTICATION_TIMEOUT, SaslState};
-use crate::config::Protocol;
-use crate::machine::access::Quota;
-use crate::net::Connection;
-use crate::protocol::api::ApiKey;
-use crate::protocol::frame::{FrameError, SIZE_BYTES, decode_request};
-use crate::protocol::header::{HeaderError, RequestHeader};
-use crate::security::audit::Event;
+use crate::authentication::{AUTHENTICATION_TIMEOUT, SaslState};
+use crate::call::{Call, reply};
+use crate::context::Context;
+use crate::handlers::api_versions;
+use crate::listener::OpenListener;
+use crate::reply::{ConnectionError, Reply, detect_other_protocol};
+use crate::session::Session;
 
-/// The maximum frame size before authentication. A frame of this size, its copies and the TLS buffers fit in 512 KiB.
+/// The maximum frame size before authentication. A frame of this size, its copies and the TLS
+/// buffers fit in 512 KiB.
 const FRAME_BYTES_MAX: usize = 96 << 10;
 /// The maximum number of requests before authentication. A client needs at most five.
 const REQUESTS_MAX: usize = 16;
 /// The maximum time that the connection rate quota delays a connection. Kafka uses the same value.
 const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
-/// How long to wait for a rejected client to close the connection first. kafka-python discards a response if it reads the response and EOF together.
+/// How long to wait for a rejected client to close the connection first. kafka-python discards a
+/// response if it reads the response and EOF together.
 const REJECTION_LINGER: Duration = Duration::from_millis(100);
 
 /// A connection that has passed admission and is ready to serve requests.
@@ -43,7 +47,9 @@ pub(super) struct AdmittedConnection {
     pub(super) sign_in: SaslState,
 }
 
-/// Counts a connection as unauthenticated until dropped. A listener's unauthenticated connections are limited to half of the broker's connection limit, so that they cannot lock out the clients of other listeners.
+/// Counts a connection as unauthenticated until dropped. A listener's unauthenticated connections
+/// are limited to half of the broker's connection limit, so that they cannot lock out the clients
+/// of other listeners.
 struct UnauthenticatedGuard<'a>(&'a OpenListener);
 
 impl<'a> UnauthenticatedGuard<'a> {
@@ -59,7 +65,8 @@ impl Drop for UnauthenticatedGuard<'_> {
     }
 }
 
-/// Throttles and authenticates a new connection. Returns `None` if the client disconnected or was sent an authentication error.
+/// Throttles and authenticates a new connection. Returns `None` if the client disconnected or was
+/// sent an authentication error.
 pub(super) async fn admit(
     context: &Arc<Context>,
     listener: Arc<OpenListener>,
@@ -68,7 +75,11 @@ pub(super) async fn admit(
     throttle_connection(context, connection.peer.ip().to_canonical()).await?;
 
     let session = Session::new(listener, context.security.anonymous());
-    let anonymous = AdmittedConnection { connection, session, sign_in: SaslState::default() };
+    let anonymous = AdmittedConnection {
+        connection,
+        session,
+        sign_in: SaslState::default(),
+    };
     if anonymous.session.listener.config.protocol == Protocol::Plaintext {
         return Ok(Some(anonymous));
     }
@@ -81,35 +92,67 @@ pub(super) async fn admit(
         ));
     };
 
-    // Box the future so that it does not enlarge the connection's task for the connection's whole lifetime.
-    match timeout(AUTHENTICATION_TIMEOUT, Box::pin(authenticate(context, anonymous))).await {
-        Ok(Err(ConnectionError::Io(error))) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-        // Convert the error to `Refused`, which is rate-limited per client, so that an unauthenticated client cannot flood the log.
+    // Box the future so that it does not enlarge the connection's task for the connection's whole
+    // lifetime.
+    match timeout(
+        AUTHENTICATION_TIMEOUT,
+        Box::pin(authenticate(context, anonymous)),
+    )
+    .await
+    {
+        Ok(Err(ConnectionError::Io(error))) if error.kind() == io::ErrorKind::UnexpectedEof => {
+            Ok(None)
+        }
+        // Convert the error to `Refused`, which is rate-limited per client, so that an
+        // unauthenticated client cannot flood the log.
         Ok(Err(error)) if !error.is_incompatible() && !matches!(error, ConnectionError::Io(_)) => {
             tracing::debug!(%error, "failed to read a request before authentication");
             Err(ConnectionError::Refused(format!(
-                "a request before authentication is malformed or larger than {FRAME_BYTES_MAX} bytes"
+                "a request before authentication is malformed or larger than {FRAME_BYTES_MAX} \
+                 bytes"
             )))
         }
         Ok(identified) => identified,
-        Err(_) => {
-            Err(ConnectionError::Refused(format!("handshake and authentication timed out after {} s", AUTHENTICATION_TIMEOUT.as_secs())))
-        }
+        Err(_) => Err(ConnectionError::Refused(format!(
+            "handshake and authentication timed out after {} s",
+            AUTHENTICATION_TIMEOUT.as_secs()
+        ))),
     }
 }
 
-/// Delays a connection to enforce the connection rate quota of its IP address. A connection that would wait too long is rejected and does not count against the quota.
+/// Delays a connection to enforce the connection rate quota of its IP address. A connection that
+/// would wait too long is rejected and does not count against the quota.
 async fn throttle_connection(context: &Context, address: IpAddr) -> Result<(), ConnectionError> {
-    let Some(rate) = context.controller.read(|it| it.access().quotas.of_address(address)) else { return Ok(()) };
+    let Some(rate) = context
+        .controller
+        .read(|it| it.access().quotas.of_address(address))
+    else {
+        return Ok(());
+    };
     let (buckets, now) = (&context.security.quotas, Instant::now());
-    let bucket = buckets.of((Quota::Connections, address), rate.get(), CONNECTION_DELAY_MAX);
+    let bucket = buckets.of(
+        (Quota::Connections, address),
+        rate.get(),
+        CONNECTION_DELAY_MAX,
+    );
     let is_refused = buckets.debt(bucket, now) >= CONNECTION_DELAY_MAX;
-    let delay = if is_refused { CONNECTION_DELAY_MAX } else { buckets.take(bucket, 1.0, now) };
-    context.security.metrics.throttled.inc_by(delay.as_secs_f64());
+    let delay = if is_refused {
+        CONNECTION_DELAY_MAX
+    } else {
+        buckets.take(bucket, 1.0, now)
+    };
+    context
+        .security
+        .metrics
+        .throttled
+        .inc_by(delay.as_secs_f64());
 
     if is_refused {
         context.metrics.connections_refused.inc();
-        return Err(ConnectionError::Refused(format!("the client's IP address exceeds its {} quota", Quota::Connections)));
+        return Err(ConnectionError::Refused(format!(
+            "the client's IP address exceeds its {} quota",
+            Quota::Connections
+        )));
     }
     if !delay.is_zero() {
         sleep(delay).await;
@@ -117,11 +160,24 @@ async fn throttle_connection(context: &Context, address: IpAddr) -> Result<(), C
     Ok(())
 }
 
-async fn authenticate(context: &Arc<Context>, mut client: AdmittedConnection) -> Result<Option<AdmittedConnection>, ConnectionError> {
-    let (listener, security, peer) = (Arc::clone(&client.session.listener), &context.security, client.connection.peer);
+async fn authenticate(
+    context: &Arc<Context>,
+    mut client: AdmittedConnection,
+) -> Result<Option<AdmittedConnection>, ConnectionError> {
+    let (listener, security, peer) = (
+        Arc::clone(&client.session.listener),
+        &context.security,
+        client.connection.peer,
+    );
     let audit = |session: &Session, allowed, detail: &str| {
         if let Some(audit) = &security.audit {
-            audit.record(Event { detail, ..session.event("login", allowed, peer) }, false);
+            audit.record(
+                Event {
+                    detail,
+                    ..session.event("login", allowed, peer)
+                },
+                false,
+            );
         }
     };
     let refused = |session: &Session, why: String| {
@@ -132,7 +188,10 @@ async fn authenticate(context: &Arc<Context>, mut client: AdmittedConnection) ->
 
     if listener.config.protocol.has_tls() {
         let subject;
-        (client.connection, subject) = match security.accept_on(&listener.config, client.connection).await {
+        (client.connection, subject) = match security
+            .accept_on(&listener.config, client.connection)
+            .await
+        {
             Ok(accepted) => accepted,
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 return refused(&client.session, format!("TLS: {error}"));
@@ -142,7 +201,10 @@ async fn authenticate(context: &Arc<Context>, mut client: AdmittedConnection) ->
         // As in Kafka, the SASL identity takes precedence over a client certificate.
         if let Some(subject) = subject.filter(|_| !listener.config.protocol.has_sasl()) {
             let Some(principal) = security.principal_of_subject(&subject) else {
-                return refused(&client.session, format!("TLS: none of tls.principal_rules fits {subject:?}"));
+                return refused(
+                    &client.session,
+                    format!("TLS: none of tls.principal_rules fits {subject:?}"),
+                );
             };
             client.session = Session::new(Arc::clone(&listener), principal);
             security.metrics.logins.inc();
@@ -158,21 +220,41 @@ async fn authenticate(context: &Arc<Context>, mut client: AdmittedConnection) ->
                 return Ok(None);
             }
             if let Some(principal) = client.sign_in.principal.clone() {
-                return Ok(Some(AdmittedConnection { session: Session::new(listener, principal), ..client }));
+                return Ok(Some(AdmittedConnection {
+                    session: Session::new(listener, principal),
+                    ..client
+                }));
             }
         }
-        return Err(ConnectionError::Refused(format!("the client did not authenticate within {REQUESTS_MAX} requests")));
+        return Err(ConnectionError::Refused(format!(
+            "the client did not authenticate within {REQUESTS_MAX} requests"
+        )));
     }
     Ok(Some(client))
 }
 
 /// Handles one request from an unauthenticated client. Returns whether the connection stays open.
-async fn handle_unauthenticated_request(context: &Arc<Context>, client: &mut AdmittedConnection) -> Result<bool, ConnectionError> {
-    let AdmittedConnection { connection, session, sign_in } = client;
+async fn handle_unauthenticated_request(
+    context: &Arc<Context>,
+    client: &mut AdmittedConnection,
+) -> Result<bool, ConnectionError> {
+    let AdmittedConnection {
+        connection,
+        session,
+        sign_in,
+    } = client;
     let (header, body) = match RequestHeader::decode(read_frame(connection).await?) {
         Ok(parts) => parts,
-        Err(HeaderError::Version { api: ApiKey::ApiVersions, correlation_id, .. }) => {
-            return write(connection, reply(0, correlation_id, &api_versions::unsupported())).await;
+        Err(HeaderError::Version {
+            api: ApiKey::ApiVersions,
+            correlation_id,
+            ..
+        }) => {
+            return write(
+                connection,
+                reply(0, correlation_id, &api_versions::unsupported()),
+            )
+            .await;
         }
         Err(error) => return Err(error.into()),
     };
@@ -187,10 +269,16 @@ async fn handle_unauthenticated_request(context: &Arc<Context>, client: &mut Adm
         return Ok(false);
     }
 
-    // After SaslHandshake v0, SASL messages have only a size prefix and no Kafka header, so a failure cannot carry an error message.
-    while call.header.api == ApiKey::SaslHandshake && call.version() == 0 && sign_in.is_in_progress() {
+    // After SaslHandshake v0, SASL messages have only a size prefix and no Kafka header, so a
+    // failure cannot carry an error message.
+    while call.header.api == ApiKey::SaslHandshake
+        && call.version() == 0
+        && sign_in.is_in_progress()
+    {
         let response = sign_in.step(&call, &read_frame(connection).await?).await;
-        let size = u32::try_from(response.auth_bytes.len()).expect("a SASL message is small").to_be_bytes();
+        let size = u32::try_from(response.auth_bytes.len())
+            .expect("a SASL message is small")
+            .to_be_bytes();
         let frame = Reply::Frame(vec![Bytes::copy_from_slice(&size), response.auth_bytes]);
         if response.error_code.is_error() || !write(connection, frame).await? {
             return Ok(false);
@@ -199,13 +287,18 @@ async fn handle_unauthenticated_request(context: &Arc<Context>, client: &mut Adm
     Ok(true)
 }
 
-/// Reads exactly one frame. Reading ahead would take bytes from the reader that serves the connection after admission.
+/// Reads exactly one frame. Reading ahead would take bytes from the reader that serves the
+/// connection after admission.
 async fn read_frame(connection: &mut Connection) -> Result<Bytes, ConnectionError> {
     let mut front = [0; SIZE_BYTES];
     connection.reader.read_exact(&mut front).await?;
     let size = usize::try_from(u32::from_be_bytes(front)).unwrap_or(usize::MAX);
     if size > FRAME_BYTES_MAX {
-        let too_large = FrameError::TooLarge { size, max: FRAME_BYTES_MAX }.into();
+        let too_large = FrameError::TooLarge {
+            size,
+            max: FRAME_BYTES_MAX,
+        }
+        .into();
         return Err(detect_other_protocol(&front).map_or(too_large, ConnectionError::Foreign));
     }
     let mut frame = vec![0; size];

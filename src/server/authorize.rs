@@ -1,27 +1,34 @@
-//! Authorization checks for request handlers. Never call these methods while reading the controller state.
+//! Authorization checks for request handlers. Never call these methods while reading the controller
+//! state.
 //!
-//! The `check_*` methods return an authorization error and write to the audit log. [`Call::may`] does neither and is used to filter responses.
+//! The `check_*` methods return an authorization error and write to the audit log. [`Call::may`]
+//! does neither and is used to filter responses.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 
-use super::call::Call;
-use super::checks::{checks, operations};
-use crate::ids::TopicId;
-use crate::machine::access::{Acls, CLUSTER_NAME, Client, Operation, ResourceType};
-use crate::protocol::error_code::ErrorCode;
-use crate::security::audit::Event;
+use ottla_base::ids::TopicId;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_security::audit::Event;
+use ottla_state::access::{Acls, CLUSTER_NAME, Client, Operation, ResourceType};
 
-/// The maximum number of denials that one request writes to the audit log. Further denials are counted as dropped.
+use crate::call::Call;
+use crate::checks::{checks, operations};
+
+/// The maximum number of denials that one request writes to the audit log. Further denials are
+/// counted as dropped.
 const AUDITED_DENIALS_MAX: u32 = 100;
 
-/// Encodes operations as the `authorized_operations` bit field, which has one bit per operation code.
+/// Encodes operations as the `authorized_operations` bit field, which has one bit per operation
+/// code.
 fn operation_bits(operations: impl Iterator<Item = Operation>) -> i32 {
     operations.fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
 impl Call {
-    /// Returns whether this request is subject to ACLs: they are enforced and the client is not a super user.
+    /// Returns whether this request is subject to ACLs: they are enforced and the client is not a
+    /// super user.
     #[must_use]
     pub fn is_restricted(&self) -> bool {
         self.is_enforced && !self.session.principal.is_super
@@ -30,19 +37,36 @@ impl Call {
     /// Returns the principal and address that ACLs are matched against.
     #[must_use]
     pub fn client(&self) -> Client<'_> {
-        Client { principal: self.session.principal.name(), address: self.peer.ip() }
+        Client {
+            principal: self.session.principal.name(),
+            address: self.peer.ip(),
+        }
     }
 
-    fn evaluate_acls(&self, operation: Operation, kind: ResourceType, allows: impl FnOnce(&Acls) -> bool) -> bool {
+    fn evaluate_acls(
+        &self,
+        operation: Operation,
+        kind: ResourceType,
+        allows: impl FnOnce(&Acls) -> bool,
+    ) -> bool {
         let api = self.header.api;
-        debug_assert!(checks(api).contains(&(operation, kind)), "{operation} {kind} is not in the table for {api}");
-        !self.is_restricted() || self.context.controller.read(|controller| allows(&controller.access().acls))
+        debug_assert!(
+            checks(api).contains(&(operation, kind)),
+            "{operation} {kind} is not in the table for {api}"
+        );
+        !self.is_restricted()
+            || self
+                .context
+                .controller
+                .read(|controller| allows(&controller.access().acls))
     }
 
     /// Returns whether the client is authorized to perform `operation` on the named resource.
     #[must_use]
     pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        self.evaluate_acls(operation, kind, |acls| acls.allows(self.client(), operation, kind, name))
+        self.evaluate_acls(operation, kind, |acls| {
+            acls.allows(self.client(), operation, kind, name)
+        })
     }
 
     /// Returns whether the client is authorized to perform `operation` on the cluster.
@@ -61,10 +85,13 @@ impl Call {
     #[must_use]
     pub fn may_some_topic(&self, operation: Operation) -> bool {
         let kind = ResourceType::Topic;
-        self.evaluate_acls(operation, kind, |acls| acls.allows_some(self.client(), operation, kind))
+        self.evaluate_acls(operation, kind, |acls| {
+            acls.allows_some(self.client(), operation, kind)
+        })
     }
 
-    /// Returns the operations that the client may perform on a resource, as an `authorized_operations` bit field.
+    /// Returns the operations that the client may perform on a resource, as an
+    /// `authorized_operations` bit field.
     #[must_use]
     pub fn authorized_operations(&self, kind: ResourceType, name: &str) -> i32 {
         let all = operations(kind).iter().copied();
@@ -72,11 +99,17 @@ impl Call {
             return operation_bits(all);
         }
         self.context.controller.read(|controller| {
-            operation_bits(all.filter(|operation| controller.access().acls.allows(self.client(), *operation, kind, name)))
+            operation_bits(all.filter(|operation| {
+                controller
+                    .access()
+                    .acls
+                    .allows(self.client(), *operation, kind, name)
+            }))
         })
     }
 
-    /// Returns the `authorized_operations` bit field for the cluster, or 0 if the client may not describe the cluster.
+    /// Returns the `authorized_operations` bit field for the cluster, or 0 if the client may not
+    /// describe the cluster.
     #[must_use]
     pub fn cluster_operations(&self) -> i32 {
         match self.may_cluster(Operation::Describe) {
@@ -93,18 +126,36 @@ impl Call {
         self.check(operation, ResourceType::Topic, name)
     }
 
-    /// Authorizes an operation on a topic given by id. If ACLs apply or auditing is on, an unknown id fails with `UNKNOWN_TOPIC_ID`.
+    /// Authorizes an operation on a topic given by id. If ACLs apply or auditing is on, an unknown
+    /// id fails with `UNKNOWN_TOPIC_ID`.
     pub fn check_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), ErrorCode> {
         if !self.is_restricted() && self.context.security.audit.is_none() {
             return Ok(());
         }
-        self.check_topic(operation, &self.context.controller.topic_name(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?)
+        self.check_topic(
+            operation,
+            &self
+                .context
+                .controller
+                .topic_name(id)
+                .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?,
+        )
     }
 
-    /// Authorizes an operation on a topic. Permission for the same operation on the cluster is also sufficient.
-    pub fn check_topic_or_cluster(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
+    /// Authorizes an operation on a topic. Permission for the same operation on the cluster is also
+    /// sufficient.
+    pub fn check_topic_or_cluster(
+        &self,
+        operation: Operation,
+        name: &str,
+    ) -> Result<(), ErrorCode> {
         let kind = ResourceType::Topic;
-        self.record_decision(self.may_cluster(operation) || self.may(operation, kind, name), operation, kind, name)
+        self.record_decision(
+            self.may_cluster(operation) || self.may(operation, kind, name),
+            operation,
+            kind,
+            name,
+        )
     }
 
     /// Authorizes an operation on a group.
@@ -126,18 +177,30 @@ impl Call {
         self.record_decision(self.may(operation, kind, name), operation, kind, name)
     }
 
-    fn record_decision(&self, allowed: bool, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ErrorCode> {
+    fn record_decision(
+        &self,
+        allowed: bool,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> Result<(), ErrorCode> {
         use Operation::{Alter, AlterConfigs, Delete, Describe, IdempotentWrite, Read, Write};
         if let Some(audit) = &self.context.security.audit {
             let is_data = matches!(operation, Read | Write | IdempotentWrite)
                 || (operation == Describe && kind != ResourceType::Cluster);
-            let is_many = |denials: &Arc<AtomicU32>| denials.fetch_add(1, Relaxed) >= AUDITED_DENIALS_MAX;
+            let is_many =
+                |denials: &Arc<AtomicU32>| denials.fetch_add(1, Relaxed) >= AUDITED_DENIALS_MAX;
             if !allowed && self.denials.as_ref().is_some_and(is_many) {
                 self.context.security.metrics.audit_dropped.inc();
             } else if !allowed || !is_data || audit.is_sampled() {
                 let is_change = allowed && matches!(operation, Delete | Alter | AlterConfigs);
                 let (operation, resource_type) = (operation.name(), kind.name());
-                let event = Event { operation, resource_type, resource: name, ..self.event("access", allowed) };
+                let event = Event {
+                    operation,
+                    resource_type,
+                    resource: name,
+                    ..self.event("access", allowed)
+                };
                 audit.record(event, is_change);
             }
         }
@@ -158,12 +221,22 @@ impl Call {
     /// Records a change made by the client in the audit log.
     pub fn audit_change(&self, change: impl std::fmt::Display) {
         if let Some(audit) = &self.context.security.audit {
-            audit.record(Event { detail: &change.to_string(), ..self.event("change", true) }, true);
+            audit.record(
+                Event {
+                    detail: &change.to_string(),
+                    ..self.event("change", true)
+                },
+                true,
+            );
         }
     }
 
     pub(super) fn event(&self, event: &'static str, allowed: bool) -> Event<'_> {
         let client_id = self.header.client_id.as_deref().unwrap_or_default();
-        Event { client_id, api: self.header.api.spec().name, ..self.session.event(event, allowed, self.peer) }
+        Event {
+            client_id,
+            api: self.header.api.spec().name,
+            ..self.session.event(event, allowed, self.peer)
+        }
     }
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::context::Context;
-use super::session::Session;
-use crate::config::{HostPort, Protocol};
-use crate::ids::{BrokerId, PartitionId, Term};
-use crate::protocol::value::Text;
+use ottla_base::ids::{BrokerId, PartitionId, Term};
+use ottla_config::{HostPort, Protocol};
+use ottla_protocol::value::Text;
+
+use crate::context::Context;
+use crate::session::Session;
 
 /// The endpoint at which clients reach a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,25 +23,36 @@ pub struct BrokerEndpoint {
 }
 
 impl Session {
-    /// Returns the endpoint of `broker` for the listener name that this session uses, or `None` if that broker has no such listener.
+    /// Returns the endpoint of `broker` for the listener name that this session uses, or `None` if
+    /// that broker has no such listener.
     #[must_use]
     pub fn endpoint(&self, context: &Context, broker: BrokerId) -> Option<BrokerEndpoint> {
         self.reach(context, context.endpoint(broker)?)
     }
 
-    /// Maps the endpoint of a broker's first listener to that broker's endpoint for the listener name that this session uses.
+    /// Maps the endpoint of a broker's first listener to that broker's endpoint for the listener
+    /// name that this session uses.
     #[must_use]
     pub fn reach(&self, context: &Context, first: BrokerEndpoint) -> Option<BrokerEndpoint> {
         let (id, name) = (first.id, &self.listener.config.name);
-        let at = |host: &str, port: u16| BrokerEndpoint { host: host.into(), port: port.into(), ..first.clone() };
+        let at = |host: &str, port: u16| BrokerEndpoint {
+            host: host.into(),
+            port: port.into(),
+            ..first.clone()
+        };
         if id == context.broker {
             let HostPort { host, port } = &self.listener.advertised;
             return Some(at(host, *port));
         }
-        context.controller.read(|controller| match controller.access().listeners.get(&id) {
-            Some(all) => all.iter().find(|listener| listener.name == *name).map(|it| at(&it.host, it.port)),
-            None => (name == Protocol::Plaintext.name()).then(|| first.clone()),
-        })
+        context
+            .controller
+            .read(|controller| match controller.access().listeners.get(&id) {
+                Some(all) => all
+                    .iter()
+                    .find(|listener| listener.name == *name)
+                    .map(|it| at(&it.host, it.port)),
+                None => (name == Protocol::Plaintext.name()).then(|| first.clone()),
+            })
     }
 }
 
@@ -82,11 +94,14 @@ impl Context {
     /// Returns all brokers with a known address, including offline ones, sorted by id.
     #[must_use]
     pub fn all_brokers(&self) -> Vec<BrokerEndpoint> {
-        let ids: Vec<BrokerId> = self.controller.read(|controller| controller.brokers().map(|(id, _)| id).collect());
+        let ids: Vec<BrokerId> = self
+            .controller
+            .read(|controller| controller.brokers().map(|(id, _)| id).collect());
         ids.into_iter().filter_map(|id| self.endpoint(id)).collect()
     }
 
-    /// Returns whether a broker is alive, meaning that it is reachable from this broker or that another broker reports it as reachable.
+    /// Returns whether a broker is alive, meaning that it is reachable from this broker or that
+    /// another broker reports it as reachable.
     #[must_use]
     pub fn is_alive(&self, broker: BrokerId) -> bool {
         broker == self.broker || self.node.is_reported_alive(broker)
@@ -95,7 +110,11 @@ impl Context {
     /// Returns the ids of all live brokers.
     #[must_use]
     pub fn alive(&self) -> BTreeSet<BrokerId> {
-        self.node.reported_alive().into_iter().chain([self.broker]).collect()
+        self.node
+            .reported_alive()
+            .into_iter()
+            .chain([self.broker])
+            .collect()
     }
 
     /// Returns the leader of a partition and its term, as far as this broker knows.
@@ -104,30 +123,42 @@ impl Context {
         if let Some(term) = self.replicas.get(id).and_then(|replica| replica.term()) {
             return Some((self.broker, term));
         }
-        // Do not report this broker as the leader while it cannot serve the partition, for example right after its election.
-        self.node.leader_for_clients(id).filter(|(leader, _)| *leader != self.broker)
+        // Do not report this broker as the leader while it cannot serve the partition, for example
+        // right after its election.
+        self.node
+            .leader_for_clients(id)
+            .filter(|(leader, _)| *leader != self.broker)
     }
 
-    /// Returns the brokers whose voting replicas were behind the partition leader at the leader's last check.
+    /// Returns the brokers whose voting replicas were behind the partition leader at the leader's
+    /// last check.
     #[must_use]
     pub fn lagging_voters(&self, id: PartitionId) -> Vec<BrokerId> {
         self.node.behind(id)
     }
 
-    /// Returns the number of the partition's voting replicas on live brokers, which Produce treats as the ISR size.
+    /// Returns the number of the partition's voting replicas on live brokers, which Produce treats
+    /// as the ISR size.
     #[must_use]
     pub fn live_voters(&self, id: PartitionId) -> usize {
         let brokers = self.controller.read(|controller| controller.holders(id));
-        brokers.into_iter().filter(|broker| self.is_alive(*broker)).count()
+        brokers
+            .into_iter()
+            .filter(|broker| self.is_alive(*broker))
+            .count()
     }
 
-    /// Returns the leader id and epoch for a client that sent its request to the wrong broker (KIP-951). Both are -1 if unknown.
+    /// Returns the leader id and epoch for a client that sent its request to the wrong broker
+    /// (KIP-951). Both are -1 if unknown.
     #[must_use]
     pub fn leader_hint(&self, id: PartitionId) -> (i32, i32) {
-        self.leader(id).map_or((-1, -1), |(leader, term)| (leader.0, term.epoch()))
+        self.leader(id)
+            .map_or((-1, -1), |(leader, term)| (leader.0, term.epoch()))
     }
 
-    /// Returns the controller id to report in Metadata responses: the controller leader or, if there is none, this broker, which waits for a leader and forwards requests to it. As in Kafka, the id is never -1, because librdkafka would not retry.
+    /// Returns the controller id to report in Metadata responses: the controller leader or, if
+    /// there is none, this broker, which waits for a leader and forwards requests to it. As in
+    /// Kafka, the id is never -1, because librdkafka would not retry.
     #[must_use]
     pub fn controller_for_clients(&self) -> i32 {
         let told = self.node.leader_for_clients(PartitionId::CONTROLLER);

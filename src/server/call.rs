@@ -4,17 +4,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::frame::encode_response;
+use ottla_protocol::header::RequestHeader;
+use ottla_protocol::wire::Response;
+use ottla_security::buckets::Bucket;
+use ottla_state::access::Quota;
 use tokio::time::Instant;
 
-use super::context::Context;
-use super::reply::Reply;
-use super::session::{Quotas, Session};
-use crate::machine::access::Quota;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::encode_response;
-use crate::protocol::header::RequestHeader;
-use crate::protocol::wire::Response;
-use crate::security::buckets::Bucket;
+use crate::context::Context;
+use crate::reply::Reply;
+use crate::session::{Quotas, Session};
 
 /// The context of one request: its header, its connection and the client's quotas.
 #[derive(Clone)]
@@ -38,7 +38,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Creates the context for a request, and charges the connection's processing time since the previous request to the client's request quota.
+    /// Creates the context for a request, and charges the connection's processing time since the
+    /// previous request to the client's request quota.
     pub(super) fn new(
         context: &Arc<Context>,
         header: RequestHeader,
@@ -47,7 +48,10 @@ impl Call {
     ) -> Self {
         let (is_enforced, version) = context.controller.read(|controller| {
             let access = controller.access();
-            (access.is_enforced, (!access.quotas.0.is_empty()).then(|| controller.version()))
+            (
+                access.is_enforced,
+                (!access.quotas.0.is_empty()).then(|| controller.version()),
+            )
         });
         let client_id = || header.client_id.as_deref().unwrap_or_default();
         let quotas = version.map(|version| session.quotas(context, version, client_id()));
@@ -57,8 +61,20 @@ impl Call {
 
         let (context, session) = (Arc::clone(context), Arc::clone(session));
         let denials = context.security.audit.is_some().then(Arc::default);
-        let call = Self { context, header, peer, connection, session, is_enforced, quotas, denials };
-        call.charge_amount(Quota::RequestTime, 100.0 * call.session.take_busy().as_secs_f64());
+        let call = Self {
+            context,
+            header,
+            peer,
+            connection,
+            session,
+            is_enforced,
+            quotas,
+            denials,
+        };
+        call.charge_amount(
+            Quota::RequestTime,
+            100.0 * call.session.take_busy().as_secs_f64(),
+        );
         call
     }
 
@@ -74,37 +90,56 @@ impl Call {
         reply(self.header.version, self.header.correlation_id, response)
     }
 
-    /// Encodes `response` like [`Call::reply`], and sets its throttle time if a quota has muted the connection.
+    /// Encodes `response` like [`Call::reply`], and sets its throttle time if a quota has muted the
+    /// connection.
     #[must_use]
     pub fn respond<R: Response>(&self, mut response: R) -> Reply {
         if let Some(time) = self.session.muted_for() {
-            response.set_throttle(self.version(), i32::try_from(time.as_micros().div_ceil(1000)).unwrap_or(i32::MAX));
+            response.set_throttle(
+                self.version(),
+                i32::try_from(time.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
+            );
         }
         self.reply(&response)
     }
 
     /// Returns the client's token bucket for `quota`, or `None` if that quota is not set.
     pub(super) fn bucket(&self, quota: Quota) -> Option<Bucket> {
-        self.quotas.as_ref()?.iter().find(|(known, _)| *known == quota).map(|(_, bucket)| *bucket)
+        self.quotas
+            .as_ref()?
+            .iter()
+            .find(|(known, _)| *known == quota)
+            .map(|(_, bucket)| *bucket)
     }
 
-    /// Charges `amount` to the client's quota. If the quota is exceeded, mutes the connection and returns `true`.
+    /// Charges `amount` to the client's quota. If the quota is exceeded, mutes the connection and
+    /// returns `true`.
     pub(super) fn charge(&self, quota: Quota, amount: usize) -> bool {
         self.charge_amount(quota, amount as f64)
     }
 
     fn charge_amount(&self, quota: Quota, amount: f64) -> bool {
-        let Some(bucket) = self.bucket(quota) else { return false };
+        let Some(bucket) = self.bucket(quota) else {
+            return false;
+        };
         let security = &self.context.security;
         let debt = security.quotas.take(bucket, amount, Instant::now());
         if !debt.is_zero() {
-            security.metrics.throttled.inc_by(self.session.mute(debt).as_secs_f64());
+            security
+                .metrics
+                .throttled
+                .inc_by(self.session.mute(debt).as_secs_f64());
         }
         !debt.is_zero()
     }
 
-    /// Charges created or deleted partitions to the controller mutation quota (KIP-599). In API version `refuses_from` and later, rejects a client that has already exceeded the quota.
-    pub(super) fn charge_mutation(&self, partitions: usize, refuses_from: i16) -> Result<(), ErrorCode> {
+    /// Charges created or deleted partitions to the controller mutation quota (KIP-599). In API
+    /// version `refuses_from` and later, rejects a client that has already exceeded the quota.
+    pub(super) fn charge_mutation(
+        &self,
+        partitions: usize,
+        refuses_from: i16,
+    ) -> Result<(), ErrorCode> {
         if partitions > 0 && self.charge(Quota::Mutations, 0) && self.version() >= refuses_from {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
@@ -113,12 +148,14 @@ impl Call {
     }
 }
 
-/// Encodes `response` as a reply frame. Returns a reply that closes the connection if encoding fails.
+/// Encodes `response` as a reply frame. Returns a reply that closes the connection if encoding
+/// fails.
 pub(super) fn reply<R: Response>(version: i16, correlation_id: i32, response: &R) -> Reply {
     match encode_response(version, correlation_id, response) {
         Ok(frame) => Reply::Frame(frame),
         Err(error) => {
-            // This is a bug: a handler set a field that this API version does not have. A test encodes every response in every version.
+            // This is a bug: a handler set a field that this API version does not have. A test
+            // encodes every response in every version.
             tracing::error!(api = R::NAME, version, %error, "a response could not be encoded");
             Reply::Close
         }

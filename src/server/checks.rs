@@ -1,13 +1,16 @@
-//! The permissions that each API checks. `docs/guides/security.md` contains a copy of this table, and a test keeps the copy up to date.
+//! The permissions that each API checks. `docs/guides/security.md` contains a copy of this table,
+//! and a test keeps the copy up to date.
 
-use crate::machine::access::Operation::{
-    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
+use ottla_protocol::api::ApiKey as Api;
+use ottla_state::access::Operation::{
+    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
+    Read, Write,
 };
-use crate::machine::access::ResourceType::{Cluster, Group, Topic, TransactionalId};
-use crate::machine::access::{Operation, ResourceType};
-use crate::protocol::api::ApiKey as Api;
+use ottla_state::access::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use ottla_state::access::{Operation, ResourceType};
 
-/// Returns every permission that the handler of `api` may check. Only the APIs that a client needs to authenticate have no checks.
+/// Returns every permission that the handler of `api` may check. Only the APIs that a client needs
+/// to authenticate have no checks.
 #[must_use]
 pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
     match api {
@@ -15,7 +18,12 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::Produce => &[(Write, TransactionalId), (Write, Topic)],
         Api::Fetch => &[(Read, Topic), (ClusterAction, Cluster)],
         Api::ListOffsets | Api::DescribeTopicPartitions => &[(Describe, Topic)],
-        Api::Metadata => &[(Describe, Topic), (Create, Topic), (Create, Cluster), (Describe, Cluster)],
+        Api::Metadata => &[
+            (Describe, Topic),
+            (Create, Topic),
+            (Create, Cluster),
+            (Describe, Cluster),
+        ],
         Api::OffsetCommit => &[(Read, Group), (Read, Topic)],
         Api::OffsetFetch | Api::ConsumerGroupDescribe => &[(Describe, Group), (Describe, Topic)],
         Api::FindCoordinator => &[(Describe, Group), (Describe, TransactionalId)],
@@ -30,8 +38,16 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::DeleteRecords => &[(Delete, Topic)],
         Api::CreatePartitions => &[(Alter, Topic)],
         Api::OffsetForLeaderEpoch => &[(Describe, Topic), (ClusterAction, Cluster)],
-        Api::InitProducerId => &[(Write, TransactionalId), (Write, Topic), (IdempotentWrite, Cluster)],
-        Api::AddPartitionsToTxn => &[(Write, TransactionalId), (Write, Topic), (ClusterAction, Cluster)],
+        Api::InitProducerId => &[
+            (Write, TransactionalId),
+            (Write, Topic),
+            (IdempotentWrite, Cluster),
+        ],
+        Api::AddPartitionsToTxn => &[
+            (Write, TransactionalId),
+            (Write, Topic),
+            (ClusterAction, Cluster),
+        ],
         Api::AddOffsetsToTxn => &[(Write, TransactionalId), (Read, Group)],
         Api::EndTxn => &[(Write, TransactionalId)],
         Api::TxnOffsetCommit => &[(Write, TransactionalId), (Read, Group), (Read, Topic)],
@@ -40,10 +56,16 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::DescribeTransactions => &[(Describe, TransactionalId), (Describe, Topic)],
         Api::ListTransactions => &[(Describe, TransactionalId)],
         Api::DescribeConfigs => &[(DescribeConfigs, Topic), (DescribeConfigs, Cluster)],
-        Api::AlterConfigs | Api::IncrementalAlterConfigs => {
-            &[(AlterConfigs, Topic), (AlterConfigs, Cluster), (Alter, Cluster)]
-        }
+        Api::AlterConfigs | Api::IncrementalAlterConfigs => &[
+            (AlterConfigs, Topic),
+            (AlterConfigs, Cluster),
+            (Alter, Cluster),
+        ],
         Api::DescribeClientQuotas => &[(DescribeConfigs, Cluster)],
+        Api::OttlaDescribeBroker | Api::OttlaDescribeGroupLag => &[(DescribeConfigs, Cluster)],
+        Api::OttlaDescribeCompaction => &[(DescribeConfigs, Topic)],
+        Api::OttlaCompactTopic => &[(AlterConfigs, Topic)],
+        Api::OttlaDeclareBrokerLost => &[(AlterConfigs, Cluster), (Alter, Cluster)],
         Api::AlterClientQuotas => &[(AlterConfigs, Cluster)],
         Api::DescribeAcls
         | Api::DescribeLogDirs
@@ -65,9 +87,26 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
 /// Returns the operations that apply to a resource type, for computing `authorized_operations`.
 pub(super) const fn operations(kind: ResourceType) -> &'static [Operation] {
     match kind {
-        Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
+        Topic => &[
+            Read,
+            Write,
+            Create,
+            Delete,
+            Alter,
+            Describe,
+            DescribeConfigs,
+            AlterConfigs,
+        ],
         Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-        Cluster => &[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite],
+        Cluster => &[
+            Create,
+            Alter,
+            Describe,
+            ClusterAction,
+            DescribeConfigs,
+            AlterConfigs,
+            IdempotentWrite,
+        ],
         TransactionalId | ResourceType::DelegationToken | ResourceType::User => &[],
     }
 }
@@ -78,19 +117,35 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_table_and_only_signing_in_is_unchecked() {
-        let open: Vec<_> = Api::ALL.iter().copied().filter(|api| checks(*api).is_empty()).collect();
-        assert_eq!(open, [Api::SaslHandshake, Api::ApiVersions, Api::SaslAuthenticate]);
+        let open: Vec<_> = Api::ALL
+            .iter()
+            .copied()
+            .filter(|api| checks(*api).is_empty())
+            .collect();
+        assert_eq!(
+            open,
+            [Api::SaslHandshake, Api::ApiVersions, Api::SaslAuthenticate]
+        );
         let mut rows: Vec<(Vec<String>, String)> = Vec::new();
         for api in Api::ALL {
-            let checked = checks(*api).iter().map(|(operation, kind)| format!("{operation} {kind}"));
-            let checked = checked.reduce(|all, one| format!("{all}, {one}")).unwrap_or_else(|| "nothing".to_owned());
+            let checked = checks(*api)
+                .iter()
+                .map(|(operation, kind)| format!("{operation} {kind}"));
+            let checked = checked
+                .reduce(|all, one| format!("{all}, {one}"))
+                .unwrap_or_else(|| "nothing".to_owned());
             match rows.iter_mut().find(|(_, known)| *known == checked) {
                 Some((apis, _)) => apis.push(api.to_string()),
                 None => rows.push((vec![api.to_string()], checked)),
             }
         }
-        let table: String =
-            rows.iter().map(|(apis, checked)| format!("| {} | {checked} |\n", apis.join(", "))).collect();
-        assert!(include_str!("../../docs/guides/security.md").contains(&table), "docs/guides/security.md must contain:\n{table}");
+        let table: String = rows
+            .iter()
+            .map(|(apis, checked)| format!("| {} | {checked} |\n", apis.join(", ")))
+            .collect();
+        assert!(
+            include_str!("../../docs/guides/security.md").contains(&table),
+            "docs/guides/security.md must contain:\n{table}"
+        );
     }
 }

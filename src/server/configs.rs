@@ -1,17 +1,16 @@
 //! The broker's static configuration, reported under the config names that Kafka tools expect.
 //!
-//! These configs are read-only. Defaults for topic configs are stored in the controller instead and can change at runtime.
+//! These configs are read-only. Defaults for topic configs are stored in the controller instead and
+//! can change at runtime.
 
-use crate::config::Config;
-use crate::machine::controller::ClusterMetadata;
-use crate::machine::topic_config::ConfigType;
-use crate::security::ADMIN;
+use ottla_config::Config;
+use ottla_protocol::extension::SUPER_USERS;
+use ottla_security::ADMIN;
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::topic_config::ConfigType;
 
 /// The name of the config for the default replication factor.
 pub const DEFAULT_REPLICATION: &str = "default.replication.factor";
-
-/// The name of the config that lists the super users, separated by semicolons.
-pub const SUPER_USERS: &str = "super.users";
 
 /// A config that does not change while the broker runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +27,8 @@ pub struct BrokerConfig {
     pub doc: &'static str,
 }
 
-/// Returns the default replication factor: 3, which tolerates one broker failure, or fewer if fewer brokers are available for placement.
+/// Returns the default replication factor: 3, which tolerates one broker failure, or fewer if fewer
+/// brokers are available for placement.
 #[must_use]
 pub fn default_replication_factor(controller: &ClusterMetadata) -> i16 {
     i16::try_from(controller.placeable_brokers().take(3).count()).expect("at most three")
@@ -36,47 +36,128 @@ pub fn default_replication_factor(controller: &ClusterMetadata) -> i16 {
 
 /// Returns all static broker configs, sorted by name.
 #[must_use]
-pub fn broker_configs(config: &Config, advertised_host: &str, advertised_port: i32) -> Vec<BrokerConfig> {
+pub fn broker_configs(
+    config: &Config,
+    advertised_host: &str,
+    advertised_port: i32,
+) -> Vec<BrokerConfig> {
     let mut all = fixed_configs(config, advertised_host, advertised_port);
     all.extend(file_configs(config));
     if config.security.has_super_user() {
-        let admin = config.security.admin_password.as_ref().map(|_| format!("User:{ADMIN}"));
-        let users = admin.into_iter().chain(config.security.super_users.clone()).collect::<Vec<_>>().join(";");
-        all.push(explicit_config(SUPER_USERS, ConfigType::String, users, "The principals that bypass all ACL checks."));
+        let admin = config
+            .security
+            .admin_password
+            .as_ref()
+            .map(|_| format!("User:{ADMIN}"));
+        let users = admin
+            .into_iter()
+            .chain(config.security.super_users.clone())
+            .collect::<Vec<_>>()
+            .join(";");
+        all.push(explicit_config(
+            SUPER_USERS,
+            ConfigType::String,
+            users,
+            "The principals that bypass all ACL checks.",
+        ));
     }
     all.sort_by_key(|config| config.name);
     all
 }
 
-fn explicit_config(name: &'static str, kind: ConfigType, value: String, doc: &'static str) -> BrokerConfig {
-    BrokerConfig { name, value, kind, is_set: true, doc }
+fn explicit_config(
+    name: &'static str,
+    kind: ConfigType,
+    value: String,
+    doc: &'static str,
+) -> BrokerConfig {
+    BrokerConfig {
+        name,
+        value,
+        kind,
+        is_set: true,
+        doc,
+    }
 }
 
-fn default_config(name: &'static str, kind: ConfigType, value: &str, doc: &'static str) -> BrokerConfig {
-    BrokerConfig { name, value: value.to_owned(), kind, is_set: false, doc }
+fn default_config(
+    name: &'static str,
+    kind: ConfigType,
+    value: &str,
+    doc: &'static str,
+) -> BrokerConfig {
+    BrokerConfig {
+        name,
+        value: value.to_owned(),
+        kind,
+        is_set: false,
+        doc,
+    }
 }
 
-/// Returns the configs for the broker's identity and addresses, and the configs with hard-coded values.
+/// Returns the configs for the broker's identity and addresses, and the configs with hard-coded
+/// values.
 fn fixed_configs(config: &Config, host: &str, port: i32) -> Vec<BrokerConfig> {
     let listeners = config.kafka.all_listeners();
-    let advertised = listeners.iter().skip(1).map(|it| format!(",{}://{}", it.name, it.advertised(it.listen.port)));
-    let advertised = format!("{}://{host}:{port}{}", listeners[0].name, advertised.collect::<String>());
+    let advertised = listeners
+        .iter()
+        .skip(1)
+        .map(|it| format!(",{}://{}", it.name, it.advertised(it.listen.port)));
+    let advertised = format!(
+        "{}://{host}:{port}{}",
+        listeners[0].name,
+        advertised.collect::<String>()
+    );
     let data_dir = config.broker.data_dir.display().to_string();
-    let listen = listeners.iter().map(|it| format!("{}://{}", it.name, it.listen)).collect::<Vec<_>>().join(",");
+    let listen = listeners
+        .iter()
+        .map(|it| format!("{}://{}", it.name, it.listen))
+        .collect::<Vec<_>>()
+        .join(",");
     let id = config.broker.id.to_string();
     vec![
-        explicit_config("advertised.listeners", ConfigType::List, advertised, "The addresses advertised to clients."),
-        explicit_config("broker.id", ConfigType::Int, id.clone(), "This broker's id."),
-        default_config("delete.topic.enable", ConfigType::Boolean, "true", "Topics can be deleted."),
+        explicit_config(
+            "advertised.listeners",
+            ConfigType::List,
+            advertised,
+            "The addresses advertised to clients.",
+        ),
+        explicit_config(
+            "broker.id",
+            ConfigType::Int,
+            id.clone(),
+            "This broker's id.",
+        ),
+        default_config(
+            "delete.topic.enable",
+            ConfigType::Boolean,
+            "true",
+            "Topics can be deleted.",
+        ),
         default_config(
             "inter.broker.protocol.version",
             ConfigType::String,
             "4.4-IV0",
             "The Kafka release whose protocol versions this broker reports.",
         ),
-        explicit_config("listeners", ConfigType::List, listen, "The addresses that this broker listens on."),
-        explicit_config("log.dirs", ConfigType::List, data_dir, "The directory in which this broker stores its data."),
-        default_config("max.request.partition.size.limit", ConfigType::Int, "2000", "The maximum number of partitions in a DescribeTopicPartitions response."),
+        explicit_config(
+            "listeners",
+            ConfigType::List,
+            listen,
+            "The addresses that this broker listens on.",
+        ),
+        explicit_config(
+            "log.dirs",
+            ConfigType::List,
+            data_dir,
+            "The directory in which this broker stores its data.",
+        ),
+        default_config(
+            "max.request.partition.size.limit",
+            ConfigType::Int,
+            "2000",
+            "The maximum number of partitions in a DescribeTopicPartitions response.",
+        ),
         explicit_config("node.id", ConfigType::Int, id, "This broker's id."),
         explicit_config(
             "process.roles",
@@ -107,14 +188,20 @@ const FILE_CONFIGS: &[(&str, ConfigType, Value, &str)] = &[
         DEFAULT_REPLICATION,
         ConfigType::Int,
         // If unset, the default depends on the number of brokers, and DescribeConfigs fills it in.
-        |c| c.topics.replication_factor.map(|factor| factor.to_string()).unwrap_or_default(),
+        |c| {
+            c.topics
+                .replication_factor
+                .map(|factor| factor.to_string())
+                .unwrap_or_default()
+        },
         "The default replication factor for new topics.",
     ),
     (
         "fetch.max.bytes",
         ConfigType::Int,
         |c| c.limits.fetch_bytes.to_string(),
-        "The maximum number of record bytes in a fetch response. The first batch is returned even if it is larger.",
+        "The maximum number of record bytes in a fetch response. The first batch is returned even \
+         if it is larger.",
     ),
     (
         "group.consumer.heartbeat.interval.ms",
@@ -140,21 +227,36 @@ const FILE_CONFIGS: &[(&str, ConfigType, Value, &str)] = &[
         |c| c.groups.session_timeout_max_ms.to_string(),
         "The maximum session timeout that a group member may request.",
     ),
-    ("group.max.size", ConfigType::Int, |c| c.groups.members.to_string(), "The maximum number of members in a group."),
+    (
+        "group.max.size",
+        ConfigType::Int,
+        |c| c.groups.members.to_string(),
+        "The maximum number of members in a group.",
+    ),
     (
         "group.min.session.timeout.ms",
         ConfigType::Int,
         |c| c.groups.session_timeout_min_ms.to_string(),
         "The minimum session timeout that a group member may request.",
     ),
-    ("max.connections", ConfigType::Int, |c| c.limits.connections.to_string(), "The maximum number of client connections."),
+    (
+        "max.connections",
+        ConfigType::Int,
+        |c| c.limits.connections.to_string(),
+        "The maximum number of client connections.",
+    ),
     (
         "max.incremental.fetch.session.cache.slots",
         ConfigType::Int,
         |c| c.limits.fetch_sessions.to_string(),
         "The maximum number of incremental fetch sessions.",
     ),
-    ("num.partitions", ConfigType::Int, |c| c.topics.partitions.to_string(), "The default partition count for new topics."),
+    (
+        "num.partitions",
+        ConfigType::Int,
+        |c| c.topics.partitions.to_string(),
+        "The default partition count for new topics.",
+    ),
     (
         "offsets.retention.minutes",
         ConfigType::Int,
@@ -167,7 +269,12 @@ const FILE_CONFIGS: &[(&str, ConfigType, Value, &str)] = &[
         |c| (u64::from(c.limits.producer_idle_seconds) * 1000).to_string(),
         "The time after which the state of an idle idempotent producer expires.",
     ),
-    ("socket.request.max.bytes", ConfigType::Int, |c| c.limits.request_bytes.to_string(), "The maximum request size."),
+    (
+        "socket.request.max.bytes",
+        ConfigType::Int,
+        |c| c.limits.request_bytes.to_string(),
+        "The maximum request size.",
+    ),
     (
         "transaction.max.timeout.ms",
         ConfigType::Int,
@@ -178,7 +285,8 @@ const FILE_CONFIGS: &[(&str, ConfigType, Value, &str)] = &[
         "transaction.partition.verification.enable",
         ConfigType::Boolean,
         |c| c.transactions.verify_partitions.to_string(),
-        "Whether a leader verifies that its partition is in the transaction before it accepts transactional records.",
+        "Whether a leader verifies that its partition is in the transaction before it accepts \
+         transactional records.",
     ),
 ];
 
@@ -186,20 +294,31 @@ fn file_configs(config: &Config) -> Vec<BrokerConfig> {
     let default = Config::default();
     let row = |&(name, kind, value, doc): &(&'static str, ConfigType, Value, &'static str)| {
         let (value, usual) = (value(config), value(&default));
-        BrokerConfig { name, is_set: value != usual, value, kind, doc }
+        BrokerConfig {
+            name,
+            is_set: value != usual,
+            value,
+            kind,
+            doc,
+        }
     };
     FILE_CONFIGS.iter().map(row).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_state::topic_config;
+
     use super::*;
-    use crate::machine::topic_config;
 
     #[test]
     fn no_config_is_listed_twice() {
         let fixed = broker_configs(&Config::default(), "host", 9092);
         assert!(fixed.is_sorted_by(|a, b| a.name < b.name));
-        assert!(fixed.iter().all(|config| topic_config::find_by_broker_name(config.name).is_none()));
+        assert!(
+            fixed
+                .iter()
+                .all(|config| topic_config::find_by_broker_name(config.name).is_none())
+        );
     }
 }

@@ -1,60 +1,81 @@
 //! Serves one client connection: reads request frames and writes replies in request order.
 //!
-//! The reader reserves a reply slot for each frame before it reads the next one, and the writer awaits the slots in order. Several Produce requests can therefore be in flight while their batches are submitted and their replies are sent in order (the protocol is strictly FIFO per connection).
+//! The reader reserves a reply slot for each frame before it reads the next one, and the writer
+//! awaits the slots in order. Several Produce requests can therefore be in flight while their
+//! batches are submitted and their replies are sent in order (the protocol is strictly FIFO per
+//! connection).
 //!
-//! A peer cannot reserve memory without sending data: a frame's buffer grows as bytes arrive, and each increase is acquired from the broker's memory budget before it is allocated. A slow sender is disconnected when other connections need its memory. If a peer does not read its replies, the broker stops reading its requests and eventually disconnects it.
+//! A peer cannot reserve memory without sending data: a frame's buffer grows as bytes arrive, and
+//! each increase is acquired from the broker's memory budget before it is allocated. A slow sender
+//! is disconnected when other connections need its memory. If a peer does not read its replies, the
+//! broker stops reading its requests and eventually disconnects it.
 
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::poll_immediate;
+use ottla_metrics::report::SlowRequest;
+use ottla_net::{Connection, Reader, Writer};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::frame;
+use ottla_protocol::frame::SIZE_BYTES;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
-use super::admission::AdmittedConnection;
-use super::context::Context;
-use super::dispatch::{self, Peer};
-use super::handlers::batch_sampler::BatchSampler;
-use super::memory::MemoryPermit;
-use super::reply::{ConnectionError, Reply, ReplySlot, detect_other_protocol};
-use super::session::Session;
-use super::sign_in::SaslState;
-use super::stop::ShutdownSignal;
-use crate::metrics::report::SlowRequest;
-use crate::net::{Connection, Reader, Writer};
-use crate::protocol::api::ApiKey;
-use crate::protocol::frame::{self, SIZE_BYTES};
+use crate::admission::AdmittedConnection;
+use crate::authentication::SaslState;
+use crate::context::Context;
+use crate::dispatch;
+use crate::dispatch::Peer;
+use crate::handlers::batch_sampler::BatchSampler;
+use crate::memory::MemoryPermit;
+use crate::reply::{ConnectionError, Reply, ReplySlot, detect_other_protocol};
+use crate::session::Session;
+use crate::stop::ShutdownSignal;
 
 /// The maximum number of queued replies per connection. Further requests stay unread in the socket.
 const REPLIES_WAITING_MAX: usize = 64;
-/// The maximum total size of a connection's queued ready replies, excluding the reply that is being written.
+/// The maximum total size of a connection's queued ready replies, excluding the reply that is being
+/// written.
 const REPLY_BYTES_WAITING_MAX: usize = 1 << 20;
-/// Replies below this size do not count toward the limit on queued bytes, because [`REPLIES_WAITING_MAX`] already bounds them.
+/// Replies below this size do not count toward the limit on queued bytes, because
+/// [`REPLIES_WAITING_MAX`] already bounds them.
 const REPLY_BYTES_COUNTED: usize = 4 << 10;
-/// The initial memory reservation for a frame, which grows as bytes arrive. It is small enough that most of the budget stays free even if every connection announces a large frame.
+/// The initial memory reservation for a frame, which grows as bytes arrive. It is small enough that
+/// most of the budget stays free even if every connection announces a large frame.
 const INITIAL_FRAME_BUFFER_BYTES: usize = 8 << 10;
 /// The read buffer size of an idle connection.
 const IDLE_BUFFER_BYTES: usize = 4 << 10;
-/// How long a connection keeps a read buffer sized for its previous frame before it shrinks the buffer.
+/// How long a connection keeps a read buffer sized for its previous frame before it shrinks the
+/// buffer.
 const BUFFER_KEEP_TIME: Duration = Duration::from_secs(1);
 /// Leftover bytes of the next frame are copied to a new buffer if they are fewer than this limit.
 const MOVED_BYTES_MAX: usize = 64 << 10;
-/// The interval at which a frame's progress is checked. While other frames wait for memory, a frame that has outgrown its initial reservation must receive [`PACE_BYTES`] per interval.
+/// The interval at which a frame's progress is checked. While other frames wait for memory, a frame
+/// that has outgrown its initial reservation must receive [`PACE_BYTES`] per interval.
 const PACE_PERIOD: Duration = Duration::from_secs(1);
-/// The minimum number of bytes that a large frame must receive per [`PACE_PERIOD`] while memory is scarce.
+/// The minimum number of bytes that a large frame must receive per [`PACE_PERIOD`] while memory is
+/// scarce.
 const PACE_BYTES: usize = 64 << 10;
 /// The largest buffer that is allocated before the first bytes of a frame arrive.
 const READ_AHEAD_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of slices in one vectored write.
 const SLICES_PER_WRITE: usize = 64;
-/// The threshold for recording a request as slow. APIs that wait by design (for records, for group members or after a wrong password) are exempt.
+/// The threshold for recording a request as slow. APIs that wait by design (for records, for group
+/// members or after a wrong password) are exempt.
 const SLOW_REQUEST_THRESHOLD: Duration = Duration::from_millis(100);
-const LONG_POLL_APIS: [ApiKey; 4] = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::SaslAuthenticate];
+const LONG_POLL_APIS: [ApiKey; 4] = [
+    ApiKey::Fetch,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::SaslAuthenticate,
+];
 const PRINCIPAL_CHARS_MAX: usize = 200;
 
 /// A queued reply slot, together with the memory permits that its request holds.
@@ -66,15 +87,30 @@ struct QueuedReply {
     _waiting: Option<OwnedSemaphorePermit>,
 }
 
-/// Serves a connection until either side closes it. During broker shutdown, only requests that were already read get a response.
+/// Serves a connection until either side closes it. During broker shutdown, only requests that were
+/// already read get a response.
 ///
 /// # Errors
 /// Returns the reason why the connection ended, unless the peer closed it normally.
-pub(super) async fn serve(context: Arc<Context>, admitted: AdmittedConnection, stop: &ShutdownSignal) -> Result<(), ConnectionError> {
-    let AdmittedConnection { connection, session, sign_in } = admitted;
-    let Connection { reader, writer, peer, .. } = connection;
+pub(super) async fn serve(
+    context: Arc<Context>,
+    admitted: AdmittedConnection,
+    stop: &ShutdownSignal,
+) -> Result<(), ConnectionError> {
+    let AdmittedConnection {
+        connection,
+        session,
+        sign_in,
+    } = admitted;
+    let Connection {
+        reader,
+        writer,
+        peer,
+        ..
+    } = connection;
     let (slots, queue) = mpsc::channel(REPLIES_WAITING_MAX);
-    // Set to true when the peer disconnects or the broker shuts down, so that waiting fetches return immediately.
+    // Set to true when the peer disconnects or the broker shuts down, so that waiting fetches
+    // return immediately.
     let (closing, closed) = watch::channel(false);
     let peer = Peer {
         address: peer,
@@ -95,7 +131,8 @@ pub(super) async fn serve(context: Arc<Context>, admitted: AdmittedConnection, s
     tokio::pin!(reading, writing);
     tokio::select! {
         biased;
-        // The peer stopped reading or a reply closed the connection, so ignore any further requests.
+        // The peer stopped reading or a reply closed the connection, so ignore any further
+        // requests.
         written = &mut writing => written,
         outcome = &mut reading => {
             writing.await?;
@@ -114,15 +151,22 @@ async fn read_requests(
 ) -> Result<(), ConnectionError> {
     let room = Arc::new(Semaphore::new(REPLY_BYTES_WAITING_MAX));
     let mut stopped = pin!(stop.wait());
-    // Shutdown must not cancel `dispatch`: some batches may already be written, and the producer needs their result.
+    // Shutdown must not cancel `dispatch`: some batches may already be written, and the producer
+    // needs their result.
     while !stop.has_begun() {
         let next = tokio::select! {
             biased;
             next = frames.next(context, &peer.session) => next?,
             () = &mut stopped => None,
         };
-        let Some((frame, mut memory)) = next else { break };
-        let api_key = i16::from_be_bytes(*frame.first_chunk().expect("every frame contains an API key"));
+        let Some((frame, mut memory)) = next else {
+            break;
+        };
+        let api_key = i16::from_be_bytes(
+            *frame
+                .first_chunk()
+                .expect("every frame contains an API key"),
+        );
         let read_at = Instant::now();
         let slot = dispatch::dispatch(context, peer, &mut sign_in, frame, &mut memory).await?;
 
@@ -135,8 +179,15 @@ async fn read_requests(
             0 => None,
             bytes => Arc::clone(&room).acquire_many_owned(bytes).await.ok(),
         };
-        // The send fails if the writer has exited because the peer stopped reading or a reply closed the connection.
-        let queued = QueuedReply { slot, api_key, read_at, _memory: memory, _waiting: waiting };
+        // The send fails if the writer has exited because the peer stopped reading or a reply
+        // closed the connection.
+        let queued = QueuedReply {
+            slot,
+            api_key,
+            read_at,
+            _memory: memory,
+            _waiting: waiting,
+        };
         if slots.send(queued).await.is_err() || is_last {
             break;
         }
@@ -151,19 +202,30 @@ fn record_latency(context: &Context, peer: &Peer, api_key: i16, read_at: Instant
     if took < SLOW_REQUEST_THRESHOLD {
         return;
     }
-    let Some(api) = ApiKey::from_key(api_key).filter(|api| !LONG_POLL_APIS.contains(api)) else { return };
+    let Some(api) = ApiKey::from_key(api_key).filter(|api| !LONG_POLL_APIS.contains(api)) else {
+        return;
+    };
     context.metrics.history().note_slow(SlowRequest {
         time_ms: context.clock.now().0,
         api: api.to_string(),
         took_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
         address: peer.address.to_string(),
-        principal: peer.session.principal.name().chars().take(PRINCIPAL_CHARS_MAX).collect(),
+        principal: peer
+            .session
+            .principal
+            .name()
+            .chars()
+            .take(PRINCIPAL_CHARS_MAX)
+            .collect(),
     });
 }
 
-/// Returns the number of bytes that a ready reply counts toward the queue limit. The result is capped at the limit, or a larger reply would wait forever.
+/// Returns the number of bytes that a ready reply counts toward the queue limit. The result is
+/// capped at the limit, or a larger reply would wait forever.
 fn queued_bytes(slot: &ReplySlot) -> u32 {
-    let ReplySlot::Ready(Reply::Frame(slices)) = slot else { return 0 };
+    let ReplySlot::Ready(Reply::Frame(slices)) = slot else {
+        return 0;
+    };
     match slices.iter().map(Bytes::len).sum::<usize>() {
         ..REPLY_BYTES_COUNTED => 0,
         bytes => u32::try_from(bytes.min(REPLY_BYTES_WAITING_MAX)).expect("at most 1 MiB"),
@@ -188,10 +250,15 @@ struct FrameReader {
 
 impl FrameReader {
     fn new(reader: Reader) -> Self {
-        Self { reader, buffer: BytesMut::new(), last_frame_bytes: 0 }
+        Self {
+            reader,
+            buffer: BytesMut::new(),
+            last_frame_bytes: 0,
+        }
     }
 
-    /// Returns the next frame without its size prefix, together with its memory permit. Returns `None` if the peer closed the connection.
+    /// Returns the next frame without its size prefix, together with its memory permit. Returns
+    /// `None` if the peer closed the connection.
     async fn next(
         &mut self,
         context: &Context,
@@ -206,12 +273,17 @@ impl FrameReader {
         }
 
         session.mute_if_over_quota(context, &self.buffer);
-        // Throttle after the first bytes arrive, because a pending fetch may have exhausted a quota in the meantime, and before any memory is reserved.
+        // Throttle after the first bytes arrive, because a pending fetch may have exhausted a quota
+        // in the meantime, and before any memory is reserved.
         while let Some(time) = session.muted_for() {
             tokio::time::sleep(time).await;
         }
 
-        let (limit, began, progress) = (context.limits.frame, Instant::now(), FrameProgress::default());
+        let (limit, began, progress) = (
+            context.limits.frame,
+            Instant::now(),
+            FrameProgress::default(),
+        );
         let frame = self.frame(context, &progress);
         tokio::pin!(frame);
         let (mut look, mut before) = (began, 0);
@@ -220,7 +292,10 @@ impl FrameReader {
             if let Ok(outcome) = tokio::time::timeout_at(look, &mut frame).await {
                 return outcome.map(Some);
             }
-            let (arrived, granted) = (progress.arrived.load(Relaxed), progress.granted.load(Relaxed));
+            let (arrived, granted) = (
+                progress.arrived.load(Relaxed),
+                progress.granted.load(Relaxed),
+            );
             match progress.is_starved.load(Relaxed) {
                 true if look >= began + limit => return Err(ConnectionError::Starved(limit)),
                 false if look >= began + limit => return Err(ConnectionError::SlowFrame(limit)),
@@ -236,15 +311,24 @@ impl FrameReader {
         }
     }
 
-    /// Waits for the first bytes of a frame. Returns the number of bytes read, or 0 if the peer closed the connection.
+    /// Waits for the first bytes of a frame. Returns the number of bytes read, or 0 if the peer
+    /// closed the connection.
     async fn first_bytes(&mut self, idle: Duration) -> Result<usize, ConnectionError> {
         let began = Instant::now();
-        // Size the buffer for the previous frame, so that a similar frame arrives in one read and is never copied.
-        let mut room = (self.last_frame_bytes + PREFIX_BYTES).clamp(IDLE_BUFFER_BYTES, READ_AHEAD_BYTES_MAX);
+        // Size the buffer for the previous frame, so that a similar frame arrives in one read and
+        // is never copied.
+        let mut room =
+            (self.last_frame_bytes + PREFIX_BYTES).clamp(IDLE_BUFFER_BYTES, READ_AHEAD_BYTES_MAX);
         loop {
             self.buffer = BytesMut::with_capacity(room);
-            let until = if room > IDLE_BUFFER_BYTES { idle.min(BUFFER_KEEP_TIME) } else { idle };
-            match tokio::time::timeout_at(began + until, self.reader.read_buf(&mut self.buffer)).await {
+            let until = if room > IDLE_BUFFER_BYTES {
+                idle.min(BUFFER_KEEP_TIME)
+            } else {
+                idle
+            };
+            match tokio::time::timeout_at(began + until, self.reader.read_buf(&mut self.buffer))
+                .await
+            {
                 Ok(read) => return Ok(read?),
                 Err(_) if until == idle => return Err(ConnectionError::Idle),
                 Err(_) => room = IDLE_BUFFER_BYTES,
@@ -259,7 +343,8 @@ impl FrameReader {
         progress: &FrameProgress,
     ) -> Result<(Bytes, MemoryPermit), ConnectionError> {
         while self.buffer.len() < PREFIX_BYTES {
-            // Reject a frame that is too short to hold an API key now, instead of waiting for bytes that will never arrive.
+            // Reject a frame that is too short to hold an API key now, instead of waiting for bytes
+            // that will never arrive.
             if let Some(size) = self.buffer.first_chunk() {
                 frame::check_min_size(*size)?;
             }
@@ -270,18 +355,27 @@ impl FrameReader {
             }
         }
 
-        let front = self.buffer.first_chunk().expect("the loop has read this much");
+        let front = self
+            .buffer
+            .first_chunk()
+            .expect("the loop has read this much");
         let size = frame::request_size(*front, context.limits.request_bytes);
         let whole = SIZE_BYTES
-            + size.map_err(|error| detect_other_protocol(front).map_or_else(|| error.into(), ConnectionError::Foreign))?;
+            + size.map_err(|error| {
+                detect_other_protocol(front).map_or_else(|| error.into(), ConnectionError::Foreign)
+            })?;
 
         let (mut memory, mut granted) = (MemoryPermit::default(), 0);
         while granted < whole || self.buffer.len() < whole {
-            // Reserve at most twice the bytes received so far, so that a frame that is announced but never sent costs little memory.
+            // Reserve at most twice the bytes received so far, so that a frame that is announced
+            // but never sent costs little memory.
             let wanted = whole.min((self.buffer.len() * 2).max(INITIAL_FRAME_BUFFER_BYTES));
             if granted < wanted {
                 progress.is_starved.store(true, Relaxed);
-                context.request_memory.grow(&mut memory, wanted - granted, whole).await?;
+                context
+                    .request_memory
+                    .grow(&mut memory, wanted - granted, whole)
+                    .await?;
                 progress.is_starved.store(false, Relaxed);
                 granted = wanted;
                 progress.granted.store(granted, Relaxed);
@@ -289,7 +383,8 @@ impl FrameReader {
             if self.buffer.len() < whole {
                 self.buffer.reserve(wanted - self.buffer.len());
                 let room = wanted - self.buffer.len();
-                let mut limited = (&mut self.reader).take(u64::try_from(room + READ_AHEAD).unwrap_or(u64::MAX));
+                let mut limited =
+                    (&mut self.reader).take(u64::try_from(room + READ_AHEAD).unwrap_or(u64::MAX));
                 match limited.read_buf(&mut self.buffer).await? {
                     0 => return Err(ConnectionError::CutShort),
                     read => context.metrics.received(read),
@@ -301,7 +396,8 @@ impl FrameReader {
         self.last_frame_bytes = whole;
         let mut frame = self.buffer.split_to(whole);
         if self.buffer.len() < MOVED_BYTES_MAX {
-            // Copy the start of the next frame to a new buffer, so that this frame's buffer is freed once its reply is sent.
+            // Copy the start of the next frame to a new buffer, so that this frame's buffer is
+            // freed once its reply is sent.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         let body = frame.split_off(SIZE_BYTES);
@@ -311,7 +407,8 @@ impl FrameReader {
 
 /// The length of a request's prefix: the frame size and the API key.
 const PREFIX_BYTES: usize = SIZE_BYTES + 2;
-/// The number of extra bytes to read past the end of a frame, in case the next frame has already arrived.
+/// The number of extra bytes to read past the end of a frame, in case the next frame has already
+/// arrived.
 const READ_AHEAD: usize = 512;
 
 async fn write_replies(
@@ -320,14 +417,19 @@ async fn write_replies(
     mut writer: Writer,
     mut queue: mpsc::Receiver<QueuedReply>,
 ) -> Result<(), ConnectionError> {
-    // Small Produce responses that are ready to send. One fsync often completes several requests, so their responses share one write.
+    // Small Produce responses that are ready to send. One fsync often completes several requests,
+    // so their responses share one write.
     let mut gathered: Vec<Bytes> = Vec::new();
     while let Some(queued) = queue.recv().await {
         let is_produce = queued.api_key == ApiKey::Produce.key();
         let reply = match queued.slot {
             ReplySlot::Ready(reply) => reply,
             ReplySlot::Later(mut future) => {
-                let ready = if is_produce && !gathered.is_empty() { poll_immediate(&mut future).await } else { None };
+                let ready = if is_produce && !gathered.is_empty() {
+                    poll_immediate(&mut future).await
+                } else {
+                    None
+                };
                 let reply = match ready {
                     Some(reply) => reply,
                     None => {
@@ -353,12 +455,22 @@ async fn write_replies(
         }
     }
 
-    // Closing a TLS stream writes a close_notify message, which can block if the peer is not reading.
-    Ok(tokio::time::timeout(context.limits.frame, writer.shutdown()).await.unwrap_or(Ok(()))?)
+    // Closing a TLS stream writes a close_notify message, which can block if the peer is not
+    // reading.
+    Ok(
+        tokio::time::timeout(context.limits.frame, writer.shutdown())
+            .await
+            .unwrap_or(Ok(()))?,
+    )
 }
 
-/// Writes all slices with as few system calls as possible. Fails if the peer reads nothing for the idle timeout.
-async fn write_all(context: &Context, writer: &mut Writer, slices: Vec<Bytes>) -> Result<(), ConnectionError> {
+/// Writes all slices with as few system calls as possible. Fails if the peer reads nothing for the
+/// idle timeout.
+async fn write_all(
+    context: &Context,
+    writer: &mut Writer,
+    slices: Vec<Bytes>,
+) -> Result<(), ConnectionError> {
     let (patience, mut first, mut skip) = (context.limits.idle, 0, 0);
     while first < slices.len() {
         let end = slices.len().min(first + SLICES_PER_WRITE);
@@ -368,7 +480,11 @@ async fn write_all(context: &Context, writer: &mut Writer, slices: Vec<Bytes>) -
             }
             let mut parts = Vec::with_capacity(end - first);
             parts.push(io::IoSlice::new(&slices[first][skip..]));
-            parts.extend(slices[first + 1..end].iter().map(|slice| io::IoSlice::new(slice)));
+            parts.extend(
+                slices[first + 1..end]
+                    .iter()
+                    .map(|slice| io::IoSlice::new(slice)),
+            );
             writer.write_vectored(&parts).await
         };
         let Ok(written) = tokio::time::timeout(patience, write).await else {

@@ -3,30 +3,30 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::clock::Clock;
+use ottla_base::ids::{BrokerId, TopicId};
+use ottla_base::sync::Mutex;
+use ottla_config::Config;
+use ottla_controller::handle::ControllerHandle;
+use ottla_coordinator::{GroupCoordinators, Transactions};
+use ottla_log::disk::Disk;
+use ottla_metrics::Metrics;
+use ottla_net::BoxFuture;
+use ottla_raft::Node;
+use ottla_replica::ReplicaSet;
+use ottla_security::Security;
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
+use ottla_state::topic_config::BrokerValues;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use super::configs::BrokerConfig;
-use super::formation::ClusterFormation;
-use super::handlers::fetch_session::FetchSessionCache;
-use super::listener::OpenListener;
-use super::log_limiter::LogLimiter;
-use super::memory::RequestMemory;
-use super::throttle::Throttle;
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::controller::handle::ControllerHandle;
-use crate::coordinator::{GroupCoordinators, Transactions};
-use crate::ids::{BrokerId, TopicId};
-use crate::log::disk::Disk;
-use crate::machine::controller::{ClusterMetadata, ClusterVersion};
-use crate::machine::topic_config::BrokerValues;
-use crate::metrics::Metrics;
-use crate::net::BoxFuture;
-use crate::raft::Node;
-use crate::replica::ReplicaSet;
-use crate::security::Security;
-use crate::sync::Mutex;
+use crate::configs::BrokerConfig;
+use crate::formation::ClusterFormation;
+use crate::handlers::fetch_session::FetchSessionCache;
+use crate::listener::OpenListener;
+use crate::log_limiter::LogLimiter;
+use crate::memory::RequestMemory;
+use crate::throttle::Throttle;
 
 /// Limits on client connections and requests.
 #[derive(Clone, Debug)]
@@ -59,11 +59,13 @@ pub struct TopicDefaults {
 /// The broker's transaction settings.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionRules {
-    /// The level of the `transaction.version` feature, which selects the transaction protocol that clients use.
+    /// The level of the `transaction.version` feature, which selects the transaction protocol that
+    /// clients use.
     pub version: i16,
     /// The maximum transaction timeout that a producer may request.
     pub timeout_max_ms: i32,
-    /// Whether a partition leader verifies a V1 transaction with the coordinator before it accepts the transaction's records.
+    /// Whether a partition leader verifies a V1 transaction with the coordinator before it accepts
+    /// the transaction's records.
     pub verifies: bool,
 }
 
@@ -79,7 +81,8 @@ impl From<&Config> for TransactionRules {
 
 /// Upgrades the cluster version (the `ottla.version` feature).
 pub trait Upgrade: Send + Sync + 'static {
-    /// Upgrades the cluster version to `to`, or only validates the upgrade if `only_ask` is set. The error is a human-readable message.
+    /// Upgrades the cluster version to `to`, or only validates the upgrade if `only_ask` is set.
+    /// The error is a human-readable message.
     fn upgrade(&self, to: ClusterVersion, only_ask: bool) -> BoxFuture<'_, Result<(), String>>;
 }
 
@@ -115,7 +118,8 @@ pub struct Context {
     pub transaction_rules: TransactionRules,
     /// Defaults for new topics.
     pub topics: TopicDefaults,
-    /// Tracks whether the seed brokers have joined. Topic creation with the default replication factor waits until they have.
+    /// Tracks whether the seed brokers have joined. Topic creation with the default replication
+    /// factor waits until they have.
     pub formation: Arc<ClusterFormation>,
     /// The replication throttle for reassignments.
     pub throttle: Throttle,
@@ -146,7 +150,11 @@ impl Context {
     #[must_use]
     pub fn draw_topic_id(&self) -> TopicId {
         let bytes = self.random.lock().random();
-        TopicId(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
+        TopicId(
+            uuid::Builder::from_random_bytes(bytes)
+                .into_uuid()
+                .into_bytes(),
+        )
     }
 
     /// Returns a random starting position for replica placement.

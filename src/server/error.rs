@@ -1,19 +1,21 @@
-//! Maps the broker's internal errors to Kafka error codes. The matches are exhaustive, so a new error variant does not compile until it has a code.
+//! Maps the broker's internal errors to Kafka error codes. The matches are exhaustive, so a new
+//! error variant does not compile until it has a code.
 //!
-//! Clients do not retry on `UNKNOWN_SERVER_ERROR`, so that code is never used for a transient error.
+//! Clients do not retry on `UNKNOWN_SERVER_ERROR`, so that code is never used for a transient
+//! error.
 
 use std::cmp::Ordering;
 
-use crate::ids::{PartitionId, Term};
-use crate::log::ReadError;
-use crate::machine::controller::ErrorKind;
-use crate::machine::producer_state::ProducerError;
-use crate::protocol::batch::BatchError;
-use crate::protocol::error_code::ErrorCode;
-use crate::replica::set::HostedPartition;
-use crate::replica::{ReadFailure, SubmitError};
+use ottla_base::ids::{PartitionId, Term};
+use ottla_log::ReadError;
+use ottla_protocol::batch::BatchError;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_replica::set::HostedPartition;
+use ottla_replica::{ReadFailure, SubmitError};
+use ottla_state::metadata::ErrorKind;
+use ottla_state::producer_state::ProducerError;
 
-use super::context::Context;
+use crate::context::Context;
 
 /// Returns the error code for a partition that this broker cannot serve.
 #[must_use]
@@ -21,7 +23,8 @@ pub fn missing_partition(context: &Context, id: PartitionId) -> ErrorCode {
     match context.replicas.held(id) {
         Some(HostedPartition::Offline(_)) => ErrorCode::KAFKA_STORAGE_ERROR,
         Some(HostedPartition::Online(_)) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        // The partition is on other brokers or was just created. This code makes the client refresh its metadata.
+        // The partition is on other brokers or was just created. This code makes the client refresh
+        // its metadata.
         None if context.controller.has_partition(id) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     }
@@ -39,29 +42,45 @@ pub fn submit(error: &SubmitError) -> ErrorCode {
 
 fn producer_state_error(refusal: ProducerError) -> ErrorCode {
     match refusal {
-        ProducerError::OutOfOrder { .. } | ProducerError::NewEpochNotAtZero { .. } => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
-        ProducerError::TransactionEnded { .. } | ProducerError::InTransaction { .. } => ErrorCode::INVALID_TXN_STATE,
+        ProducerError::OutOfOrder { .. } | ProducerError::NewEpochNotAtZero { .. } => {
+            ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+        }
+        ProducerError::TransactionEnded { .. } | ProducerError::InTransaction { .. } => {
+            ErrorCode::INVALID_TXN_STATE
+        }
         ProducerError::OldEpoch { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
     }
 }
 
-/// Replaces `PRODUCER_FENCED` with `INVALID_PRODUCER_EPOCH` for clients that do not support the newer code (KIP-588).
+/// Replaces `PRODUCER_FENCED` with `INVALID_PRODUCER_EPOCH` for clients that do not support the
+/// newer code (KIP-588).
 #[must_use]
 pub fn fenced(code: ErrorCode, knows_fenced: bool) -> ErrorCode {
-    if code == ErrorCode::PRODUCER_FENCED && !knows_fenced { ErrorCode::INVALID_PRODUCER_EPOCH } else { code }
+    if code == ErrorCode::PRODUCER_FENCED && !knows_fenced {
+        ErrorCode::INVALID_PRODUCER_EPOCH
+    } else {
+        code
+    }
 }
 
-/// Returns the error code for a transactional write to a partition that was not added to the transaction (KIP-890).
+/// Returns the error code for a transactional write to a partition that was not added to the
+/// transaction (KIP-890).
 #[must_use]
 pub const fn not_in_transaction(knows_abortable: bool) -> ErrorCode {
-    if knows_abortable { ErrorCode::TRANSACTION_ABORTABLE } else { ErrorCode::INVALID_TXN_STATE }
+    if knows_abortable {
+        ErrorCode::TRANSACTION_ABORTABLE
+    } else {
+        ErrorCode::INVALID_TXN_STATE
+    }
 }
 
 /// Returns the error code for an invalid batch.
 #[must_use]
 pub fn batch(error: &BatchError) -> ErrorCode {
     match error {
-        BatchError::Length(_) | BatchError::UnknownMagic(_) | BatchError::Crc { .. } => ErrorCode::CORRUPT_MESSAGE,
+        BatchError::Length(_) | BatchError::UnknownMagic(_) | BatchError::Crc { .. } => {
+            ErrorCode::CORRUPT_MESSAGE
+        }
         BatchError::Missing
         | BatchError::OldMagic(_)
         | BatchError::MoreThanOne
@@ -79,7 +98,8 @@ pub fn batch(error: &BatchError) -> ErrorCode {
     }
 }
 
-/// Validates the client's leader epoch against the term in which this broker leads the partition (KIP-320). An epoch of -1 skips the comparison.
+/// Validates the client's leader epoch against the term in which this broker leads the partition
+/// (KIP-320). An epoch of -1 skips the comparison.
 ///
 /// # Errors
 /// Fails if this broker is not the leader or if the two epochs differ.
@@ -98,7 +118,8 @@ pub fn leader_epoch(term: Option<Term>, known: i32) -> Result<(), ErrorCode> {
 pub fn read(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
-        // Only this range is corrupt. The client can skip it, and the rest of the log is still served.
+        // Only this range is corrupt. The client can skip it, and the rest of the log is still
+        // served.
         ReadError::Corrupt(_) => ErrorCode::CORRUPT_MESSAGE,
         ReadError::Io(_) => ErrorCode::KAFKA_STORAGE_ERROR,
     }

@@ -1,22 +1,24 @@
-//! Prevents topics from being created with too few replicas while the seed brokers of a new cluster are still joining.
+//! Prevents topics from being created with too few replicas while the seed brokers of a new cluster
+//! are still joining.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ottla_config::Config;
+use ottla_controller::ControllerHandle;
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::metadata::names::is_internal;
 use tokio::time::{Instant, sleep};
 
-use crate::config::Config;
-use crate::controller::ControllerHandle;
-use crate::machine::controller::ClusterMetadata;
-use crate::machine::controller::names::is_internal;
-
-/// How long after starting with an empty data directory the broker treats the cluster as new, even if the cluster already has topics.
+/// How long after starting with an empty data directory the broker treats the cluster as new, even
+/// if the cluster already has topics.
 const NEW_CLUSTER_PERIOD: Duration = Duration::from_secs(60);
 /// The maximum time that a request waits for the seed brokers. They usually join within a second.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// The polling interval. Requests poll because a watch channel would wake them in random order, which would make the simulation nondeterministic.
+/// The polling interval. Requests poll because a watch channel would wake them in random order,
+/// which would make the simulation nondeterministic.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// Tracks whether enough brokers have joined the cluster for the default replication factor.
@@ -24,19 +26,31 @@ pub struct ClusterFormation {
     /// The number of seed brokers, capped at three.
     expected: usize,
     new_until: Option<Instant>,
-    /// Whether the expected number of brokers has joined. Stays true even if brokers are removed later.
+    /// Whether the expected number of brokers has joined. Stays true even if brokers are removed
+    /// later.
     is_formed: AtomicBool,
 }
 
 impl ClusterFormation {
-    pub(crate) fn new(config: &Config, is_new: bool) -> Arc<Self> {
-        let seeds: BTreeSet<String> = config.cluster.seeds.iter().map(ToString::to_string).collect();
+    /// Creates a tracker that expects one broker per distinct seed, up to three. `is_new` starts
+    /// the new-cluster period.
+    pub fn new(config: &Config, is_new: bool) -> Arc<Self> {
+        let seeds: BTreeSet<String> = config
+            .cluster
+            .seeds
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let new_until = is_new.then(|| Instant::now() + NEW_CLUSTER_PERIOD);
-        Arc::new(Self { expected: seeds.len().min(3), new_until, is_formed: AtomicBool::new(false) })
+        Arc::new(Self {
+            expected: seeds.len().min(3),
+            new_until,
+            is_formed: AtomicBool::new(false),
+        })
     }
 
     /// Waits until enough brokers have joined, then marks the cluster as formed.
-    pub(crate) async fn watch(self: Arc<Self>, controller: Arc<ControllerHandle>) {
+    pub async fn watch(self: Arc<Self>, controller: Arc<ControllerHandle>) {
         let mut decided = controller.decided();
         while controller.read(|it| it.brokers().count()) < self.expected {
             if decided.changed().await.is_err() {
@@ -46,18 +60,25 @@ impl ClusterFormation {
         self.is_formed.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether more seed brokers are expected to join. An established cluster with user topics may legitimately be smaller than its seed list.
+    /// Returns whether more seed brokers are expected to join. An established cluster with user
+    /// topics may legitimately be smaller than its seed list.
     fn is_forming(&self, controller: &ClusterMetadata) -> bool {
         let is_new = self.new_until.is_some_and(|until| Instant::now() < until);
         controller.brokers().count() < self.expected
             && (is_new || controller.topics().all(|topic| is_internal(&topic.name)))
     }
 
-    /// Waits briefly for the seed brokers to join. On timeout, returns a message that explains why the default replication factor cannot be chosen yet.
-    pub(crate) async fn wait(&self, controller: &ControllerHandle, deadline: Option<Instant>) -> Result<(), String> {
+    /// Waits briefly for the seed brokers to join. On timeout, returns a message that explains why
+    /// the default replication factor cannot be chosen yet.
+    pub async fn wait(
+        &self,
+        controller: &ControllerHandle,
+        deadline: Option<Instant>,
+    ) -> Result<(), String> {
         let latest = Instant::now() + WAIT_MAX;
         loop {
-            if self.is_formed.load(Ordering::Relaxed) || !controller.read(|it| self.is_forming(it)) {
+            if self.is_formed.load(Ordering::Relaxed) || !controller.read(|it| self.is_forming(it))
+            {
                 return Ok(());
             }
             if Instant::now() >= deadline.map_or(latest, |it| it.min(latest)) {
@@ -66,8 +87,8 @@ impl ClusterFormation {
             sleep(POLL_EVERY).await;
         }
         Err(format!(
-            "Only {} of {} seed brokers (cluster.seeds) have joined, so the topic would get too few \
-             replicas. Retry, or give a replication factor.",
+            "Only {} of {} seed brokers (cluster.seeds) have joined, so the topic would get too \
+             few replicas. Retry, or give a replication factor.",
             controller.read(|it| it.brokers().count()),
             self.expected
         ))

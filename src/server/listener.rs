@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicUsize;
 
-use crate::config::{HostPort, Listener};
+use ottla_config::{HostPort, Listener};
 
 /// One of this broker's listeners.
 #[derive(Debug)]

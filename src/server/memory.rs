@@ -1,8 +1,13 @@
-//! The memory budget for in-flight requests, shared by all connections. Memory is acquired from the budget before it is allocated.
+//! The memory budget for in-flight requests, shared by all connections. Memory is acquired from the
+//! budget before it is allocated.
 //!
-//! A frame acquires memory as its bytes arrive, so a frame can hold memory while it waits for more. Invariants:
-//! - At least one frame can always make progress. When the budget is exhausted, one waiting frame at a time may overdraw it by as much as that frame still needs. Total memory is therefore bounded by the budget plus one request.
-//! - Frames of up to `SMALL_FRAME_BYTES` do not wait behind large frames, because an eighth of the budget is reserved for small frames.
+//! A frame acquires memory as its bytes arrive, so a frame can hold memory while it waits for more.
+//! Invariants:
+//! - At least one frame can always make progress. When the budget is exhausted, one waiting frame
+//!   at a time may overdraw it by as much as that frame still needs. Total memory is therefore
+//!   bounded by the budget plus one request.
+//! - Frames of up to `SMALL_FRAME_BYTES` do not wait behind large frames, because an eighth of the
+//!   budget is reserved for small frames.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +22,8 @@ const SMALL_FRAME_BYTES: usize = 64 << 10;
 const PARTITION_RESPONSE_BYTES: usize = 512;
 /// Responses for up to this many partitions do not count against the budget.
 const FEW_PARTITIONS: usize = 64;
-/// The approximate ratio of a request's memory use to its encoded size. A list element of tens of bytes expands to hundreds of bytes of names, decisions and results.
+/// The approximate ratio of a request's memory use to its encoded size. A list element of tens of
+/// bytes expands to hundreds of bytes of names, decisions and results.
 const EXPANSION_FACTOR: usize = 32;
 
 /// The memory budget for in-flight requests.
@@ -69,18 +75,30 @@ impl RequestMemory {
         let permits = (bytes / UNIT_BYTES).min(Semaphore::MAX_PERMITS);
         let semaphore = |permits| Arc::new(Semaphore::new(permits));
         let small = permits / 8;
-        Self { shared: semaphore(permits - small), small: semaphore(small), overdraft: semaphore(1), waiting: 0.into() }
+        Self {
+            shared: semaphore(permits - small),
+            small: semaphore(small),
+            overdraft: semaphore(1),
+            waiting: 0.into(),
+        }
     }
 
-    /// Acquires `bytes` more bytes for a frame whose total size is `whole`, waiting until the memory is available.
+    /// Acquires `bytes` more bytes for a frame whose total size is `whole`, waiting until the
+    /// memory is available.
     ///
     /// # Errors
     /// Fails if the broker is shutting down.
-    pub async fn grow(&self, held: &mut MemoryPermit, bytes: usize, whole: usize) -> Result<(), Stopping> {
+    pub async fn grow(
+        &self,
+        held: &mut MemoryPermit,
+        bytes: usize,
+        whole: usize,
+    ) -> Result<(), Stopping> {
         if held.beyond.is_some() {
             return Ok(());
         }
-        // A request that needs more than the entire budget proceeds once it gets the overdraft permit.
+        // A request that needs more than the entire budget proceeds once it gets the overdraft
+        // permit.
         let more = units(bytes);
         match Arc::clone(&self.shared).try_acquire_many_owned(more) {
             Ok(permit) => {
@@ -94,7 +112,11 @@ impl RequestMemory {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = WaiterGuard(&self.waiting);
         let is_small = whole <= SMALL_FRAME_BYTES;
-        let (other, others) = if is_small { (&self.small, more) } else { (&self.overdraft, 1) };
+        let (other, others) = if is_small {
+            (&self.small, more)
+        } else {
+            (&self.overdraft, 1)
+        };
         tokio::select! {
             biased;
             permit = Arc::clone(&self.shared).acquire_many_owned(more) => merge_permit(&mut held.shared, permit.map_err(|_| Stopping)?),
@@ -106,25 +128,45 @@ impl RequestMemory {
         Ok(())
     }
 
-    /// Acquires memory for a response with `partitions` partitions. Responses with few partitions need none.
+    /// Acquires memory for a response with `partitions` partitions. Responses with few partitions
+    /// need none.
     ///
     /// # Errors
     /// Fails if the broker is shutting down.
-    pub async fn grow_for_responses(&self, held: &mut MemoryPermit, partitions: usize) -> Result<(), Stopping> {
+    pub async fn grow_for_responses(
+        &self,
+        held: &mut MemoryPermit,
+        partitions: usize,
+    ) -> Result<(), Stopping> {
         match partitions {
             ..=FEW_PARTITIONS => Ok(()),
-            _ => self.grow(held, partitions.saturating_mul(PARTITION_RESPONSE_BYTES), usize::MAX).await,
+            _ => {
+                self.grow(
+                    held,
+                    partitions.saturating_mul(PARTITION_RESPONSE_BYTES),
+                    usize::MAX,
+                )
+                .await
+            }
         }
     }
 
-    /// Acquires memory for decoding and processing the lists in a large request of `bytes` bytes. Not needed for requests that carry records.
+    /// Acquires memory for decoding and processing the lists in a large request of `bytes` bytes.
+    /// Not needed for requests that carry records.
     ///
     /// # Errors
     /// Fails if the broker is shutting down.
-    pub async fn grow_for_lists(&self, held: &mut MemoryPermit, bytes: usize) -> Result<(), Stopping> {
+    pub async fn grow_for_lists(
+        &self,
+        held: &mut MemoryPermit,
+        bytes: usize,
+    ) -> Result<(), Stopping> {
         match bytes {
             ..=SMALL_FRAME_BYTES => Ok(()),
-            _ => self.grow(held, bytes.saturating_mul(EXPANSION_FACTOR), usize::MAX).await,
+            _ => {
+                self.grow(held, bytes.saturating_mul(EXPANSION_FACTOR), usize::MAX)
+                    .await
+            }
         }
     }
 
@@ -144,17 +186,30 @@ mod tests {
     const KIB: usize = 1 << 10;
 
     fn grow(memory: &RequestMemory, held: &mut MemoryPermit, bytes: usize, whole: usize) -> bool {
-        memory.grow(held, bytes, whole).now_or_never().is_some_and(|outcome| outcome.is_ok())
+        memory
+            .grow(held, bytes, whole)
+            .now_or_never()
+            .is_some_and(|outcome| outcome.is_ok())
     }
 
     #[test]
     fn one_frame_goes_on_when_all_hold_some_and_want_more() {
         let memory = RequestMemory::new(800 * KIB);
-        let (mut one, mut two, mut three) = (MemoryPermit::default(), MemoryPermit::default(), MemoryPermit::default());
+        let (mut one, mut two, mut three) = (
+            MemoryPermit::default(),
+            MemoryPermit::default(),
+            MemoryPermit::default(),
+        );
         assert!(grow(&memory, &mut one, 400 * KIB, 800 * KIB));
         assert!(grow(&memory, &mut two, 300 * KIB, 800 * KIB));
-        assert!(grow(&memory, &mut one, 400 * KIB, 800 * KIB), "one frame may overdraw the budget");
-        assert!(!grow(&memory, &mut two, 400 * KIB, 800 * KIB), "only one frame at a time may overdraw the budget");
+        assert!(
+            grow(&memory, &mut one, 400 * KIB, 800 * KIB),
+            "one frame may overdraw the budget"
+        );
+        assert!(
+            !grow(&memory, &mut two, 400 * KIB, 800 * KIB),
+            "only one frame at a time may overdraw the budget"
+        );
         assert!(!memory.is_short(), "no request is still waiting");
         drop(one);
         assert!(grow(&memory, &mut two, 400 * KIB, 800 * KIB));
@@ -167,23 +222,54 @@ mod tests {
         let (mut large, mut small) = (MemoryPermit::default(), MemoryPermit::default());
         assert!(grow(&memory, &mut large, 700 * KIB, 1000 * KIB));
         assert!(grow(&memory, &mut large, 300 * KIB, 1000 * KIB));
-        assert!(grow(&memory, &mut small, 60 * KIB, 60 * KIB), "small frames use their own reserve");
-        assert!(!grow(&memory, &mut MemoryPermit::default(), 60 * KIB, 60 * KIB), "the reserve is limited");
+        assert!(
+            grow(&memory, &mut small, 60 * KIB, 60 * KIB),
+            "small frames use their own reserve"
+        );
+        assert!(
+            !grow(&memory, &mut MemoryPermit::default(), 60 * KIB, 60 * KIB),
+            "the reserve is limited"
+        );
         let answers = memory.grow_for_responses(&mut small, 2000).now_or_never();
-        assert_eq!(answers, None, "a request waits for the memory that its response needs");
+        assert_eq!(
+            answers, None,
+            "a request waits for the memory that its response needs"
+        );
         drop((large, small));
-        assert!(grow(&memory, &mut MemoryPermit::default(), 60 * KIB, 60 * KIB));
-        assert_eq!(memory.grow_for_responses(&mut MemoryPermit::default(), 2000).now_or_never(), Some(Ok(())));
+        assert!(grow(
+            &memory,
+            &mut MemoryPermit::default(),
+            60 * KIB,
+            60 * KIB
+        ));
+        assert_eq!(
+            memory
+                .grow_for_responses(&mut MemoryPermit::default(), 2000)
+                .now_or_never(),
+            Some(Ok(()))
+        );
     }
 
     #[test]
     fn large_lists_are_handled_one_or_two_at_a_time() {
         let memory = RequestMemory::new(32 << 20);
         let mut held: [MemoryPermit; 3] = Default::default();
-        let mut grow = |number: usize, bytes| memory.grow_for_lists(&mut held[number], bytes).now_or_never();
+        let mut grow = |number: usize, bytes| {
+            memory
+                .grow_for_lists(&mut held[number], bytes)
+                .now_or_never()
+        };
         assert_eq!(grow(0, 700 * KIB), Some(Ok(())));
-        assert_eq!(grow(1, 700 * KIB), Some(Ok(())), "one request may overdraw the budget");
+        assert_eq!(
+            grow(1, 700 * KIB),
+            Some(Ok(())),
+            "one request may overdraw the budget"
+        );
         assert_eq!(grow(2, 700 * KIB), None);
-        assert_eq!(grow(2, 64 * KIB), Some(Ok(())), "a small request needs no extra memory");
+        assert_eq!(
+            grow(2, 64 * KIB),
+            Some(Ok(())),
+            "a small request needs no extra memory"
+        );
     }
 }

@@ -6,10 +6,10 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_protocol::frame::{FrameError, Malformed};
+use ottla_protocol::header::HeaderError;
 
-use super::memory::Stopping;
-use crate::protocol::frame::{FrameError, Malformed};
-use crate::protocol::header::HeaderError;
+use crate::memory::Stopping;
 
 /// The reply to a request.
 #[derive(Debug)]
@@ -20,7 +20,8 @@ pub enum Reply {
     Last(Vec<Bytes>),
     /// No response is sent (`acks=0`).
     Nothing,
-    /// No response is sent and the connection is closed. This is how the protocol signals a failure without an error code.
+    /// No response is sent and the connection is closed. This is how the protocol signals a failure
+    /// without an error code.
     Close,
 }
 
@@ -66,7 +67,9 @@ pub enum ConnectionError {
     #[error("{0}")]
     Refused(String),
     /// The client did not re-authenticate before its session expired.
-    #[error("the SASL session expired: the token has expired or security.session_seconds has elapsed")]
+    #[error(
+        "the SASL session expired: the token has expired or security.session_seconds has elapsed"
+    )]
     SessionOver,
     /// The request header cannot be decoded.
     #[error(transparent)]
@@ -78,7 +81,10 @@ pub enum ConnectionError {
     #[error("a frame did not arrive within {} s", .0.as_secs())]
     SlowFrame(Duration),
     /// A frame arrived too slowly while other frames waited for the memory that it held.
-    #[error("a frame stalled after {arrived} bytes while other requests waited for memory (limits.in_flight_bytes)")]
+    #[error(
+        "a frame stalled after {arrived} bytes while other requests waited for memory \
+         (limits.in_flight_bytes)"
+    )]
     SlowWhileShort {
         /// The number of bytes received.
         arrived: usize,
@@ -101,23 +107,32 @@ pub enum ConnectionError {
 }
 
 impl ConnectionError {
-    /// Returns whether the client will hit the same error when it reconnects, because it uses an unsupported protocol or version or was rejected.
+    /// Returns whether the client will hit the same error when it reconnects, because it uses an
+    /// unsupported protocol or version or was rejected.
     #[must_use]
     pub const fn is_incompatible(&self) -> bool {
-        matches!(self, Self::Foreign(_) | Self::Refused(_) | Self::Header(HeaderError::Version { .. }))
+        matches!(
+            self,
+            Self::Foreign(_) | Self::Refused(_) | Self::Header(HeaderError::Version { .. })
+        )
     }
 }
 
-/// Detects a TLS handshake or an HTTP request that was sent to this port by mistake, and returns the message to log. These prefixes are never a valid frame size.
+/// Detects a TLS handshake or an HTTP request that was sent to this port by mistake, and returns
+/// the message to log. These prefixes are never a valid frame size.
 pub(super) fn detect_other_protocol(front: &[u8]) -> Option<&'static str> {
-    const METHODS: [&[u8]; 9] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"PATC", b"DELE", b"OPTI", b"CONN", b"PRI "];
+    const METHODS: [&[u8]; 9] = [
+        b"GET ", b"HEAD", b"POST", b"PUT ", b"PATC", b"DELE", b"OPTI", b"CONN", b"PRI ",
+    ];
     match front {
         // A handshake record of TLS 1.0 or later.
         [0x16, 3, ..] => Some(
-            "received a TLS handshake on a port without TLS: the client needs security.protocol=PLAINTEXT or SASL_PLAINTEXT",
+            "received a TLS handshake on a port without TLS: the client needs \
+             security.protocol=PLAINTEXT or SASL_PLAINTEXT",
         ),
         front if METHODS.iter().any(|method| front.starts_with(method)) => Some(
-            "received an HTTP request on a Kafka port: metrics and probes are on the admin port (admin.listen)",
+            "received an HTTP request on a Kafka port: metrics and probes are on the admin port \
+             (admin.listen)",
         ),
         _ => None,
     }

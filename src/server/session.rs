@@ -1,27 +1,30 @@
-//! The state shared by all requests on a connection: the listener, the client's principal and its quotas.
+//! The state shared by all requests on a connection: the listener, the client's principal and its
+//! quotas.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_base::ids::RaftIndex;
+use ottla_base::sync::Mutex;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::frame::SIZE_BYTES;
+use ottla_protocol::header::RequestHeader;
+use ottla_protocol::value::Text;
+use ottla_security::Principal;
+use ottla_security::audit::Event;
+use ottla_security::buckets::Bucket;
+use ottla_state::access::Quota;
 use tokio::time::Instant;
 
-use super::context::Context;
-use super::listener::OpenListener;
-use crate::ids::RaftIndex;
-use crate::machine::access::Quota;
-use crate::protocol::api::ApiKey;
-use crate::protocol::frame::SIZE_BYTES;
-use crate::protocol::header::RequestHeader;
-use crate::protocol::value::Text;
-use crate::security::Principal;
-use crate::security::audit::Event;
-use crate::security::buckets::Bucket;
-use crate::sync::Mutex;
+use crate::context::Context;
+use crate::listener::OpenListener;
 
-/// The burst window: a client that was idle may use this much unused quota at once. Topics are created in bursts, so controller mutations use Kafka's longer window.
+/// The burst window: a client that was idle may use this much unused quota at once. Topics are
+/// created in bursts, so controller mutations use Kafka's longer window.
 const BURST: Duration = Duration::from_secs(1);
 const MUTATIONS_BURST: Duration = Duration::from_secs(11);
 
@@ -35,15 +38,19 @@ pub struct Session {
     pub listener: Arc<OpenListener>,
     /// The client's principal.
     pub principal: Principal,
-    /// The cached quotas, with the controller state version and the client id that they were looked up for.
+    /// The cached quotas, with the controller state version and the client id that they were looked
+    /// up for.
     known: Mutex<Option<(RaftIndex, Text, Quotas)>>,
-    /// The time until which no request is read. `is_muted` lets clients without quotas skip this lock.
+    /// The time until which no request is read. `is_muted` lets clients without quotas skip this
+    /// lock.
     muted_until: Mutex<Option<Instant>>,
     is_muted: AtomicBool,
-    /// The connection's processing time that has not been charged to its quota yet. Measured only if `is_timed` is set.
+    /// The connection's processing time that has not been charged to its quota yet. Measured only
+    /// if `is_timed` is set.
     busy_nanos: AtomicU64,
     is_timed: AtomicBool,
-    /// Whether the connection has received a non-Produce request (index 0) and a Produce request (index 1).
+    /// Whether the connection has received a non-Produce request (index 0) and a Produce request
+    /// (index 1).
     has_asked: [AtomicBool; 2],
 }
 
@@ -62,12 +69,25 @@ impl Session {
         })
     }
 
-    pub(super) fn event(&self, event: &'static str, allowed: bool, address: SocketAddr) -> Event<'_> {
+    pub(super) fn event(
+        &self,
+        event: &'static str,
+        allowed: bool,
+        address: SocketAddr,
+    ) -> Event<'_> {
         let (principal, listener) = (self.principal.name(), &self.listener.config.name);
-        Event { event, allowed, principal, address: Some(address), listener, ..Event::default() }
+        Event {
+            event,
+            allowed,
+            principal,
+            address: Some(address),
+            listener,
+            ..Event::default()
+        }
     }
 
-    /// Returns the quotas for this principal and `client_id`. The result is cached until the client id or the controller state `version` changes.
+    /// Returns the quotas for this principal and `client_id`. The result is cached until the client
+    /// id or the controller state `version` changes.
     pub(super) fn quotas(&self, context: &Context, version: RaftIndex, client_id: &str) -> Quotas {
         if let Some((at, id, quotas)) = &*self.known.lock()
             && *at == version
@@ -77,39 +97,76 @@ impl Session {
         }
 
         let user = self.principal.user();
-        let kinds = [Quota::ProducedBytes, Quota::FetchedBytes, Quota::RequestTime, Quota::Mutations];
-        let limits =
-            context.controller.read(|it| kinds.map(|quota| it.access().quotas.of_client(quota, user, client_id)));
+        let kinds = [
+            Quota::ProducedBytes,
+            Quota::FetchedBytes,
+            Quota::RequestTime,
+            Quota::Mutations,
+        ];
+        let limits = context
+            .controller
+            .read(|it| kinds.map(|quota| it.access().quotas.of_client(quota, user, client_id)));
         let buckets = kinds.into_iter().zip(limits).filter_map(|(quota, limit)| {
             let limit = limit?;
-            let key = (quota, limit.is_per_user.then_some(user), limit.is_per_client_id.then_some(client_id));
-            let burst = if quota == Quota::Mutations { MUTATIONS_BURST } else { BURST };
-            Some((quota, context.security.quotas.of(key, limit.rate.get(), burst)))
+            let key = (
+                quota,
+                limit.is_per_user.then_some(user),
+                limit.is_per_client_id.then_some(client_id),
+            );
+            let burst = if quota == Quota::Mutations {
+                MUTATIONS_BURST
+            } else {
+                BURST
+            };
+            Some((
+                quota,
+                context.security.quotas.of(key, limit.rate.get(), burst),
+            ))
         });
         let quotas: Quotas = buckets.collect();
 
-        self.is_timed.store(quotas.iter().any(|(quota, _)| *quota == Quota::RequestTime), Relaxed);
+        self.is_timed.store(
+            quotas.iter().any(|(quota, _)| *quota == Quota::RequestTime),
+            Relaxed,
+        );
         *self.known.lock() = Some((version, client_id.into(), Arc::clone(&quotas)));
         quotas
     }
 
-    /// Mutes a new connection if the client is already over its quota. Otherwise a client could evade the quota by opening a new connection for each request.
+    /// Mutes a new connection if the client is already over its quota. Otherwise a client could
+    /// evade the quota by opening a new connection for each request.
     ///
-    /// This applies to the first Produce request and to the first other request. `front` is the part of the request received so far; the request must not hold any of the memory budget while it waits. If `front` is too short to decode, the request is treated as a Produce without a client id.
+    /// This applies to the first Produce request and to the first other request. `front` is the
+    /// part of the request received so far; the request must not hold any of the memory budget
+    /// while it waits. If `front` is too short to decode, the request is treated as a Produce
+    /// without a client id.
     pub(super) fn mute_if_over_quota(&self, context: &Context, front: &[u8]) {
         let front = front.get(SIZE_BYTES..).unwrap_or_default();
-        let is_produce = front.first_chunk().is_none_or(|key| i16::from_be_bytes(*key) == ApiKey::Produce.key());
+        let is_produce = front
+            .first_chunk()
+            .is_none_or(|key| i16::from_be_bytes(*key) == ApiKey::Produce.key());
         if self.has_asked[usize::from(is_produce)].swap(true, Relaxed) {
             return;
         }
 
-        let version = context.controller.read(|it| (!it.access().quotas.0.is_empty()).then(|| it.version()));
+        let version = context
+            .controller
+            .read(|it| (!it.access().quotas.0.is_empty()).then(|| it.version()));
         let Some(version) = version else { return };
-        let client_id = RequestHeader::decode(Bytes::copy_from_slice(front)).ok().and_then(|(it, _)| it.client_id);
-        for (quota, bucket) in self.quotas(context, version, client_id.as_deref().unwrap_or_default()).iter() {
+        let client_id = RequestHeader::decode(Bytes::copy_from_slice(front))
+            .ok()
+            .and_then(|(it, _)| it.client_id);
+        for (quota, bucket) in self
+            .quotas(context, version, client_id.as_deref().unwrap_or_default())
+            .iter()
+        {
             if *quota == Quota::RequestTime || (is_produce && *quota == Quota::ProducedBytes) {
                 let debt = context.security.quotas.debt(*bucket, Instant::now());
-                context.security.metrics.throttled.inc_by(self.mute(debt).as_secs_f64());
+                context
+                    .security
+                    .metrics
+                    .throttled
+                    .inc_by(self.mute(debt).as_secs_f64());
             }
         }
     }
@@ -119,18 +176,34 @@ impl Session {
         self.is_timed.store(false, Relaxed);
     }
 
-    /// Charges the last request's processing time to the client's quota. Called when the connection closes.
+    /// Charges the last request's processing time to the client's quota. Called when the connection
+    /// closes.
     pub(super) fn charge_remaining_time(&self, context: &Context) {
-        let quotas = self.known.lock().take().map(|(_, _, quotas)| quotas).unwrap_or_default();
-        if let Some((_, bucket)) = quotas.iter().find(|(quota, _)| *quota == Quota::RequestTime) {
-            context.security.quotas.take(*bucket, 100.0 * self.take_busy().as_secs_f64(), Instant::now());
+        let quotas = self
+            .known
+            .lock()
+            .take()
+            .map(|(_, _, quotas)| quotas)
+            .unwrap_or_default();
+        if let Some((_, bucket)) = quotas
+            .iter()
+            .find(|(quota, _)| *quota == Quota::RequestTime)
+        {
+            context.security.quotas.take(
+                *bucket,
+                100.0 * self.take_busy().as_secs_f64(),
+                Instant::now(),
+            );
         }
     }
 
-    /// Stops reading requests for `time` from now (KIP-219). Returns how much this extends the current mute period.
+    /// Stops reading requests for `time` from now (KIP-219). Returns how much this extends the
+    /// current mute period.
     pub(super) fn mute(&self, time: Duration) -> Duration {
         let (now, mut until) = (Instant::now(), self.muted_until.lock());
-        let longer = time.saturating_sub(until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now)));
+        let longer = time.saturating_sub(
+            until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now)),
+        );
         *until = (*until).max(Some(now + time));
         self.is_muted.store(true, Relaxed);
         longer
@@ -142,17 +215,23 @@ impl Session {
             return None;
         }
         let until = self.muted_until.lock();
-        let left = until.map(|until| until.saturating_duration_since(Instant::now())).filter(|left| !left.is_zero());
+        let left = until
+            .map(|until| until.saturating_duration_since(Instant::now()))
+            .filter(|left| !left.is_zero());
         self.is_muted.store(left.is_some(), Relaxed);
         left
     }
 
-    /// Runs one poll of the connection's task, and measures its duration if a request time quota applies.
+    /// Runs one poll of the connection's task, and measures its duration if a request time quota
+    /// applies.
     pub(super) fn timed<T>(&self, step: impl FnOnce() -> T) -> T {
         let began = self.is_timed.load(Relaxed).then(Instant::now);
         let outcome = step();
         if let Some(began) = began {
-            self.busy_nanos.fetch_add(u64::try_from(began.elapsed().as_nanos()).unwrap_or(0), Relaxed);
+            self.busy_nanos.fetch_add(
+                u64::try_from(began.elapsed().as_nanos()).unwrap_or(0),
+                Relaxed,
+            );
         }
         outcome
     }

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
-/// A shutdown signal. Unlike a watch channel, it wakes tasks in FIFO order, which keeps the simulation deterministic.
+/// A shutdown signal. Unlike a watch channel, it wakes tasks in FIFO order, which keeps the
+/// simulation deterministic.
 #[derive(Debug, Default)]
 pub struct ShutdownSignal {
     begun: AtomicBool,
@@ -27,7 +28,8 @@ impl ShutdownSignal {
     /// Waits until shutdown begins.
     pub async fn wait(&self) {
         let mut told = pin!(self.told.notified());
-        // Register for the notification before checking the flag, so that a concurrent shutdown is not missed.
+        // Register for the notification before checking the flag, so that a concurrent shutdown is
+        // not missed.
         told.as_mut().enable();
         if !self.has_begun() {
             told.await;

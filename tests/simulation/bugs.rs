@@ -1,4 +1,5 @@
-//! Bugs that the checks must catch. Each breaks a rule of durability, in the disk or the configuration of the broker.
+//! Bugs that the checks must catch. Each breaks a rule of durability, in the disk or the
+//! configuration of the broker.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -6,9 +7,9 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use ottla::ids::Timestamp;
-use ottla::log::disk::mem_disk::MemDisk;
-use ottla::log::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, Space};
+use ottla_base::ids::Timestamp;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, Space};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
@@ -38,17 +39,27 @@ struct Appended(Arc<Mutex<BTreeSet<String>>>);
 
 impl Appended {
     fn note(&self, dir: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(dir.to_owned());
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(dir.to_owned());
     }
 
     fn has(&self, dir: &str) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(dir)
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(dir)
     }
 }
 
 impl BuggyDisk {
     pub fn new(inner: MemDisk, bug: Bug) -> Self {
-        Self { inner, bug, appended: Appended::default() }
+        Self {
+            inner,
+            bug,
+            appended: Appended::default(),
+        }
     }
 }
 
@@ -73,7 +84,10 @@ impl BuggyFile {
     fn is_newest_of_its_directory(&self) -> bool {
         let (dir, name) = self.place();
         let names = self.disk.list(dir).unwrap_or_default();
-        names.iter().rfind(|entry| entry.name.ends_with(".log")).is_none_or(|newest| newest.name == name)
+        names
+            .iter()
+            .rfind(|entry| entry.name.ends_with(".log"))
+            .is_none_or(|newest| newest.name == name)
     }
 
     fn skips_sync(&self) -> bool {
@@ -95,7 +109,13 @@ impl Disk for BuggyDisk {
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         let inner = self.inner.open(path, how)?;
         let (path, disk) = (path.to_owned(), self.inner.clone());
-        Ok(Arc::new(BuggyFile { inner, path, disk, bug: self.bug, appended: self.appended.clone() }))
+        Ok(Arc::new(BuggyFile {
+            inner,
+            path,
+            disk,
+            bug: self.bug,
+            appended: self.appended.clone(),
+        }))
     }
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.inner.rename(from, to)
@@ -108,9 +128,14 @@ impl Disk for BuggyDisk {
     }
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let recovers = self.bug == Bug::RecoveredTailNotSynced && !self.appended.has(dir);
-        // A partition's directory lies two levels below `topics`. Its segments' names are part of what recovery read.
+        // A partition's directory lies two levels below `topics`. Its segments' names are part of
+        // what recovery read.
         let is_partition = dir.starts_with("topics/") && dir.matches('/').count() == 2;
-        if recovers && is_partition { Ok(()) } else { self.inner.sync_dir(dir) }
+        if recovers && is_partition {
+            Ok(())
+        } else {
+            self.inner.sync_dir(dir)
+        }
     }
     fn rename_after_failure(&self, from: &str, to: &str) -> io::Result<()> {
         self.inner.rename_after_failure(from, to)
@@ -161,6 +186,10 @@ impl DiskFile for BuggyFile {
         self.inner.evict()
     }
     fn sync(&self) -> io::Result<()> {
-        if self.skips_sync() { Ok(()) } else { self.inner.sync() }
+        if self.skips_sync() {
+            Ok(())
+        } else {
+            self.inner.sync()
+        }
     }
 }

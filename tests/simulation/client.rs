@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use ottla::protocol::frame::{self, SIZE_BYTES};
-use ottla::protocol::wire::Request;
+use ottla_protocol::frame;
+use ottla_protocol::frame::SIZE_BYTES;
+use ottla_protocol::wire::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::history::Shared;
@@ -43,14 +44,28 @@ impl Client {
     }
 
     /// As [`Self::connect_to`], with `name` as the client id.
-    pub async fn connect_to_as(history: &Shared, host: &str, patience: Duration, name: &str) -> Result<Self, Lost> {
+    pub async fn connect_to_as(
+        history: &Shared,
+        host: &str,
+        patience: Duration,
+        name: &str,
+    ) -> Result<Self, Lost> {
         let client = Self::connect_to(history, host, patience).await?;
-        Ok(Self { name: name.to_owned(), ..client })
+        Ok(Self {
+            name: name.to_owned(),
+            ..client
+        })
     }
 
-    /// Connects to one of several brokers. The connection and each reply may take as long as `patience`.
-    pub async fn connect_to(history: &Shared, host: &str, patience: Duration) -> Result<Self, Lost> {
-        let stream = tokio::time::timeout(patience, turmoil::net::TcpStream::connect((host, PORT))).await;
+    /// Connects to one of several brokers. The connection and each reply may take as long as
+    /// `patience`.
+    pub async fn connect_to(
+        history: &Shared,
+        host: &str,
+        patience: Duration,
+    ) -> Result<Self, Lost> {
+        let stream =
+            tokio::time::timeout(patience, turmoil::net::TcpStream::connect((host, PORT))).await;
         let Ok(Ok(stream)) = stream else {
             // As clients do: a broker that is down refuses at once.
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -59,15 +74,27 @@ impl Client {
         Ok(Self::over(stream, history, "simulation", patience))
     }
 
-    fn over(stream: turmoil::net::TcpStream, history: &Shared, name: &str, reply_time_max: Duration) -> Self {
-        Self { stream, history: history.clone(), name: name.to_owned(), next_correlation: 0, reply_time_max }
+    fn over(
+        stream: turmoil::net::TcpStream,
+        history: &Shared,
+        name: &str,
+        reply_time_max: Duration,
+    ) -> Self {
+        Self {
+            stream,
+            history: history.clone(),
+            name: name.to_owned(),
+            next_correlation: 0,
+            reply_time_max,
+        }
     }
 
     /// Sends a request and returns its correlation id.
     pub async fn send<R: Request>(&mut self, version: i16, request: &R) -> Result<i32, Lost> {
         let id = self.next_correlation;
         self.next_correlation += 1;
-        let slices = frame::encode_request(version, id, Some(&self.name), request).expect("the version exists");
+        let slices = frame::encode_request(version, id, Some(&self.name), request)
+            .expect("the version exists");
         for slice in slices {
             self.history.lock().wire(b">", &slice);
             self.stream.write_all(&slice).await.map_err(|_| Lost)?;
@@ -76,7 +103,11 @@ impl Client {
     }
 
     /// Receives the next reply, which must answer request `id`.
-    pub async fn receive<R: Request>(&mut self, version: i16, id: i32) -> Result<R::Response, Lost> {
+    pub async fn receive<R: Request>(
+        &mut self,
+        version: i16,
+        id: i32,
+    ) -> Result<R::Response, Lost> {
         let receive = async {
             let mut size = [0; SIZE_BYTES];
             self.stream.read_exact(&mut size).await.map_err(|_| Lost)?;
@@ -85,15 +116,22 @@ impl Client {
             self.stream.read_exact(&mut body).await.map_err(|_| Lost)?;
             Ok::<Bytes, Lost>(body.freeze())
         };
-        let body = tokio::time::timeout(self.reply_time_max, receive).await.map_err(|_| Lost)??;
+        let body = tokio::time::timeout(self.reply_time_max, receive)
+            .await
+            .map_err(|_| Lost)??;
         self.history.lock().wire(b"<", &body);
-        let (got, response) = frame::decode_response(body, version).expect("the broker's replies can be read");
+        let (got, response) =
+            frame::decode_response(body, version).expect("the broker's replies can be read");
         assert_eq!(got, id, "replies come in the order of their requests");
         Ok(response)
     }
 
     /// Sends a request and receives its reply.
-    pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, Lost> {
+    pub async fn call<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, Lost> {
         let id = self.send(version, request).await?;
         self.receive::<R>(version, id).await
     }

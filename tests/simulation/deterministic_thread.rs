@@ -1,10 +1,11 @@
 //! A thread on which the system's clock and randomness are the simulation's.
 //!
-//! A run must follow from its seed alone. The brokers take time and randomness from their environment, but libraries
-//! below them ask the system: how long ago a stream was reset (h2), which task to wake first (tokio's watch channels),
-//! how to hash. All of them end in `clock_gettime` or `getrandom`. This process defines both functions in place of the
-//! C library's. On a sealed thread they answer from the simulation, on every other thread from the system. Each run has
-//! a new thread, because libraries keep random state per thread.
+//! A run must follow from its seed alone. The brokers take time and randomness from their
+//! environment, but libraries below them ask the system: how long ago a stream was reset (h2),
+//! which task to wake first (tokio's watch channels), how to hash. All of them end in
+//! `clock_gettime` or `getrandom`. This process defines both functions in place of the C library's.
+//! On a sealed thread they answer from the simulation, on every other thread from the system. Each
+//! run has a new thread, because libraries keep random state per thread.
 
 #![allow(unsafe_code)]
 
@@ -31,10 +32,14 @@ thread_local! {
 /// Runs `work` on a new thread that is sealed with `seed`.
 pub fn run<T: Send>(seed: u64, work: impl FnOnce() -> T + Send) -> T {
     let sealed = || {
-        SEAL.set(Some(Seal { elapsed: Duration::ZERO, draws: seed }));
+        SEAL.set(Some(Seal {
+            elapsed: Duration::ZERO,
+            draws: seed,
+        }));
         work()
     };
-    std::thread::scope(|scope| scope.spawn(sealed).join()).unwrap_or_else(|panic| resume_unwind(panic))
+    std::thread::scope(|scope| scope.spawn(sealed).join())
+        .unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 /// Sets this thread's clock to `elapsed` after the beginning of the run.
@@ -53,7 +58,10 @@ fn time(id: i32) -> Option<Time> {
     if let Some(seal) = SEAL.get() {
         let now = BEGINS + seal.elapsed;
         let seconds = i64::try_from(now.as_secs()).expect("a short simulation");
-        return Some(Time { seconds, nanoseconds: now.subsec_nanos().into() });
+        return Some(Time {
+            seconds,
+            nanoseconds: now.subsec_nanos().into(),
+        });
     }
     let id = match id {
         0 => ClockId::Realtime,
@@ -64,7 +72,10 @@ fn time(id: i32) -> Option<Time> {
         _ => return None,
     };
     let now = clock(id);
-    Some(Time { seconds: now.tv_sec, nanoseconds: now.tv_nsec })
+    Some(Time {
+        seconds: now.tv_sec,
+        nanoseconds: now.tv_nsec,
+    })
 }
 
 /// Replaces the C library's function.
@@ -94,7 +105,8 @@ unsafe extern "C" fn getrandom(out: *mut u8, length: usize, flags: u32) -> isize
             SEAL.set(Some(seal));
             length
         }
-        None => match rustix::rand::getrandom(&mut *bytes, GetRandomFlags::from_bits_retain(flags)) {
+        None => match rustix::rand::getrandom(&mut *bytes, GetRandomFlags::from_bits_retain(flags))
+        {
             Ok(drawn) => drawn,
             Err(_) => return -1,
         },
@@ -113,15 +125,27 @@ fn a_sealed_thread_has_the_same_time_and_the_same_randomness_each_time() {
         let hash = RandomState::new().hash_one(7);
         let (began, clock) = (Instant::now(), SystemTime::now());
         std::thread::sleep(Duration::from_millis(2));
-        let stands = (began.elapsed(), clock.elapsed().expect("it does not go back"));
+        let stands = (
+            began.elapsed(),
+            clock.elapsed().expect("it does not go back"),
+        );
         advance(Duration::from_millis(1_500));
         (hash, stands, began.elapsed(), clock)
     };
     let (one, two, other) = (run(1, look), run(1, look), run(2, look));
     assert_eq!(one, two);
-    assert_eq!((one.1, one.2), ((Duration::ZERO, Duration::ZERO), Duration::from_millis(1_500)));
+    assert_eq!(
+        (one.1, one.2),
+        (
+            (Duration::ZERO, Duration::ZERO),
+            Duration::from_millis(1_500)
+        )
+    );
     assert_ne!(one.0, other.0, "another seed hashes in another way");
     let began = Instant::now();
     std::thread::sleep(Duration::from_millis(2));
-    assert!(began.elapsed() >= Duration::from_millis(2), "elsewhere time goes on");
+    assert!(
+        began.elapsed() >= Duration::from_millis(2),
+        "elsewhere time goes on"
+    );
 }

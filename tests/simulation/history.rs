@@ -1,11 +1,13 @@
-//! What clients saw of records and offsets, and the checks of it. Violations carry the ids of `docs/internals/invariants.md`.
+//! What clients saw of records and offsets, and the checks of it. Violations carry the ids of
+//! `docs/internals/invariants.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ottla::protocol::batch::crc32c;
+use ottla_protocol::batch::crc32c;
 
-/// Adds bytes to a hash, by their CRC: unoptimised, a loop over them would take much of a run's time.
+/// Adds bytes to a hash, by their CRC: unoptimised, a loop over them would take much of a run's
+/// time.
 pub fn hashed(hash: u64, bytes: &[u8]) -> u64 {
     (hash ^ u64::from(crc32c(&[bytes]))).wrapping_mul(0x0100_0000_01b3)
 }
@@ -40,7 +42,8 @@ pub struct History {
     pub regressions: Vec<String>,
     /// Where the log of each partition started at the final read; 0 if missing.
     pub log_starts: BTreeMap<i32, i64>,
-    /// How many batches were sent again. Clients cannot see which of them the broker recognised as duplicates.
+    /// How many batches were sent again. Clients cannot see which of them the broker recognised as
+    /// duplicates.
     pub resent: u64,
     wire_hash: u64,
     /// Messages that crossed the wire.
@@ -61,15 +64,22 @@ impl History {
 
     /// Records a high watermark from a reply, and a violation if it fell.
     pub fn high_watermark(&mut self, partition: i32, high_watermark: i64) {
-        let highest = self.high_watermarks.entry(partition).or_insert(high_watermark);
+        let highest = self
+            .high_watermarks
+            .entry(partition)
+            .or_insert(high_watermark);
         if high_watermark < *highest {
-            self.regressions.push(format!("hw-regress: partition {partition} from {highest} to {high_watermark}"));
+            self.regressions.push(format!(
+                "hw-regress: partition {partition} from {highest} to {high_watermark}"
+            ));
         }
         *highest = high_watermark.max(*highest);
     }
 
     fn is_deleted(&self, (partition, offset): Position) -> bool {
-        self.log_starts.get(&partition).is_some_and(|start| offset < *start)
+        self.log_starts
+            .get(&partition)
+            .is_some_and(|start| offset < *start)
     }
 
     /// Returns the positions that had two values. This needs no final read.
@@ -79,7 +89,10 @@ impl History {
         for (position, value) in self.acked.iter().chain(&self.polled) {
             let first = known.entry(*position).or_insert(value);
             if *first != value {
-                found.push(format!("inconsistent-offset: {position:?} was {first}, and {value}").replace("..", ""));
+                found.push(
+                    format!("inconsistent-offset: {position:?} was {first}, and {value}")
+                        .replace("..", ""),
+                );
             }
         }
         found
@@ -91,15 +104,24 @@ impl History {
         self.check_polled(&mut found);
         self.check_last_read(&mut found);
         // Drops the dots with which values are padded.
-        found.into_iter().map(|text| text.replace("..", "")).collect()
+        found
+            .into_iter()
+            .map(|text| text.replace("..", ""))
+            .collect()
     }
 
     fn check_acked(&self, found: &mut Vec<String>) {
         let present: BTreeSet<&String> = self.last_read.values().collect();
-        for (position, value) in self.acked.iter().filter(|(position, _)| !self.is_deleted(*position)) {
+        for (position, value) in self
+            .acked
+            .iter()
+            .filter(|(position, _)| !self.is_deleted(*position))
+        {
             match self.last_read.get(position) {
                 Some(there) if there == value => {}
-                Some(there) => found.push(format!("inconsistent-offset: {position:?} acked {value}, holds {there}")),
+                Some(there) => found.push(format!(
+                    "inconsistent-offset: {position:?} acked {value}, holds {there}"
+                )),
                 None => found.push(format!("lost-write: {value} was acked at {position:?}")),
             }
             if !present.contains(value) {
@@ -109,34 +131,56 @@ impl History {
     }
 
     fn check_polled(&self, found: &mut Vec<String>) {
-        for (position, value) in self.polled.iter().filter(|(position, _)| !self.is_deleted(*position)) {
+        for (position, value) in self
+            .polled
+            .iter()
+            .filter(|(position, _)| !self.is_deleted(*position))
+        {
             if self.last_read.get(position) != Some(value) {
-                found.push(format!("read-past-hw: {value} was read at {position:?} and is gone"));
+                found.push(format!(
+                    "read-past-hw: {value} was read at {position:?} and is gone"
+                ));
             }
         }
     }
 
     fn check_last_read(&self, found: &mut Vec<String>) {
-        let order: BTreeMap<&String, usize> = self.sent.iter().enumerate().map(|(n, (_, value))| (value, n)).collect();
+        let order: BTreeMap<&String, usize> = self
+            .sent
+            .iter()
+            .enumerate()
+            .map(|(n, (_, value))| (value, n))
+            .collect();
         let mut seen = BTreeSet::new();
         let mut last: BTreeMap<(i32, &str), usize> = BTreeMap::new();
         let mut next_offset: BTreeMap<i32, i64> = BTreeMap::new();
         for ((partition, offset), value) in &self.last_read {
             if !seen.insert(value) {
-                found.push(format!("duplicate: {value} again at ({partition}, {offset})"));
+                found.push(format!(
+                    "duplicate: {value} again at ({partition}, {offset})"
+                ));
             }
             let Some(&number) = order.get(value) else {
-                found.push(format!("phantom: {value} at ({partition}, {offset}) was never sent"));
+                found.push(format!(
+                    "phantom: {value} at ({partition}, {offset}) was never sent"
+                ));
                 continue;
             };
             let producer = value.split('-').next().unwrap_or_default();
-            if last.insert((*partition, producer), number).is_some_and(|before| before > number) {
-                found.push(format!("nonmonotonic-send: {value} at ({partition}, {offset}) after a later one"));
+            if last
+                .insert((*partition, producer), number)
+                .is_some_and(|before| before > number)
+            {
+                found.push(format!(
+                    "nonmonotonic-send: {value} at ({partition}, {offset}) after a later one"
+                ));
             }
             let start = self.log_starts.get(partition).copied().unwrap_or(0);
             let expected = next_offset.entry(*partition).or_insert(start);
             if *offset != *expected {
-                found.push(format!("poll-skip: partition {partition} has {offset} where {expected} was due"));
+                found.push(format!(
+                    "poll-skip: partition {partition} has {offset} where {expected} was due"
+                ));
             }
             *expected = offset + 1;
         }

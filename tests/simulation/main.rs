@@ -1,8 +1,9 @@
-//! One broker in a deterministic simulation: the shipped code, on a disk that loses what was not synced.
+//! One broker in a deterministic simulation: the shipped code, on a disk that loses what was not
+//! synced.
 //!
-//! A run follows from a seed and a list of faults. The checks see only what clients saw, and must catch planted bugs.
-//! `OTTLA_SIM_SEEDS` sets the seeds of random runs. `groups` adds consumer groups, `cluster` has three brokers,
-//! and `transactions` runs transactional clients on those.
+//! A run follows from a seed and a list of faults. The checks see only what clients saw, and must
+//! catch planted bugs. `OTTLA_SIM_SEEDS` sets the seeds of random runs. `groups` adds consumer
+//! groups, `cluster` has three brokers, and `transactions` runs transactional clients on those.
 
 mod bugs;
 mod client;
@@ -22,8 +23,8 @@ use std::time::Duration;
 
 use bugs::Bug;
 use history::Shared;
-use ottla::broker::Tuning;
-use ottla::flaws::Flaw;
+use ottla_base::flaws::Flaw;
+use ottla_broker::Tuning;
 use runner::simulate;
 use sim_broker::{FaultAt, SimBroker};
 use tuning::{Activity, LARGE_VALUE_BYTES, tuning};
@@ -44,7 +45,8 @@ struct Plan {
     tuning: Tuning,
     /// One for each process of the broker, in order. The last process has none.
     faults: Vec<FaultAt>,
-    /// Whether producers end at the last fault. After a loss they would retry in vain, and nothing would be read.
+    /// Whether producers end at the last fault. After a loss they would retry in vain, and nothing
+    /// would be read.
     ends_early: bool,
     bug: Option<Bug>,
     flaw: Option<Flaw>,
@@ -96,12 +98,17 @@ fn play(plan: &Plan) -> Outcome {
     world.plan(&plan.faults);
     let history = Shared::default();
     let (clients, plan_, broker) = (history.clone(), plan.clone(), world.clone());
-    let ended = simulate(&world, RUN_TIME_MAX, async move { drive(&clients, &plan_, &broker).await });
+    let ended = simulate(&world, RUN_TIME_MAX, async move {
+        drive(&clients, &plan_, &broker).await
+    });
     let disk = world.disk();
     let history = history.lock();
     let mut violations = history.violations();
     if ended.stuck {
-        violations.push(format!("availability-gap: not finished after {} s", RUN_TIME_MAX.as_secs()));
+        violations.push(format!(
+            "availability-gap: not finished after {} s",
+            RUN_TIME_MAX.as_secs()
+        ));
     }
     violations.extend(world.start_errors());
     Outcome {
@@ -123,9 +130,22 @@ async fn drive(history: &Shared, plan: &Plan, broker: &SimBroker) {
     for partition in 0..TOPIC.partitions {
         tails.spawn(workload::tail(history.clone(), TOPIC, partition));
         let name = format!("p{partition}");
-        let Plan { batches, value_bytes, is_uneven, .. } = *plan;
+        let Plan {
+            batches,
+            value_bytes,
+            is_uneven,
+            ..
+        } = *plan;
         let rest = Duration::from_millis(plan.trickles.into());
-        let producer = IdempotentProducer { name, topic: TOPIC, partition, batches, value_bytes, rest, is_uneven };
+        let producer = IdempotentProducer {
+            name,
+            topic: TOPIC,
+            partition,
+            batches,
+            value_bytes,
+            rest,
+            is_uneven,
+        };
         producers.spawn(producer.run(history.clone()));
     }
     let struck = async {
@@ -139,16 +159,24 @@ async fn drive(history: &Shared, plan: &Plan, broker: &SimBroker) {
         () = struck, if plan.ends_early => {}
     }
     tails.shutdown().await;
-    assert!(workload::topic_exists(history, TOPIC).await, "metadata-lost: the topic's creation was acknowledged");
+    assert!(
+        workload::topic_exists(history, TOPIC).await,
+        "metadata-lost: the topic's creation was acknowledged"
+    );
     workload::read_all(history, TOPIC).await;
 }
 
-/// Runs a plan and checks that nothing was wrong. If the run ends before its last fault, it gets more to do.
+/// Runs a plan and checks that nothing was wrong. If the run ends before its last fault, it gets
+/// more to do.
 fn check(plan: &Plan) -> Outcome {
     let mut plan = plan.clone();
     for _ in 0..3 {
         let outcome = run(&plan);
-        assert!(outcome.violations.is_empty(), "{plan:?}: {:#?}", outcome.violations);
+        assert!(
+            outcome.violations.is_empty(),
+            "{plan:?}: {:#?}",
+            outcome.violations
+        );
         if outcome.faults_hit == plan.faults.len() {
             return outcome;
         }
@@ -165,9 +193,12 @@ fn check_random(plan: &Plan) {
     activity.check_rests(plan.seed, 1);
 }
 
-/// Returns the seeds of random runs: the first `default` ones, or those in `OTTLA_SIM_SEEDS` (`300`, or `100..300`).
+/// Returns the seeds of random runs: the first `default` ones, or those in `OTTLA_SIM_SEEDS`
+/// (`300`, or `100..300`).
 pub fn seeds(default: u64) -> std::ops::Range<u64> {
-    let Ok(text) = std::env::var("OTTLA_SIM_SEEDS") else { return 0..default };
+    let Ok(text) = std::env::var("OTTLA_SIM_SEEDS") else {
+        return 0..default;
+    };
     let (from, to) = text.split_once("..").unwrap_or(("0", &text));
     match (from.parse(), to.parse()) {
         (Ok(from), Ok(to)) => from..to,
@@ -187,7 +218,10 @@ pub fn draw(state: &mut u64, below: u64) -> u64 {
 #[test]
 fn a_run_without_faults_shows_clients_every_record_once() {
     let outcome = check(&Plan::new(1));
-    assert_eq!(outcome.acked, 180, "two producers with 45 batches of one to three records");
+    assert_eq!(
+        outcome.acked, 180,
+        "two producers with 45 batches of one to three records"
+    );
     assert_eq!(outcome.resent, 0);
 }
 
@@ -208,16 +242,35 @@ fn the_same_seed_gives_the_same_bytes_on_wire_and_disk() {
 #[test]
 fn power_cut_at_every_operation_loses_nothing_acknowledged() {
     // Each partition rolls once.
-    let plan =
-        Plan { batches: 136, value_bytes: LARGE_VALUE_BYTES, tuning: tuning(96 << 10, Duration::ZERO), ..Plan::new(7) };
-    let Outcome { disk_ops: ops, activity, .. } = check(&plan);
+    let plan = Plan {
+        batches: 136,
+        value_bytes: LARGE_VALUE_BYTES,
+        tuning: tuning(96 << 10, Duration::ZERO),
+        ..Plan::new(7)
+    };
+    let Outcome {
+        disk_ops: ops,
+        activity,
+        ..
+    } = check(&plan);
     println!("{ops} operations, {activity:?}");
-    assert!(activity.frames >= 15 && activity.recycled >= 4 && activity.leaders_woken >= 4, "only {activity:?}");
+    assert!(
+        activity.frames >= 15 && activity.recycled >= 4 && activity.leaders_woken >= 4,
+        "only {activity:?}"
+    );
     assert!(ops >= 300, "only {ops} operations to cut at");
     for op in 0..ops {
-        // The fault shifts the run's timing. A late cut may come after the last operation, and strike nothing.
-        let outcome = run(&Plan { faults: vec![FaultAt::Power(op)], ..plan.clone() });
-        assert!(outcome.violations.is_empty(), "cut at {op}: {:#?}", outcome.violations);
+        // The fault shifts the run's timing. A late cut may come after the last operation, and
+        // strike nothing.
+        let outcome = run(&Plan {
+            faults: vec![FaultAt::Power(op)],
+            ..plan.clone()
+        });
+        assert!(
+            outcome.violations.is_empty(),
+            "cut at {op}: {:#?}",
+            outcome.violations
+        );
     }
 }
 
@@ -228,9 +281,17 @@ fn random_power_cuts_and_kills_over_longer_runs_lose_nothing() {
         let mut faults = Vec::new();
         for _ in 0..2 + draw(&mut state, 3) {
             let op = 20 + draw(&mut state, 120);
-            faults.push(if draw(&mut state, 3) == 0 { FaultAt::Kill(op) } else { FaultAt::Power(op) });
+            faults.push(if draw(&mut state, 3) == 0 {
+                FaultAt::Kill(op)
+            } else {
+                FaultAt::Power(op)
+            });
         }
-        check_random(&Plan { batches: 150, faults, ..Plan::new(seed) });
+        check_random(&Plan {
+            batches: 150,
+            faults,
+            ..Plan::new(seed)
+        });
     }
 }
 
@@ -238,14 +299,19 @@ fn random_power_cuts_and_kills_over_longer_runs_lose_nothing() {
 fn a_kill_then_a_restart_then_a_power_cut_loses_nothing() {
     for seed in seeds(12) {
         let mut state = seed.wrapping_mul(31) + 5;
-        // The second process soon loses power: it must have synced what recovery read from the page cache.
+        // The second process soon loses power: it must have synced what recovery read from the page
+        // cache.
         let faults = vec![
             FaultAt::Kill(60 + draw(&mut state, 100)),
             FaultAt::Power(5 + draw(&mut state, 60)),
             FaultAt::Kill(30 + draw(&mut state, 60)),
             FaultAt::Power(5 + draw(&mut state, 60)),
         ];
-        check_random(&Plan { batches: 120, faults, ..Plan::new(seed) });
+        check_random(&Plan {
+            batches: 120,
+            faults,
+            ..Plan::new(seed)
+        });
     }
 }
 
@@ -253,7 +319,8 @@ fn a_kill_then_a_restart_then_a_power_cut_loses_nothing() {
 fn seeds_until_caught(bug: Bug, batches: usize, faults: impl Fn(&mut u64) -> Vec<FaultAt>) -> u64 {
     for seed in 0..100 {
         let mut state = seed + 1;
-        // The total number of bytes does not depend on the number of batches: some six segments of each partition.
+        // The total number of bytes does not depend on the number of batches: some six segments of
+        // each partition.
         let value_bytes = 2_400_000 / batches;
         let plan = Plan {
             batches,
@@ -286,47 +353,81 @@ fn late_cut(state: &mut u64) -> Vec<FaultAt> {
 }
 
 fn kill_then_cut(state: &mut u64) -> Vec<FaultAt> {
-    vec![FaultAt::Kill(50 + draw(state, 120)), FaultAt::Power(20 + draw(state, 60))]
+    vec![
+        FaultAt::Kill(50 + draw(state, 120)),
+        FaultAt::Power(20 + draw(state, 60)),
+    ]
 }
 
 #[test]
 fn a_sync_that_does_nothing_is_caught() {
-    println!("seeds: {}", seeds_until_caught(Bug::SyncIsNoop, 24, one_cut));
+    println!(
+        "seeds: {}",
+        seeds_until_caught(Bug::SyncIsNoop, 24, one_cut)
+    );
 }
 
 #[test]
 fn a_directory_sync_that_does_nothing_is_caught() {
-    println!("seeds: {}", seeds_until_caught(Bug::DirSyncIsNoop, 24, one_cut));
+    println!(
+        "seeds: {}",
+        seeds_until_caught(Bug::DirSyncIsNoop, 24, one_cut)
+    );
 }
 
 #[test]
 fn acknowledging_before_the_sync_is_caught() {
-    println!("seeds: {}", seeds_until_caught(Bug::AckBeforeSync, 24, one_cut));
+    println!(
+        "seeds: {}",
+        seeds_until_caught(Bug::AckBeforeSync, 24, one_cut)
+    );
 }
 
 #[test]
 fn syncing_only_the_newest_file_is_caught() {
-    println!("seeds: {}", seeds_until_caught(Bug::OnlyNewestFileSynced, 160, late_cut));
+    println!(
+        "seeds: {}",
+        seeds_until_caught(Bug::OnlyNewestFileSynced, 160, late_cut)
+    );
 }
 
 #[test]
 fn not_syncing_the_recovered_tail_is_caught() {
-    println!("seeds: {}", seeds_until_caught(Bug::RecoveredTailNotSynced, 24, kill_then_cut));
+    println!(
+        "seeds: {}",
+        seeds_until_caught(Bug::RecoveredTailNotSynced, 24, kill_then_cut)
+    );
 }
 
-/// Runs seeds with a bug in the write-ahead log until clients miss a record. That seed must be clean without the bug.
+/// Runs seeds with a bug in the write-ahead log until clients miss a record. That seed must be
+/// clean without the bug.
 fn wal_flaw_caught(flaw: Flaw, wal_file_bytes: u64, value_bytes: usize) {
     let tuning = tuning(wal_file_bytes, Duration::ZERO);
     for seed in 0..100 {
         let faults = late_cut(&mut (seed + 1));
-        let sound =
-            Plan { batches: 150, value_bytes, trickles: true, ends_early: true, tuning, faults, ..Plan::new(seed) };
-        let violations = run(&Plan { flaw: Some(flaw), ..sound.clone() }).violations;
+        let sound = Plan {
+            batches: 150,
+            value_bytes,
+            trickles: true,
+            ends_early: true,
+            tuning,
+            faults,
+            ..Plan::new(seed)
+        };
+        let violations = run(&Plan {
+            flaw: Some(flaw),
+            ..sound.clone()
+        })
+        .violations;
         let has = |id: &str| violations.iter().any(|violation| violation.starts_with(id));
         // A run that is stuck has no last read, and misses every record.
         if has("lost-write") && !has("availability-gap") {
             check(&sound);
-            println!("{flaw:?}: caught with {} seeds: {}", seed + 1, violations[0]);
+            println!(
+                "{flaw:?}: caught with {} seeds: {}",
+                seed + 1,
+                violations[0]
+            );
             return;
         }
     }

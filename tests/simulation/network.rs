@@ -1,4 +1,5 @@
-//! turmoil's network as the broker's [`Network`]. It hashes what brokers read, and can stall links between hosts.
+//! turmoil's network as the broker's [`Network`]. It hashes what brokers read, and can stall links
+//! between hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -7,7 +8,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use ottla::net::{BoxFuture, Connection, Listener, Network};
+use ottla_net::{BoxFuture, Connection, Listener, Network};
 use tokio::io::{AsyncRead, ReadBuf};
 
 /// The network as one host uses it.
@@ -24,7 +25,8 @@ pub struct Links(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     hash: u64,
-    /// Links, from sender to receiver, whose data arrives only later, as when packets are lost and sent again.
+    /// Links, from sender to receiver, whose data arrives only later, as when packets are lost and
+    /// sent again.
     stalled: BTreeSet<(String, String)>,
     waiting: Vec<Waker>,
     /// Reads that had to wait for a stalled link.
@@ -49,7 +51,8 @@ impl Links {
         self.lock().held_up
     }
 
-    /// Has new connections to the address `name` go to the address `to`, until [`Self::correct_names`].
+    /// Has new connections to the address `name` go to the address `to`, until
+    /// [`Self::correct_names`].
     pub fn misdirect(&self, name: String, to: String) {
         self.lock().stale_names.insert(name, to);
     }
@@ -88,7 +91,11 @@ struct HashingReader {
 }
 
 impl AsyncRead for HashingReader {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let me = self.get_mut();
         {
             let mut state = me.wires.lock();
@@ -118,12 +125,22 @@ struct SimListener {
 fn split(stream: turmoil::net::TcpStream, peer: SocketAddr, me: &str, wires: &Links) -> Connection {
     let (stream, writer) = stream.into_split();
     let from = turmoil::reverse_lookup(peer.ip()).unwrap_or_default();
-    let ear = HashingReader { stream, way: (from, me.to_owned()), wires: wires.clone() };
-    Connection { reader: Box::new(ear), writer: Box::new(writer), peer, probe: None }
+    let ear = HashingReader {
+        stream,
+        way: (from, me.to_owned()),
+        wires: wires.clone(),
+    };
+    Connection {
+        reader: Box::new(ear),
+        writer: Box::new(writer),
+        peer,
+        probe: None,
+    }
 }
 
 impl Listener for SimListener {
-    /// Does nothing: the listener is open since it was bound, and connections wait for the first accept.
+    /// Does nothing: the listener is open since it was bound, and connections wait for the first
+    /// accept.
     fn open(&self) -> io::Result<()> {
         Ok(())
     }
@@ -144,7 +161,11 @@ impl Network for SimNetwork {
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let inner = turmoil::net::TcpListener::bind(address).await?;
-            let listener = SimListener { inner, me: self.me.clone(), wires: self.wires.clone() };
+            let listener = SimListener {
+                inner,
+                me: self.me.clone(),
+                wires: self.wires.clone(),
+            };
             Ok(Box::new(listener) as Box<dyn Listener>)
         })
     }
@@ -152,7 +173,8 @@ impl Network for SimNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
             let stale = self.wires.lock().stale_names.get(address).cloned();
-            let stream = turmoil::net::TcpStream::connect(stale.as_deref().unwrap_or(address)).await?;
+            let stream =
+                turmoil::net::TcpStream::connect(stale.as_deref().unwrap_or(address)).await?;
             self.wires.lock().misdirected += u64::from(stale.is_some());
             let peer = stream.peer_addr()?;
             Ok(split(stream, peer, &self.me, &self.wires))

@@ -1,4 +1,5 @@
-//! Runs one simulated broker with its clients. After each fault the broker starts again, until the clients are done.
+//! Runs one simulated broker with its clients. After each fault the broker starts again, until the
+//! clients are done.
 
 use std::future::Future;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,7 +8,8 @@ use std::time::Duration;
 use crate::deterministic_thread;
 use crate::sim_broker::{BROKER, SimBroker};
 
-/// Task ids are counted for the whole process, so that runs at the same time would influence each other.
+/// Task ids are counted for the whole process, so that runs at the same time would influence each
+/// other.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// How a run ended.
@@ -20,8 +22,13 @@ pub struct Ended {
     pub took: Duration,
 }
 
-/// Runs the broker of `world` and its clients until the clients are done, or `time_max` of simulated time has passed.
-pub fn simulate(world: &SimBroker, time_max: Duration, clients: impl Future<Output = ()> + 'static) -> Ended {
+/// Runs the broker of `world` and its clients until the clients are done, or `time_max` of
+/// simulated time has passed.
+pub fn simulate(
+    world: &SimBroker,
+    time_max: Duration,
+    clients: impl Future<Output = ()> + 'static,
+) -> Ended {
     let _one_at_a_time = alone();
     let mut sim = builder(world.seed(), time_max).build();
     let host = world.clone();
@@ -30,7 +37,11 @@ pub fn simulate(world: &SimBroker, time_max: Duration, clients: impl Future<Outp
         clients.await;
         Ok(())
     });
-    let mut ended = Ended { stuck: false, disk_ops: 0, took: Duration::ZERO };
+    let mut ended = Ended {
+        stuck: false,
+        disk_ops: 0,
+        took: Duration::ZERO,
+    };
     loop {
         let Ok(finished) = sim.step() else {
             ended.stuck = true;
@@ -75,10 +86,20 @@ pub fn builder(seed: u64, time_max: Duration) -> turmoil::Builder {
 
 /// Spawns tasks until an id is a multiple of the number of shards in which the runtime keeps tasks.
 ///
-/// A crashed host's tasks are dropped shard by shard, and ids are counted for the whole process. Without this, a run
-/// would depend on the runs before it.
+/// A crashed host's tasks are dropped shard by shard, and ids are counted for the whole process.
+/// Without this, a run would depend on the runs before it.
 fn align_task_ids() {
     const ALIGNMENT: u64 = 256;
-    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime for tasks that do nothing");
-    while runtime.spawn(async {}).id().to_string().parse::<u64>().expect("ids are numbers") % ALIGNMENT != 0 {}
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .expect("a runtime for tasks that do nothing");
+    while runtime
+        .spawn(async {})
+        .id()
+        .to_string()
+        .parse::<u64>()
+        .expect("ids are numbers")
+        % ALIGNMENT
+        != 0
+    {}
 }

@@ -1,20 +1,21 @@
-//! One simulated broker: its disk, its clock and its processes. After a fault ends a process, the next one starts.
+//! One simulated broker: its disk, its clock and its processes. After a fault ends a process, the
+//! next one starts.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::broker::{Broker, Env, Tuning};
-use ottla::clock::Clock;
-use ottla::config::{Config, Durability};
-use ottla::coordinator::CoordinatorFaultHook;
-use ottla::flaws::{Flaw, Flaws};
-use ottla::ids::{ReplicaId, Timestamp};
-use ottla::log::disk::mem_disk::MemDisk;
-use ottla::log::disk::{Disk, Job, Lane};
-use ottla::machine::groups::shard::GroupShard;
-use ottla::server::Context;
+use ottla_base::clock::Clock;
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::{ReplicaId, Timestamp};
+use ottla_broker::{Broker, Env, Tuning};
+use ottla_config::{Config, Durability};
+use ottla_coordinator::CoordinatorFaultHook;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::disk::{Disk, Job, Lane};
+use ottla_server::Context;
+use ottla_state::groups::shard::GroupShard;
 use tokio::sync::Notify;
 
 use crate::bugs::{Bug, BuggyDisk};
@@ -25,7 +26,8 @@ use crate::tuning::{self, Activity, ActivityCounter};
 pub const BROKER: &str = "broker";
 /// The port for clients.
 pub const PORT: u16 = 9092;
-/// How long a disk job takes in simulated time: long enough for several messages, which then share the next sync.
+/// How long a disk job takes in simulated time: long enough for several messages, which then share
+/// the next sync.
 const DISK_LATENCY: Duration = Duration::from_micros(2_500);
 
 /// The time of day in the simulation.
@@ -34,11 +36,14 @@ pub struct SimClock;
 impl Clock for SimClock {
     fn now(&self) -> Timestamp {
         let elapsed = turmoil::sim_elapsed().unwrap_or_default();
-        Timestamp(1_700_000_000_000 + i64::try_from(elapsed.as_millis()).expect("a short simulation"))
+        Timestamp(
+            1_700_000_000_000 + i64::try_from(elapsed.as_millis()).expect("a short simulation"),
+        )
     }
 }
 
-/// A fault that ends the broker's process, with the number of the disk operation at which it strikes.
+/// A fault that ends the broker's process, with the number of the disk operation at which it
+/// strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultAt {
     /// The power is cut during this operation.
@@ -71,9 +76,12 @@ impl BrokerAction {
                 Self::StopCores => group.stop().await,
                 Self::Transfer(to) => {
                     let voters = group.members().voters;
-                    let is_meant = |replica: &&ReplicaId| usize::try_from(replica.broker.0) == Ok(to + 1);
+                    let is_meant =
+                        |replica: &&ReplicaId| usize::try_from(replica.broker.0) == Ok(to + 1);
                     let to = voters.iter().flatten().find(is_meant).copied();
-                    let (node, Some(to)) = (&running.node, to) else { continue };
+                    let (node, Some(to)) = (&running.node, to) else {
+                        continue;
+                    };
                     node.withdraw(replica.id());
                     group.transfer(to).await;
                 }
@@ -95,9 +103,16 @@ struct Deeds {
 impl Deeds {
     async fn run(&self, running: &Context) {
         loop {
-            let next = self.wanted.lock().unwrap_or_else(std::sync::PoisonError::into_inner).pop_front();
+            let next = self
+                .wanted
+                .lock()
+                .unwrap_or_else(std::sync::PoisonError::into_inner)
+                .pop_front();
             match next {
-                Some(deed) => drop(self.done.fetch_add(deed.run(running).await, Ordering::Relaxed)),
+                Some(deed) => drop(
+                    self.done
+                        .fetch_add(deed.run(running).await, Ordering::Relaxed),
+                ),
                 None => self.changed.notified().await,
             }
         }
@@ -221,11 +236,15 @@ impl SimBroker {
             has_stopped: false,
             deeds: Arc::default(),
         };
-        Self { state: Arc::new(Mutex::new(state)) }
+        Self {
+            state: Arc::new(Mutex::new(state)),
+        }
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.state
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Plants a bug around the broker, in every later process.
@@ -262,7 +281,9 @@ impl SimBroker {
 
     /// Makes each disk job take `latency` from now on. `None` restores the usual latency.
     pub fn slow_down(&self, latency: Option<Duration>) {
-        let micros = latency.map_or(0, |latency| u64::try_from(latency.as_micros()).expect("short"));
+        let micros = latency.map_or(0, |latency| {
+            u64::try_from(latency.as_micros()).expect("short")
+        });
         self.lock().device.latency.store(micros, Ordering::Relaxed);
     }
 
@@ -282,7 +303,11 @@ impl SimBroker {
     /// Makes the current process do something.
     pub fn order(&self, deed: BrokerAction) {
         let deeds = Arc::clone(&self.lock().deeds);
-        deeds.wanted.lock().unwrap_or_else(std::sync::PoisonError::into_inner).push_back(deed);
+        deeds
+            .wanted
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
+            .push_back(deed);
         deeds.changed.notify_one();
     }
 
@@ -299,7 +324,8 @@ impl SimBroker {
         self.lock().seed
     }
 
-    /// Sets how every later process changes its configuration, and what stands between its coordinators and their logs.
+    /// Sets how every later process changes its configuration, and what stands between its
+    /// coordinators and their logs.
     pub fn configure(
         &self,
         adjust: impl Fn(&mut Config) + Send + Sync + 'static,
@@ -324,7 +350,9 @@ impl SimBroker {
     /// Replaces the disk by an empty one. The host must be down.
     pub fn wipe(&self) {
         let mut state = self.lock();
-        state.disk = state.device.empty_disk(state.seed.rotate_left(7) ^ state.lives);
+        state.disk = state
+            .device
+            .empty_disk(state.seed.rotate_left(7) ^ state.lives);
     }
 
     /// Plans these faults, one for each process.
@@ -365,7 +393,11 @@ impl SimBroker {
         if state.sync_fails && state.fatal.is_some() {
             return Some(ProcessEnd::Process);
         }
-        assert!(state.fatal.is_none(), "a sync failed that no fault made fail: {:?}", state.fatal);
+        assert!(
+            state.fatal.is_none(),
+            "a sync failed that no fault made fail: {:?}",
+            state.fatal
+        );
         state.has_stopped.then_some(ProcessEnd::Process)
     }
 
@@ -400,7 +432,8 @@ impl SimBroker {
                     state.clusters.insert(broker.context().cluster_id.clone());
                     state.running = Some(Arc::clone(broker.context()));
                 }
-                let (deeds, running) = (Arc::clone(&self.lock().deeds), Arc::clone(broker.context()));
+                let (deeds, running) =
+                    (Arc::clone(&self.lock().deeds), Arc::clone(broker.context()));
                 tokio::select! {
                     biased;
                     () = stop.notified() => {}
@@ -411,12 +444,15 @@ impl SimBroker {
                 let stopped = broker.stop().await;
                 let mut state = self.lock();
                 state.has_stopped = true;
-                state.start_errors.extend(stopped.err().map(|error| format!("did not stop: {error}")));
+                state
+                    .start_errors
+                    .extend(stopped.err().map(|error| format!("did not stop: {error}")));
             }
             Err(error) => {
                 let mut state = self.lock();
                 if state.sync_fails && state.disk.counters().failed_syncs > 0 {
-                    // `start` returns a failed sync as an error, a running broker reports it as fatal.
+                    // `start` returns a failed sync as an error, a running broker reports it as
+                    // fatal.
                     state.fatal = Some(error.to_string());
                 } else if !state.disk.is_cut() {
                     state.start_errors.push(format!("did not start: {error}"));
@@ -436,9 +472,15 @@ impl SimBroker {
         let (world, life) = (self.clone(), state.lives);
         let env = Env {
             disk,
-            network: Arc::new(SimNetwork { me: state.name.clone(), wires: state.wires.clone() }),
+            network: Arc::new(SimNetwork {
+                me: state.name.clone(),
+                wires: state.wires.clone(),
+            }),
             clock: Arc::new(SimClock),
-            seed: state.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(state.lives),
+            seed: state
+                .seed
+                .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+                .wrapping_add(state.lives),
             boot_id: format!("boot-{}", state.boots),
             fatal: Arc::new(move |fatal| {
                 let mut state = world.lock();
@@ -450,8 +492,8 @@ impl SimBroker {
             flaws: state.flaws,
         };
         let mut config = Config::default();
-        config.kafka.listen = ottla::config::HostPort::new("0.0.0.0", PORT);
-        config.kafka.advertise = Some(ottla::config::HostPort::new(&state.name, PORT));
+        config.kafka.listen = ottla_config::HostPort::new("0.0.0.0", PORT);
+        config.kafka.advertise = Some(ottla_config::HostPort::new(&state.name, PORT));
         config.admin.listen = None;
         (state.adjust)(&mut config);
         (env, config, Arc::clone(&state.stop))

@@ -1,24 +1,26 @@
-//! Sizes and times under which the write-ahead log is recycled and groups rest all the time, and counts that show it.
+//! Sizes and times under which the write-ahead log is recycled and groups rest all the time, and
+//! counts that show it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla::broker::Tuning;
-use ottla::ids::PartitionId;
-use ottla::log::disk::mem_disk::MemDisk;
-use ottla::log::disk::{Disk, Open};
-use ottla::log::wal;
-use ottla::server::Context;
+use ottla_base::ids::PartitionId;
+use ottla_broker::Tuning;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::disk::{Disk, Open};
+use ottla_log::wal;
+use ottla_server::Context;
 
 use crate::draw;
 
 /// A flush with a value of this size syncs its segment.
 pub const LARGE_VALUE_BYTES: usize = 33 << 10;
-const _: () = assert!(LARGE_VALUE_BYTES as u64 > ottla::log::SMALL_FLUSH_BYTES);
+const _: () = assert!(LARGE_VALUE_BYTES as u64 > ottla_log::SMALL_FLUSH_BYTES);
 /// Frames of the write-ahead log begin at multiples of this.
 pub const BLOCK_BYTES: u64 = 4096;
-/// The most processes that share the frames of a short run. Each may end before its first file is full.
+/// The most processes that share the frames of a short run. Each may end before its first file is
+/// full.
 const PROCESSES_MAX: u64 = 12;
 /// Where a file of the write-ahead log has its epoch.
 const EPOCH_AT: u64 = 8;
@@ -31,7 +33,8 @@ pub fn tuning(wal_file_bytes: u64, rest_after: Duration) -> Tuning {
     tuning
 }
 
-/// Returns a seed's tuning. Of eleven seeds, one does without the write-ahead log, and one runs as brokers ship.
+/// Returns a seed's tuning. Of eleven seeds, one does without the write-ahead log, and one runs as
+/// brokers ship.
 pub fn drawn(seed: u64) -> Tuning {
     let mut state = seed ^ 0x7e57;
     let rest_after = Duration::from_millis(10 * draw(&mut state, 4));
@@ -63,19 +66,26 @@ impl Activity {
         }
     }
 
-    /// Checks that the write-ahead log was used and recycled, as far as the seed's tuning is meant to have it.
+    /// Checks that the write-ahead log was used and recycled, as far as the seed's tuning is meant
+    /// to have it.
     pub fn check_wal(self, seed: u64) {
         let bytes = drawn(seed).wal_file_bytes;
         assert_eq!(self.frames > 0, bytes > 0, "seed {seed}: {self:?}");
         let may_fit = self.frames * BLOCK_BYTES <= PROCESSES_MAX * bytes;
-        assert!(self.recycled > 0 || may_fit, "seed {seed}: never recycled: {self:?}");
+        assert!(
+            self.recycled > 0 || may_fit,
+            "seed {seed}: never recycled: {self:?}"
+        );
     }
 
     /// Checks the same for the rests of leaders and, with several brokers, of followers.
     pub fn check_rests(self, seed: u64, brokers: usize) {
         let have_woken = self.leaders_woken > 0 && (brokers == 1 || self.followers_woken > 0);
         let rests_late = drawn(seed).rest_after == Tuning::default().rest_after;
-        assert!(have_woken || rests_late, "seed {seed}: too few rests: {self:?}");
+        assert!(
+            have_woken || rests_late,
+            "seed {seed}: too few rests: {self:?}"
+        );
     }
 }
 
@@ -88,14 +98,19 @@ impl ActivityCounter {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts the syncs of one process's write-ahead log, and skips none. A file's first sync opens it.
+    /// Counts the syncs of one process's write-ahead log, and skips none. A file's first sync opens
+    /// it.
     pub fn watch_disk(&self, disk: &MemDisk) {
         let (this, epochs) = (self.clone(), Mutex::new([None; wal::FILES.len()]));
         disk.skip_syncs(move |disk, path| {
             let mut epoch = [0; 8];
             if let Some(number) = wal::FILES.iter().position(|name| *name == path)
-                && disk.open(path, Open::ReadOnly).and_then(|file| file.read_direct(EPOCH_AT, &mut epoch)).is_ok()
-                && let Some(before) = epochs.lock().unwrap_or_else(PoisonError::into_inner)[number].replace(epoch)
+                && disk
+                    .open(path, Open::ReadOnly)
+                    .and_then(|file| file.read_direct(EPOCH_AT, &mut epoch))
+                    .is_ok()
+                && let Some(before) =
+                    epochs.lock().unwrap_or_else(PoisonError::into_inner)[number].replace(epoch)
             {
                 let mut activity = this.lock();
                 activity.frames += u64::from(before == epoch);
@@ -111,7 +126,10 @@ impl ActivityCounter {
         let mut resting: BTreeMap<PartitionId, bool> = BTreeMap::new();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            for replica in running.replicas.open_where(|it| it.group().is_hibernating() != resting.contains_key(&it.id())) {
+            for replica in running
+                .replicas
+                .open_where(|it| it.group().is_hibernating() != resting.contains_key(&it.id()))
+            {
                 match resting.remove(&replica.id()) {
                     Some(true) => self.lock().leaders_woken += 1,
                     Some(false) => self.lock().followers_woken += 1,

@@ -1,20 +1,22 @@
-//! What the simulated clients do: idempotent producers that send again after every loss, and readers.
+//! What the simulated clients do: idempotent producers that send again after every loss, and
+//! readers.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
-use ottla::protocol::messages::fetch::{FetchPartition, FetchTopic};
-use ottla::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::metadata::MetadataRequestTopic;
-use ottla::protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use ottla::protocol::messages::{
-    CreateTopicsRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest,
+use ottla_protocol::compression::Compression;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::metadata::MetadataRequestTopic;
+use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::{
+    CreateTopicsRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
+    ProduceRequest,
 };
-use ottla::protocol::record::{BatchBuilder, NewRecord, Producer, read_records};
+use ottla_protocol::record::{BatchBuilder, NewRecord, Producer, read_records};
 
 use crate::client::{Client, Lost};
 use crate::history::Shared;
@@ -26,10 +28,14 @@ pub struct Topic {
 }
 
 /// The topic of runs without groups.
-pub const TOPIC: Topic = Topic { name: "simulated", partitions: 2 };
+pub const TOPIC: Topic = Topic {
+    name: "simulated",
+    partitions: 2,
+};
 /// Batches that a producer has in flight: Kafka's limit for idempotent producers.
 const IN_FLIGHT: usize = 5;
-/// Of an uneven producer's batches, one in so many has values of the full size. The others fit the write-ahead log.
+/// Of an uneven producer's batches, one in so many has values of the full size. The others fit the
+/// write-ahead log.
 const LARGE_EVERY: usize = 11;
 const SMALL_VALUE_BYTES: usize = 2_000;
 /// After so many batches it is silent for long enough that its partition rests.
@@ -46,7 +52,10 @@ fn pause() -> tokio::time::Sleep {
 pub async fn create_topic(history: &Shared, topic: Topic) {
     loop {
         let mut client = Client::connect(history).await;
-        let configs = vec![CreatableTopicConfig { name: "segment.bytes".into(), value: Some("1048576".into()) }];
+        let configs = vec![CreatableTopicConfig {
+            name: "segment.bytes".into(),
+            value: Some("1048576".into()),
+        }];
         let topic = CreatableTopic {
             name: topic.name.into(),
             num_partitions: topic.partitions,
@@ -54,7 +63,11 @@ pub async fn create_topic(history: &Shared, topic: Topic) {
             configs,
             ..Default::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: 5_000,
+            ..Default::default()
+        };
         if let Ok(response) = client.call(5, &request).await {
             let code = response.topics[0].error_code;
             if code == ErrorCode::NONE || code == ErrorCode::TOPIC_ALREADY_EXISTS {
@@ -65,12 +78,20 @@ pub async fn create_topic(history: &Shared, topic: Topic) {
     }
 }
 
-/// Returns whether the broker knows the topic. It must know one whose creation was acknowledged (`metadata-lost`).
+/// Returns whether the broker knows the topic. It must know one whose creation was acknowledged
+/// (`metadata-lost`).
 pub async fn topic_exists(history: &Shared, topic: Topic) -> bool {
     loop {
         let mut client = Client::connect(history).await;
-        let topics = vec![MetadataRequestTopic { name: Some(topic.name.into()), ..Default::default() }];
-        let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
+        let topics = vec![MetadataRequestTopic {
+            name: Some(topic.name.into()),
+            ..Default::default()
+        }];
+        let request = MetadataRequest {
+            topics: Some(topics),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
         if let Ok(response) = client.call(5, &request).await {
             return response.topics[0].error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         }
@@ -109,9 +130,12 @@ impl IdempotentProducer {
             let mut client = Client::connect(&history).await;
             let mut on_wire: VecDeque<i32> = VecDeque::new();
             let lost = loop {
-                while on_wire.len() < IN_FLIGHT && (on_wire.len() < unacked.len() || sent < self.batches) {
+                while on_wire.len() < IN_FLIGHT
+                    && (on_wire.len() < unacked.len() || sent < self.batches)
+                {
                     if on_wire.len() == unacked.len() {
-                        // Without a pause now and then, all batches in flight would move in step and share every sync.
+                        // Without a pause now and then, all batches in flight would move in step
+                        // and share every sync.
                         if sent.wrapping_mul(0x9e37_79b9) >> 7 & 3 == 0 {
                             tokio::time::sleep(Duration::from_millis(1)).await;
                         }
@@ -125,7 +149,12 @@ impl IdempotentProducer {
                         sequence += i32::try_from(batch.values.len()).expect("small");
                         sent += 1;
                         let mut history = history.lock();
-                        history.sent.extend(batch.values.iter().map(|value| (self.partition, value.clone())));
+                        history.sent.extend(
+                            batch
+                                .values
+                                .iter()
+                                .map(|value| (self.partition, value.clone())),
+                        );
                         drop(history);
                         unacked.push_back(batch);
                     } else {
@@ -137,7 +166,9 @@ impl IdempotentProducer {
                         Err(Lost) => break,
                     }
                 }
-                let Some(correlation) = on_wire.pop_front() else { break unacked.is_empty() && sent == self.batches };
+                let Some(correlation) = on_wire.pop_front() else {
+                    break unacked.is_empty() && sent == self.batches;
+                };
                 match self.acknowledged(&mut client, correlation).await {
                     Ok(base_offset) => {
                         let batch = unacked.pop_front().expect("one batch a reply");
@@ -158,38 +189,76 @@ impl IdempotentProducer {
 
     fn batch(&self, number: usize, id: (i64, i16), base_sequence: i32) -> Batch {
         let mut values = Vec::new();
-        let producer = Producer { id: id.0, epoch: id.1, base_sequence };
+        let producer = Producer {
+            id: id.0,
+            epoch: id.1,
+            base_sequence,
+        };
         let mut builder = BatchBuilder::new(Compression::None).producer(producer);
         let is_small = self.is_uneven && number % LARGE_EVERY != LARGE_EVERY / 2;
-        let bytes = if is_small { SMALL_VALUE_BYTES } else { self.value_bytes };
+        let bytes = if is_small {
+            SMALL_VALUE_BYTES
+        } else {
+            self.value_bytes
+        };
         for record in 0..=number % 3 {
             let mut value = format!("{}-{number:05}-{record}", self.name);
             value.push_str(&".".repeat(bytes.saturating_sub(value.len())));
             let timestamp = 1_700_000_000_000 + i64::try_from(number).expect("small");
-            builder.push(&NewRecord { timestamp, key: None, value: Some(value.as_bytes()), headers: &[] });
+            builder.push(&NewRecord {
+                timestamp,
+                key: None,
+                value: Some(value.as_bytes()),
+                headers: &[],
+            });
             values.push(value);
         }
-        Batch { values, bytes: builder.build() }
+        Batch {
+            values,
+            bytes: builder.build(),
+        }
     }
 
     fn request(&self, batch: &Batch) -> ProduceRequest {
-        let data = PartitionProduceData { index: self.partition, records: Some(batch.bytes.clone().into()) };
-        let topic = TopicProduceData { name: self.topic.name.into(), partition_data: vec![data], ..Default::default() };
-        ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
+        let data = PartitionProduceData {
+            index: self.partition,
+            records: Some(batch.bytes.clone().into()),
+        };
+        let topic = TopicProduceData {
+            name: self.topic.name.into(),
+            partition_data: vec![data],
+            ..Default::default()
+        };
+        ProduceRequest {
+            acks: -1,
+            timeout_ms: 10_000,
+            topic_data: vec![topic],
+            ..Default::default()
+        }
     }
 
     async fn acknowledged(&self, client: &mut Client, correlation: i32) -> Result<i64, Lost> {
-        let response = client.receive::<ProduceRequest>(VERSION_PRODUCE, correlation).await?;
+        let response = client
+            .receive::<ProduceRequest>(VERSION_PRODUCE, correlation)
+            .await?;
         let partition = &response.responses[0].partition_responses[0];
-        // After a refused batch, later ones are out of sequence: all unacknowledged ones are sent again, in order.
-        if partition.error_code == ErrorCode::NONE { Ok(partition.base_offset) } else { Err(Lost) }
+        // After a refused batch, later ones are out of sequence: all unacknowledged ones are sent
+        // again, in order.
+        if partition.error_code == ErrorCode::NONE {
+            Ok(partition.base_offset)
+        } else {
+            Err(Lost)
+        }
     }
 }
 
 async fn producer_id(history: &Shared) -> (i64, i16) {
     loop {
         let mut client = Client::connect(history).await;
-        let request = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..Default::default() };
+        let request = InitProducerIdRequest {
+            transaction_timeout_ms: 60_000,
+            ..Default::default()
+        };
         if let Ok(response) = client.call(1, &request).await
             && response.error_code == ErrorCode::NONE
         {
@@ -206,9 +275,23 @@ struct Fetched {
     high_watermark: i64,
 }
 
-async fn fetch(client: &mut Client, topic: Topic, partition: i32, offset: i64) -> Result<Option<Fetched>, Lost> {
-    let wanted = FetchPartition { partition, fetch_offset: offset, partition_max_bytes: 4096, ..Default::default() };
-    let topic = FetchTopic { topic: topic.name.into(), partitions: vec![wanted], ..Default::default() };
+async fn fetch(
+    client: &mut Client,
+    topic: Topic,
+    partition: i32,
+    offset: i64,
+) -> Result<Option<Fetched>, Lost> {
+    let wanted = FetchPartition {
+        partition,
+        fetch_offset: offset,
+        partition_max_bytes: 4096,
+        ..Default::default()
+    };
+    let topic = FetchTopic {
+        topic: topic.name.into(),
+        partitions: vec![wanted],
+        ..Default::default()
+    };
     let request = FetchRequest {
         max_wait_ms: 100,
         min_bytes: 1,
@@ -222,10 +305,22 @@ async fn fetch(client: &mut Client, topic: Topic, partition: i32, offset: i64) -
     if data.error_code != ErrorCode::NONE {
         return Ok(None);
     }
-    let mut fetched = Fetched { values: Vec::new(), next_offset: offset, high_watermark: data.high_watermark };
-    let mut rest = data.records.clone().map(|records| records.into_bytes()).unwrap_or_default();
+    let mut fetched = Fetched {
+        values: Vec::new(),
+        next_offset: offset,
+        high_watermark: data.high_watermark,
+    };
+    let mut rest = data
+        .records
+        .clone()
+        .map(|records| records.into_bytes())
+        .unwrap_or_default();
     while rest.len() > 17 {
-        let size = 12 + usize::try_from(u32::from_be_bytes(rest[8..12].try_into().expect("four bytes"))).expect("fits");
+        let size = 12
+            + usize::try_from(u32::from_be_bytes(
+                rest[8..12].try_into().expect("four bytes"),
+            ))
+            .expect("fits");
         if rest.len() < size {
             break;
         }
@@ -233,7 +328,8 @@ async fn fetch(client: &mut Client, topic: Topic, partition: i32, offset: i64) -
         for record in read_records(&batch, 1 << 20).expect("a served batch can be read") {
             let record = record.expect("a served record can be read");
             if record.offset >= offset {
-                let value = String::from_utf8(record.value.expect("has a value").to_vec()).expect("is text");
+                let value = String::from_utf8(record.value.expect("has a value").to_vec())
+                    .expect("is text");
                 fetched.values.push((record.offset, value));
                 fetched.next_offset = record.offset + 1;
             }
@@ -255,7 +351,12 @@ pub async fn tail(history: Shared, topic: Topic, partition: i32) {
             offset = fetched.next_offset;
             let mut history = history.lock();
             history.high_watermark(partition, fetched.high_watermark);
-            history.polled.extend(fetched.values.into_iter().map(|(at, value)| ((partition, at), value)));
+            history.polled.extend(
+                fetched
+                    .values
+                    .into_iter()
+                    .map(|(at, value)| ((partition, at), value)),
+            );
         }
         pause().await;
     }
@@ -273,7 +374,12 @@ pub async fn read_all(history: &Shared, topic: Topic) {
                 offset = fetched.next_offset;
                 let mut history = history.lock();
                 history.high_watermark(partition, fetched.high_watermark);
-                history.last_read.extend(fetched.values.into_iter().map(|(at, value)| ((partition, at), value)));
+                history.last_read.extend(
+                    fetched
+                        .values
+                        .into_iter()
+                        .map(|(at, value)| ((partition, at), value)),
+                );
                 if offset >= end {
                     break;
                 }
@@ -286,9 +392,20 @@ pub async fn read_all(history: &Shared, topic: Topic) {
 pub async fn latest(history: &Shared, topic: Topic, partition: i32) -> i64 {
     loop {
         let mut client = Client::connect(history).await;
-        let wanted = ListOffsetsPartition { partition_index: partition, timestamp: -1, ..Default::default() };
-        let topic = ListOffsetsTopic { name: topic.name.into(), partitions: vec![wanted] };
-        let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+        let wanted = ListOffsetsPartition {
+            partition_index: partition,
+            timestamp: -1,
+            ..Default::default()
+        };
+        let topic = ListOffsetsTopic {
+            name: topic.name.into(),
+            partitions: vec![wanted],
+        };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![topic],
+            ..Default::default()
+        };
         if let Ok(response) = client.call(1, &request).await {
             let found = &response.topics[0].partitions[0];
             if found.error_code == ErrorCode::NONE {

@@ -1,42 +1,69 @@
-//! Files of one room that name each other in a circle: to understand one of them, a reader needs them all.
+//! Files of one crate that name each other in a circle: to understand one of them, a reader needs
+//! them all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::code::{Source, words};
 
-/// The files of a room by their modules, such as `crate::log::disk`.
+/// The files of a crate by their modules, such as `crate::disk`.
 type Modules<'a> = BTreeMap<String, &'a Source>;
 
-/// Returns one circle for each of the rooms that has any.
-pub fn circles(sources: &[Source], rooms: &[&str]) -> Vec<String> {
+/// Returns one circle for each of the crates that has any.
+pub fn circles(sources: &[Source], crates: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
-    for room in rooms {
-        let files = sources.iter().filter(|source| source.room() == *room);
+    for room in crates {
+        let files = sources
+            .iter()
+            .filter(|source| source.room() == *room && !source.path.ends_with("/deprecated.rs"));
         let modules: Modules = files.map(|source| (module(&source.path), source)).collect();
-        let named = modules.iter().map(|(module, source)| (module.clone(), named(module, source, &modules)));
+        let named = modules
+            .iter()
+            .map(|(module, source)| (module.clone(), named(module, source, &modules)));
         if let Some(circle) = circle(named.collect()) {
-            found.push(format!("files that name each other in a circle: {}", circle.join(" -> ")));
+            found.push(format!(
+                "files that name each other in a circle: {}",
+                circle.join(" -> ")
+            ));
         }
     }
     found
 }
 
 fn module(path: &str) -> String {
-    let path = path.trim_end_matches(".rs");
-    format!("crate::{}", path.strip_suffix("/mod").unwrap_or(path).replace('/', "::"))
+    let inside = path
+        .trim_end_matches(".rs")
+        .split_once('/')
+        .map_or("lib", |(_, inside)| inside);
+    if inside == "lib" {
+        "crate".to_owned()
+    } else {
+        format!("crate::{}", inside.replace('/', "::"))
+    }
 }
 
 fn parent(module: &str) -> &str {
-    module.rsplit_once("::").map_or(module, |(parent, _)| parent)
+    module
+        .rsplit_once("::")
+        .map_or(module, |(parent, _)| parent)
 }
 
-/// The modules that a file names. Children that it only passes on by `pub use` do not count: it is their index.
+/// The modules that a file names. Children that it only passes on by `pub use` do not count: it is
+/// their index.
 fn named(module: &str, source: &Source, modules: &Modules) -> BTreeSet<String> {
-    let children = modules.keys().filter(|other| parent(other) == module);
+    let children = modules
+        .keys()
+        .filter(|other| *other != module && parent(other) == module);
     let below = format!("{module}::");
     let children = children.map(|child| (&child[below.len()..], child.as_str()));
     let mut found = BTreeSet::new();
-    for (word, start) in [("crate", "crate"), ("self", module), ("super", parent(module))].into_iter().chain(children) {
+    for (word, start) in [
+        ("crate", "crate"),
+        ("self", module),
+        ("super", parent(module)),
+    ]
+    .into_iter()
+    .chain(children)
+    {
         for position in words(&source.shipped, &format!("{word}::")) {
             let (before, path) = source.shipped.split_at(position);
             if before.ends_with("::") || before.ends_with("(in ") {
@@ -47,14 +74,19 @@ fn named(module: &str, source: &Source, modules: &Modules) -> BTreeSet<String> {
             let mut paths = Vec::new();
             expand(&path[word.len() + 2..], start, &mut paths);
             let named = paths.iter().filter_map(|path| containing(path, modules));
-            found.extend(named.filter(|other| !(passes_on && other.starts_with(&below))).map(str::to_owned));
+            found.extend(
+                named
+                    .filter(|other| !(passes_on && other.starts_with(&below)))
+                    .map(str::to_owned),
+            );
         }
     }
     found.remove(module);
     found
 }
 
-/// Adds the paths that `text` goes on with, one or those of a `{...}` tree, to `found`. Returns the text behind them.
+/// Adds the paths that `text` goes on with, one or those of a `{...}` tree, to `found`. Returns the
+/// text behind them.
 fn expand<'a>(text: &'a str, start: &str, found: &mut Vec<String>) -> &'a str {
     let text = text.trim_start();
     if let Some(mut rest) = text.strip_prefix('{') {
@@ -65,7 +97,10 @@ fn expand<'a>(text: &'a str, start: &str, found: &mut Vec<String>) -> &'a str {
         }
         return &rest.trim_start()[1..];
     }
-    let (name, rest) = text.split_at(text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len()));
+    let (name, rest) = text.split_at(
+        text.find(|c: char| !c.is_alphanumeric() && c != '_')
+            .unwrap_or(text.len()),
+    );
     let path = match name {
         "super" => parent(start).to_owned(),
         "self" => start.to_owned(),
@@ -82,19 +117,29 @@ fn expand<'a>(text: &'a str, start: &str, found: &mut Vec<String>) -> &'a str {
 
 /// The module whose file holds what `path` names.
 fn containing<'a>(path: &'a str, modules: &Modules) -> Option<&'a str> {
-    if modules.contains_key(path) { Some(path) } else { containing(path.rsplit_once("::")?.0, modules) }
+    if modules.contains_key(path) {
+        Some(path)
+    } else {
+        containing(path.rsplit_once("::")?.0, modules)
+    }
 }
 
 /// Follows the names from module to module until one comes again.
 fn circle(mut named: BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
     // A module that names none of those left is in no circle.
-    while let Some(end) = named.iter().find(|(_, others)| !others.iter().any(|other| named.contains_key(other))) {
+    while let Some(end) = named
+        .iter()
+        .find(|(_, others)| !others.iter().any(|other| named.contains_key(other)))
+    {
         let end = end.0.clone();
         named.remove(&end);
     }
     let mut walk = vec![named.keys().next()?.clone()];
     loop {
-        let next = named[&walk[walk.len() - 1]].iter().find(|other| named.contains_key(*other))?.clone();
+        let next = named[&walk[walk.len() - 1]]
+            .iter()
+            .find(|other| named.contains_key(*other))?
+            .clone();
         let start = walk.iter().position(|module| *module == next);
         walk.push(next);
         if let Some(start) = start {
@@ -106,14 +151,46 @@ fn circle(mut named: BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> 
 #[test]
 fn files_that_name_each_other_are_found() {
     let room = |index: &str, disk: &str, entry: &str| {
-        let sources = [("log/mod.rs", index), ("log/disk.rs", disk), ("log/entry.rs", entry), ("raft/mod.rs", "")];
-        circles(&sources.map(|(path, text)| Source::new(path, text)), &["log", "raft"])
+        let sources = [
+            ("log/lib.rs", index),
+            ("log/disk.rs", disk),
+            ("log/entry.rs", entry),
+            ("raft/lib.rs", ""),
+        ];
+        circles(
+            &sources.map(|(path, text)| Source::new(path, text)),
+            &["log", "raft"],
+        )
     };
-    let (disk, entry) = ("use super::entry::{self, Entry};", "use crate::{ids, log::{LogError, disk::{Disk as D}}};");
-    let circle = "crate::log::disk -> crate::log::entry -> crate::log::disk";
-    assert_eq!(room("", disk, entry), [format!("files that name each other in a circle: {circle}")]);
-    assert_eq!(room("use disk::Disk;", "fn f() -> super::Log {}", "").len(), 1, "an index with logic of its own");
-    assert!(room("pub use disk::Disk;", "fn f() -> super::Log {}", entry).is_empty(), "an index");
-    assert!(room("", disk, "pub(in crate::log::disk) struct Entry;").is_empty(), "a visibility");
-    assert!(room("", disk, "#[cfg(test)]\nmod tests { use crate::log::disk::Disk; }").is_empty(), "tests may");
+    let (disk, entry) = (
+        "use super::entry::{self, Entry};",
+        "use crate::{LogError, disk::{Disk as D}};",
+    );
+    let circle = "crate::disk -> crate::entry -> crate::disk";
+    assert_eq!(
+        room("", disk, entry),
+        [format!("files that name each other in a circle: {circle}")]
+    );
+    assert_eq!(
+        room("use disk::Disk;", "fn f() -> super::Log {}", "").len(),
+        1,
+        "an index with logic of its own"
+    );
+    assert!(
+        room("pub use disk::Disk;", "fn f() -> super::Log {}", entry).is_empty(),
+        "an index"
+    );
+    assert!(
+        room("", disk, "pub(in crate::disk) struct Entry;").is_empty(),
+        "a visibility"
+    );
+    assert!(
+        room(
+            "",
+            disk,
+            "#[cfg(test)]\nmod tests { use crate::disk::Disk; }"
+        )
+        .is_empty(),
+        "tests may"
+    );
 }

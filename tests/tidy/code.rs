@@ -1,4 +1,5 @@
-//! A source file as the rules see it: code without comments and strings, what ships without tests, words, functions.
+//! A source file as the rules see it: code without comments and strings, what ships without tests,
+//! words, functions.
 
 use super::PURE;
 
@@ -17,8 +18,17 @@ pub struct Source {
 impl Source {
     pub fn new(path: &str, text: &str) -> Self {
         let code = blank_non_code(text);
-        let shipped = if is_test_file(path) { blank(&code, 0, code.len()) } else { blank_test_items(&code) };
-        Self { path: path.into(), text: text.into(), code, shipped }
+        let shipped = if is_test_file(path) {
+            blank(&code, 0, code.len())
+        } else {
+            blank_test_items(&code)
+        };
+        Self {
+            path: path.into(),
+            text: text.into(),
+            code,
+            shipped,
+        }
     }
 
     /// The top-level module that the file belongs to.
@@ -32,7 +42,9 @@ impl Source {
     }
 
     pub fn is_in(&self, places: &[&str]) -> bool {
-        places.iter().any(|place| self.path == *place || (place.ends_with('/') && self.path.starts_with(place)))
+        places.iter().any(|place| {
+            self.path == *place || (place.ends_with('/') && self.path.starts_with(place))
+        })
     }
 
     pub fn at(&self, position: usize, what: &str) -> String {
@@ -44,7 +56,7 @@ impl Source {
 fn is_test_file(path: &str) -> bool {
     path.ends_with("_tests.rs")
         || path.ends_with("interleavings.rs")
-        || path.ends_with("/tests.rs")
+        || path.ends_with("tests.rs")
         || path.split('/').any(|part| part == "tests")
 }
 
@@ -57,12 +69,19 @@ pub fn words(code: &str, word: &str) -> Vec<usize> {
         let after = code[position + word.len()..].chars().next();
         !(continues(before) || open_end && continues(after))
     };
-    code.match_indices(word).map(|(position, _)| position).filter(whole).collect()
+    code.match_indices(word)
+        .map(|(position, _)| position)
+        .filter(whole)
+        .collect()
 }
 
 /// The first names of a path after `crate::`: one, or those of a `{...}` group.
 pub fn path_heads(rest: &str) -> Vec<String> {
-    let ident = |text: &str| text.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect::<String>();
+    let ident = |text: &str| {
+        text.chars()
+            .take_while(|c| c.is_alphanumeric() || *c == '_')
+            .collect::<String>()
+    };
     let Some(group) = rest.strip_prefix('{') else {
         return vec![ident(rest)];
     };
@@ -86,8 +105,11 @@ pub fn path_heads(rest: &str) -> Vec<String> {
 pub fn functions(code: &str) -> Vec<(String, usize)> {
     let mut found = Vec::new();
     for position in words(code, "fn") {
-        let name: String =
-            code[position + 2..].trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
+        let name: String = code[position + 2..]
+            .trim_start()
+            .chars()
+            .take_while(|c| c.is_alphanumeric() || *c == '_')
+            .collect();
         if name.is_empty() {
             continue; // a function pointer's type
         }
@@ -99,7 +121,8 @@ pub fn functions(code: &str) -> Vec<(String, usize)> {
     found
 }
 
-/// Returns where the item that starts at `from` ends: after its first `;` or `{...}` outside of `()` and `[]`.
+/// Returns where the item that starts at `from` ends: after its first `;` or `{...}` outside of
+/// `()` and `[]`.
 fn item_end(code: &str, from: usize) -> usize {
     let (mut nested, mut braces) = (0i32, 0i32);
     for (offset, c) in code[from..].char_indices() {
@@ -135,7 +158,11 @@ fn blank_test_items(code: &str) -> String {
             if !rest.trim_start().starts_with("#[") {
                 break;
             }
-            item += gap + rest.trim_start().find(']').map_or(rest.trim_start().len(), |end| end + 1);
+            item += gap
+                + rest
+                    .trim_start()
+                    .find(']')
+                    .map_or(rest.trim_start().len(), |end| end + 1);
         }
         shipped = blank(&shipped, position, item_end(code, item));
     }
@@ -144,7 +171,9 @@ fn blank_test_items(code: &str) -> String {
 
 /// `text` with spaces for everything but line ends between two positions.
 fn blank(text: &str, from: usize, to: usize) -> String {
-    let spaces = text[from..to].bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' });
+    let spaces = text[from..to]
+        .bytes()
+        .map(|byte| if byte == b'\n' { '\n' } else { ' ' });
     let mut out = String::with_capacity(text.len());
     out.push_str(&text[..from]);
     out.extend(spaces);
@@ -158,13 +187,16 @@ fn blank_non_code(text: &str) -> String {
     let mut at = 0;
     while at < text.len() {
         let rest = &text[at..];
-        let skip = comment(rest).or_else(|| string(rest, out.chars().next_back())).or_else(|| character(rest));
+        let skip = comment(rest)
+            .or_else(|| string(rest, out.chars().next_back()))
+            .or_else(|| character(rest));
         if let Some(length) = skip {
             out.push_str(&blank(rest, 0, length)[..length]);
             at += length;
         } else {
             let c = rest.chars().next().expect("not at the end");
-            // Outside of strings and comments code is ASCII. Other characters become blanks of the same length.
+            // Outside of strings and comments code is ASCII. Other characters become blanks of the
+            // same length.
             (0..c.len_utf8()).for_each(|_| out.push(if c.is_ascii() { c } else { ' ' }));
             at += c.len_utf8();
         }
@@ -195,13 +227,22 @@ fn comment(rest: &str) -> Option<usize> {
 /// The length of the string literal that `rest` starts with, raw ones included.
 fn string(rest: &str, before: Option<char>) -> Option<usize> {
     let in_word = before.is_some_and(|c| c.is_alphanumeric() || c == '_');
-    let raw = ["r", "br", "cr"].iter().find(|prefix| !in_word && rest.starts_with(**prefix));
+    let raw = ["r", "br", "cr"]
+        .iter()
+        .find(|prefix| !in_word && rest.starts_with(**prefix));
     if let Some(prefix) = raw {
-        let hashes = rest[prefix.len()..].bytes().take_while(|byte| *byte == b'#').count();
+        let hashes = rest[prefix.len()..]
+            .bytes()
+            .take_while(|byte| *byte == b'#')
+            .count();
         let open = prefix.len() + hashes;
         if rest[open..].starts_with('"') {
             let close = format!("\"{}", "#".repeat(hashes));
-            return Some(rest[open + 1..].find(&close).map_or(rest.len(), |end| open + 1 + end + close.len()));
+            return Some(
+                rest[open + 1..]
+                    .find(&close)
+                    .map_or(rest.len(), |end| open + 1 + end + close.len()),
+            );
         }
     }
     if !rest.starts_with('"') {
@@ -226,13 +267,18 @@ fn character(rest: &str) -> Option<usize> {
     if first == '\\' {
         return Some(2 + inside.char_indices().skip(2).find(|(_, c)| *c == '\'')?.0);
     }
-    inside[first.len_utf8()..].starts_with('\'').then_some(first.len_utf8() + 2)
+    inside[first.len_utf8()..]
+        .starts_with('\'')
+        .then_some(first.len_utf8() + 2)
 }
 
 #[test]
 fn comments_strings_and_characters_are_blanked_and_lifetimes_are_not() {
     let text = "a /* b /* c */ d */ e \"f\\\"g\" r#\"h\"i\"# 'j' '\\'' '\\u{1}' &'k str // l\nm é";
     let code = blank_non_code(text);
-    assert_eq!(code.split_whitespace().collect::<Vec<_>>(), ["a", "e", "&'k", "str", "m"]);
+    assert_eq!(
+        code.split_whitespace().collect::<Vec<_>>(),
+        ["a", "e", "&'k", "str", "m"]
+    );
     assert_eq!(code.find('\n'), text.find('\n'));
 }

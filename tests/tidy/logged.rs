@@ -1,7 +1,8 @@
 //! The page for troubleshooting has each message that is logged as WARN or ERROR, and no other.
 //!
-//! A row of a table headed `Message` has the whole message, or its beginning and ` ...` if no other one begins so. A
-//! row of a table headed `Reason` has parts of the text of errors. Each row of these has a cause and a cure.
+//! A row of a table headed `Message` has the whole message, or its beginning and ` ...` if no other
+//! one begins so. A row of a table headed `Reason` has parts of the text of errors. Each row of
+//! these has a cause and a cure.
 
 use std::collections::BTreeSet;
 
@@ -26,17 +27,26 @@ struct Row<'a> {
 
 pub fn unexplained(sources: &[Source], page: &str) -> Vec<String> {
     let mut found = Vec::new();
-    let logged: Vec<Logged> = sources.iter().flat_map(|source| logged(source, &mut found)).collect();
+    let logged: Vec<Logged> = sources
+        .iter()
+        .flat_map(|source| logged(source, &mut found))
+        .collect();
     let texts: String = sources.iter().map(shipped_text).collect();
     let mut explained = BTreeSet::new();
     for row in rows(page) {
         let mut wrong = |what: String| found.push(format!("{}: {what}", row.place));
         let is_message = row.heading == "Message";
-        if row.cells.len() != 3 + usize::from(is_message) || row.cells.iter().any(|cell| cell.is_empty()) {
+        if row.cells.len() != 3 + usize::from(is_message)
+            || row.cells.iter().any(|cell| cell.is_empty())
+        {
             wrong("the row lacks a cell, such as its cause or its cure".to_owned());
         }
         if !is_message {
-            let gone = row.cells[0].split('`').skip(1).step_by(2).filter(|reason| !texts.contains(reason));
+            let gone = row.cells[0]
+                .split('`')
+                .skip(1)
+                .step_by(2)
+                .filter(|reason| !texts.contains(reason));
             gone.for_each(|reason| wrong(format!("no code has the reason `{reason}`")));
             continue;
         }
@@ -45,9 +55,13 @@ pub fn unexplained(sources: &[Source], page: &str) -> Vec<String> {
         match fitting.first() {
             None => wrong(format!("no code logs `{text}` as WARN or ERROR")),
             Some(first) if fitting.iter().any(|it| it.message != first.message) => {
-                wrong(format!("several messages begin with `{text}`: give each a row"));
+                wrong(format!(
+                    "several messages begin with `{text}`: give each a row"
+                ));
             }
-            Some(first) if explained.contains(&first.message) => wrong(format!("`{text}` has a row already")),
+            Some(first) if explained.contains(&first.message) => {
+                wrong(format!("`{text}` has a row already"))
+            }
             Some(_) => {}
         }
         for it in fitting {
@@ -58,14 +72,20 @@ pub fn unexplained(sources: &[Source], page: &str) -> Vec<String> {
         }
     }
     let missing = logged.iter().filter(|it| !explained.contains(&it.message));
-    found.extend(missing.map(|it| format!("{}: {PAGE} has no row for the {} {:?}", it.place, it.level, it.message)));
+    found.extend(missing.map(|it| {
+        format!(
+            "{}: {PAGE} has no row for the {} {:?}",
+            it.place, it.level, it.message
+        )
+    }));
     found
 }
 
 /// Whether a user who searches the log for a row's text finds the message.
 fn fits(text: &str, message: &str) -> bool {
     let beginning = text.strip_suffix(" ...");
-    !text.contains('{') && beginning.map_or(message == text, |beginning| message.starts_with(beginning))
+    !text.contains('{')
+        && beginning.map_or(message == text, |beginning| message.starts_with(beginning))
 }
 
 fn rows(page: &str) -> Vec<Row<'_>> {
@@ -75,11 +95,20 @@ fn rows(page: &str) -> Vec<Row<'_>> {
             heading = None;
             continue;
         };
-        let cells: Vec<&str> = inner.strip_suffix('|').unwrap_or(inner).split('|').map(str::trim).collect();
+        let cells: Vec<&str> = inner
+            .strip_suffix('|')
+            .unwrap_or(inner)
+            .split('|')
+            .map(str::trim)
+            .collect();
         match heading {
             None => heading = Some(cells[0]),
             Some(heading @ ("Message" | "Reason")) if !cells[0].starts_with("---") => {
-                rows.push(Row { heading, cells, place: format!("{PAGE}:{number}") });
+                rows.push(Row {
+                    heading,
+                    cells,
+                    place: format!("{PAGE}:{number}"),
+                });
             }
             Some(_) => {}
         }
@@ -87,35 +116,67 @@ fn rows(page: &str) -> Vec<Row<'_>> {
     rows
 }
 
-/// The places of a file that log as WARN or ERROR. Those that cannot be told from the text are added to `found`.
+/// The places of a file that log as WARN or ERROR. Those that cannot be told from the text are
+/// added to `found`.
 fn logged(source: &Source, found: &mut Vec<String>) -> Vec<Logged> {
-    for position in ["warn as", "error as", "event as"].iter().flat_map(|word| words(&source.shipped, word)) {
-        if source.shipped[..position].rsplit(';').next().is_some_and(|item| item.contains("use tracing::")) {
+    for position in ["warn as", "error as", "event as"]
+        .iter()
+        .flat_map(|word| words(&source.shipped, word))
+    {
+        if source.shipped[..position]
+            .rsplit(';')
+            .next()
+            .is_some_and(|item| item.contains("use tracing::"))
+        {
             found.push(source.at(position, "a macro that logs keeps its name"));
         }
     }
     for position in words(&source.shipped, "instrument(") {
         let arguments = arguments(source, position + "instrument".len());
-        if arguments.iter().any(|(code, _)| code.split('(').next() == Some("err")) {
+        if arguments
+            .iter()
+            .any(|(code, _)| code.split('(').next() == Some("err"))
+        {
             found.push(source.at(position, "`instrument(err)` logs no fixed text"));
         }
     }
     let mut logged = Vec::new();
-    for (name, level) in [("warn!", Some("WARN")), ("error!", Some("ERROR")), ("event!", None)] {
+    for (name, level) in [
+        ("warn!", Some("WARN")),
+        ("error!", Some("ERROR")),
+        ("event!", None),
+    ] {
         for position in words(&source.shipped, name) {
             let arguments = arguments(source, position + name.len());
-            let is_given = |level: &&str| arguments.iter().any(|(code, _)| code.ends_with(&format!("Level::{level}")));
-            let level = level.or_else(|| ["ERROR", "WARN", "INFO", "DEBUG", "TRACE"].into_iter().find(is_given));
+            let is_given = |level: &&str| {
+                arguments
+                    .iter()
+                    .any(|(code, _)| code.ends_with(&format!("Level::{level}")))
+            };
+            let level = level.or_else(|| {
+                ["ERROR", "WARN", "INFO", "DEBUG", "TRACE"]
+                    .into_iter()
+                    .find(is_given)
+            });
             // A literal is all blank in the code.
-            let message = arguments.iter().find(|(code, text)| code.is_empty() && text.contains('"'));
-            let message = message.map(|(_, text)| literal(text)).filter(|it| it.starts_with(char::is_alphanumeric));
+            let message = arguments
+                .iter()
+                .find(|(code, text)| code.is_empty() && text.contains('"'));
+            let message = message
+                .map(|(_, text)| literal(text))
+                .filter(|it| it.starts_with(char::is_alphanumeric));
             match (level, message) {
                 (None, _) => found.push(source.at(position, "an event's level is written out")),
                 (Some("INFO" | "DEBUG" | "TRACE"), _) => {}
-                (Some(_), None) => found.push(source.at(position, "a message begins with fixed text, to search for")),
+                (Some(_), None) => found
+                    .push(source.at(position, "a message begins with fixed text, to search for")),
                 (Some(level), Some(message)) => {
                     let place = source.at(position, "").trim_end_matches(": ").to_owned();
-                    logged.push(Logged { level, message, place });
+                    logged.push(Logged {
+                        level,
+                        message,
+                        place,
+                    });
                 }
             }
         }
@@ -130,7 +191,10 @@ fn arguments(source: &Source, after: usize) -> Vec<(&str, &str)> {
     for (position, byte) in source.code.bytes().enumerate().skip(open) {
         depth += i32::from(b"([{".contains(&byte)) - i32::from(b")]}".contains(&byte));
         if position >= from && (depth == 0 || (depth == 1 && byte == b',')) {
-            arguments.push((source.code[from..position].trim(), &source.text[from..position]));
+            arguments.push((
+                source.code[from..position].trim(),
+                &source.text[from..position],
+            ));
             from = position + 1;
         }
         if depth == 0 {
@@ -143,13 +207,18 @@ fn arguments(source: &Source, after: usize) -> Vec<(&str, &str)> {
 /// What a string literal says. Comments may stand before it.
 fn literal(text: &str) -> String {
     let text = without_comments(text);
-    let quoted = text.split_once('"').and_then(|(_, rest)| rest.rsplit_once('"'));
+    let quoted = text
+        .split_once('"')
+        .and_then(|(_, rest)| rest.rsplit_once('"'));
     quoted.map_or("", |(inner, _)| inner).replace("\\\"", "\"")
 }
 
 /// The lines that are no comments, with those joined that a string continues over.
 fn without_comments(text: &str) -> String {
-    let lines = text.lines().map(str::trim_start).filter(|line| !line.starts_with("//"));
+    let lines = text
+        .lines()
+        .map(str::trim_start)
+        .filter(|line| !line.starts_with("//"));
     lines.collect::<Vec<_>>().join("\n").replace("\\\n", "")
 }
 
@@ -161,20 +230,39 @@ fn shipped_text(source: &Source) -> String {
 /// Each link to a section leads to one. `read` returns a document beside the page.
 pub fn dead_sections(page: &str, read: impl Fn(&str) -> String) -> Vec<String> {
     let anchor = |heading: &str| {
-        let kept = heading.trim_start_matches('#').trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+        let kept = heading
+            .trim_start_matches('#')
+            .trim()
+            .chars()
+            .filter(|c| c.is_alphanumeric() || " -_".contains(*c));
         kept.collect::<String>().to_lowercase().replace(' ', "-")
     };
-    let links = page.split("](").skip(1).filter_map(|rest| rest.split(')').next()?.split_once('#'));
+    let links = page
+        .split("](")
+        .skip(1)
+        .filter_map(|rest| rest.split(')').next()?.split_once('#'));
     let is_dead = |(file, section): &(&str, &str)| {
-        let text = if file.is_empty() { page.to_owned() } else { read(file) };
-        !text.lines().any(|line| line.starts_with('#') && anchor(line) == *section)
+        let text = if file.is_empty() {
+            page.to_owned()
+        } else {
+            read(file)
+        };
+        !text
+            .lines()
+            .any(|line| line.starts_with('#') && anchor(line) == *section)
     };
-    links.filter(is_dead).map(|(file, section)| format!("{PAGE}: there is no section {file}#{section}")).collect()
+    links
+        .filter(is_dead)
+        .map(|(file, section)| format!("{PAGE}: there is no section {file}#{section}"))
+        .collect()
 }
 
 /// What the rule finds in one file and one table of messages.
 fn check(code: &str, rows: &str) -> Vec<String> {
-    unexplained(&[Source::new("a.rs", code)], &format!("| Message | Level | Cause | Cure |\n|---|---|---|---|\n{rows}"))
+    unexplained(
+        &[Source::new("a.rs", code)],
+        &format!("| Message | Level | Cause | Cure |\n|---|---|---|---|\n{rows}"),
+    )
 }
 
 #[test]
@@ -186,11 +274,20 @@ fn a_message_without_a_row_is_found_in_each_form() {
         "tracing::event!(tracing::Level::WARN, ?id, \"it is full\");",
         "if limiter.is_due() { warn!(\n  id,\n  // \"why\"\n  \"it is \\\n   full\",\n) }",
     ] {
-        assert_eq!(check(code, ""), [format!("src/a.rs:1: {PAGE} has no row for the WARN \"it is full\"")], "{code}");
-        assert!(check(code, "| `it is full` | WARN | a | b |").is_empty(), "{code}");
+        assert_eq!(
+            check(code, ""),
+            [format!(
+                "src/a.rs:1: {PAGE} has no row for the WARN \"it is full\""
+            )],
+            "{code}"
+        );
+        assert!(
+            check(code, "| `it is full` | WARN | a | b |").is_empty(),
+            "{code}"
+        );
     }
-    let quiet = "info!(\"a\"); event!(Level::INFO, \"b\"); compile_error!(\"c\"); // warn!(\"d\")\n\
-                 #[cfg(test)] mod tests { fn f() { warn!(\"e\") } }";
+    let quiet = "info!(\"a\"); event!(Level::INFO, \"b\"); compile_error!(\"c\"); // \
+                 warn!(\"d\")\n#[cfg(test)] mod tests { fn f() { warn!(\"e\") } }";
     assert!(check(quiet, "").is_empty());
 }
 
@@ -214,26 +311,43 @@ fn a_row_that_is_wrong_incomplete_or_stale_is_found() {
     let good = "| `it is full: ...` | ERROR | a | b |\n";
     assert!(check(code, &format!("{good}| `it is gone` | ERROR | a | b |")).is_empty());
     for (row, told) in [
-        ("| `it is gone` | WARN | a | b |", "the level is ERROR at src/a.rs:1"),
+        (
+            "| `it is gone` | WARN | a | b |",
+            "the level is ERROR at src/a.rs:1",
+        ),
         ("| `it is gone` | ERROR | | b |", "lacks a cell"),
         ("| `it is gone` | ERROR | a | |", "lacks a cell"),
         ("| `it is gone` | ERROR | a |", "lacks a cell"),
         ("| `it is ...` | ERROR | a | b |", "several messages"),
-        ("| `it is gone` | ERROR | a | b |\n| `it is gone` | ERROR | a | b |", "has a row already"),
-        ("| `it is gone` | ERROR | a | b |\n| `it is late` | ERROR | a | b |", "no code logs `it is late`"),
         (
-            "| `it is gone` | ERROR | a | b |\n\n| Reason |\n|---|\n| `are left`, `is late` | a | b |",
+            "| `it is gone` | ERROR | a | b |\n| `it is gone` | ERROR | a | b |",
+            "has a row already",
+        ),
+        (
+            "| `it is gone` | ERROR | a | b |\n| `it is late` | ERROR | a | b |",
+            "no code logs `it is late`",
+        ),
+        (
+            "| `it is gone` | ERROR | a | b |\n\n| Reason |\n|---|\n| `are left`, `is late` | a | \
+             b |",
             "reason `is late`",
         ),
     ] {
         let found = check(code, &format!("{good}{row}"));
-        assert!(found.len() == 1 && found[0].contains(told), "{row}: {found:?}");
+        assert!(
+            found.len() == 1 && found[0].contains(told),
+            "{row}: {found:?}"
+        );
     }
 }
 
 #[test]
 fn a_link_to_no_section_is_found() {
-    let page = "## The disk\n[a](#the-disk), [b](o.md#a-brokers-disk-is-full), [c](o.md), [d](o.md#the-disk)";
+    let page = "## The disk\n[a](#the-disk), [b](o.md#a-brokers-disk-is-full), [c](o.md), \
+                [d](o.md#the-disk)";
     let found = dead_sections(page, |_| "## A broker's disk, is full".to_owned());
-    assert_eq!(found, [format!("{PAGE}: there is no section o.md#the-disk")]);
+    assert_eq!(
+        found,
+        [format!("{PAGE}: there is no section o.md#the-disk")]
+    );
 }

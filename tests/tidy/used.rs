@@ -1,5 +1,5 @@
-//! Rules against what has no use: configuration keys that no code reads, metrics that no code updates, and paths in the
-//! documents that do not exist.
+//! Rules against what has no use: configuration keys that no code reads, metrics that no code
+//! updates, and paths in the documents that do not exist.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -29,27 +29,43 @@ const READ_THROUGH: &[(&str, &str)] = &[
     ("tls.key", "tls.files_of"),
     ("tls.ca", "tls.files_of"),
 ];
-const METRICS: &str = "metrics.rs";
+const METRICS: &str = "metrics/lib.rs";
 
 /// The code that ships in all files outside of `places`, with each chain of calls on one line.
 fn shipped_outside(sources: &[Source], places: &[&str]) -> String {
     let others = sources.iter().filter(|source| !source.is_in(places));
-    let code = others.map(|source| source.shipped.split_whitespace().collect::<Vec<_>>().join(" "));
+    let code = others.map(|source| {
+        source
+            .shipped
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    });
     code.collect::<Vec<_>>().join("\n").replace(" .", ".")
 }
 
-/// Each key of the table in `config/mod.rs` is read somewhere as `section.name`.
+/// Each key of the table in `config/lib.rs` is read somewhere as `section.name`.
 pub fn unread_keys(sources: &[Source]) -> Vec<String> {
-    let Some(table) = sources.iter().find(|source| source.path == "config/mod.rs") else {
-        return vec!["src/config/mod.rs: there is no table of keys".to_owned()];
+    let Some(table) = sources.iter().find(|source| source.path == "config/lib.rs") else {
+        return vec!["src/config/lib.rs: there is no table of keys".to_owned()];
     };
     let readers = shipped_outside(sources, SHOWN_PLACES);
     let mut found = Vec::new();
-    for (position, _) in table.text.match_indices("key(\"") {
+    let entries = words(&table.text, "key(").into_iter();
+    for position in entries.filter(|at| {
+        table.text[at + "key(".len()..]
+            .trim_start()
+            .starts_with('"')
+    }) {
         let mut quoted = table.text[position..].split('"').skip(1).step_by(2);
-        let (Some(section), Some(name)) = (quoted.next(), quoted.next()) else { continue };
+        let (Some(section), Some(name)) = (quoted.next(), quoted.next()) else {
+            continue;
+        };
         let key = format!("{section}.{name}");
-        let read = READ_THROUGH.iter().find(|(through, _)| *through == key).map_or(key.as_str(), |(_, method)| method);
+        let read = READ_THROUGH
+            .iter()
+            .find(|(through, _)| *through == key)
+            .map_or(key.as_str(), |(_, method)| method);
         if words(&readers, read).is_empty() {
             found.push(table.at(position, &format!("no code reads the key {key}")));
         }
@@ -59,18 +75,23 @@ pub fn unread_keys(sources: &[Source]) -> Vec<String> {
 
 #[test]
 fn a_key_that_no_code_reads_is_found() {
-    let table = "key(\"limits\", \"a\", |c, v| v.to(c.limits.a)),\n key(\"limits\", \"b\", |c, v| v.to(c.limits.b)),";
+    let table = "key(\"limits\", \"a\", |c, v| v.to(c.limits.a)),\n key(\"limits\", \"b\", |c, v| \
+                 v.to(c.limits.b)),";
     let tree = |reader: &str| {
         [
-            Source::new("config/mod.rs", table),
+            Source::new("config/lib.rs", table),
             Source::new("server/configs.rs", "fn f(c: &Config) { show(c.limits.b) }"),
             Source::new("broker.rs", reader),
         ]
     };
     assert!(unread_keys(&tree("fn f(c: &C) { g(c.limits\n    .a); g(limits.b) }")).is_empty());
-    let found =
-        unread_keys(&tree("fn f(c: &C) { g(c.limits.a); } // limits.b\n#[cfg(test)] mod t { fn g() { limits.b } }"));
-    assert_eq!(found, ["src/config/mod.rs:2: no code reads the key limits.b"]);
+    let found = unread_keys(&tree(
+        "fn f(c: &C) { g(c.limits.a); } // limits.b\n#[cfg(test)] mod t { fn g() { limits.b } }",
+    ));
+    assert_eq!(
+        found,
+        ["src/config/lib.rs:2: no code reads the key limits.b"]
+    );
 }
 
 /// Each public field and method of `Metrics` is used somewhere as `metrics.name`.
@@ -86,9 +107,16 @@ pub fn unused_metrics(sources: &[Source]) -> Vec<String> {
             Some(rest) => (true, rest),
             None => (false, rest),
         };
-        let name: String = rest.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
+        let name: String = rest
+            .chars()
+            .take_while(|c| c.is_alphanumeric() || *c == '_')
+            .collect();
         let behind = &rest[name.len()..];
-        let counts = if is_method { behind.starts_with("(&self") } else { behind.starts_with(':') };
+        let counts = if is_method {
+            behind.starts_with("(&self")
+        } else {
+            behind.starts_with(':')
+        };
         if counts && words(&users, &format!("metrics.{name}")).is_empty() {
             found.push(metrics.at(position, &format!("no code updates metrics.{name}")));
         }
@@ -98,30 +126,68 @@ pub fn unused_metrics(sources: &[Source]) -> Vec<String> {
 
 #[test]
 fn a_metric_that_no_code_updates_is_found() {
-    let metrics = "pub struct Metrics { pub a: Counter,\n pub b: Counter }\nimpl Metrics {\n pub fn new(n: i32) {}\n pub fn c(&self) {} }";
-    let tree = |user: &str| [Source::new("metrics.rs", metrics), Source::new("server/mod.rs", user)];
-    assert!(unused_metrics(&tree("fn f() { x.metrics.a.inc(); metrics.b.inc(); self.metrics\n  .c(); }")).is_empty());
+    let metrics = "pub struct Metrics { pub a: Counter,\n pub b: Counter }\nimpl Metrics {\n pub \
+                   fn new(n: i32) {}\n pub fn c(&self) {} }";
+    let tree = |user: &str| {
+        [
+            Source::new("metrics/lib.rs", metrics),
+            Source::new("server/mod.rs", user),
+        ]
+    };
+    assert!(
+        unused_metrics(&tree(
+            "fn f() { x.metrics.a.inc(); metrics.b.inc(); self.metrics\n  .c(); }"
+        ))
+        .is_empty()
+    );
     let found = unused_metrics(&tree("fn f() { x.metrics.a.inc(); } // metrics.b"));
-    assert_eq!(found, ["src/metrics.rs:2: no code updates metrics.b", "src/metrics.rs:5: no code updates metrics.c"]);
+    assert_eq!(
+        found,
+        [
+            "src/metrics/lib.rs:2: no code updates metrics.b",
+            "src/metrics/lib.rs:5: no code updates metrics.c"
+        ]
+    );
 }
 
-/// Each path in a document must exist: from the top, from `src/`, or from the document's own directory. Text in
-/// backquotes is a path if it begins with a name at the top or in `src/`.
+/// Each path in a document must exist: from the top, from `src/`, or from the document's own
+/// directory. Text in backquotes is a path if it begins with a name at the top or in `src/`.
 pub fn dead_paths(root: &Path, name: &str, text: &str) -> Vec<String> {
-    let heads: BTreeSet<String> =
-        [root.to_owned(), root.join("src")].iter().flat_map(|place| super::names_in(place)).collect();
-    let home = Path::new(name).parent().map(|parent| root.join(parent)).unwrap_or_default();
+    let heads: BTreeSet<String> = [root.to_owned(), root.join("src")]
+        .iter()
+        .flat_map(|place| super::names_in(place))
+        .collect();
+    let home = Path::new(name)
+        .parent()
+        .map(|parent| root.join(parent))
+        .unwrap_or_default();
     let mut found = Vec::new();
     for (number, line) in outside_fences(text) {
-        let quoted = line.split('`').skip(1).step_by(2).flat_map(|span| span.split_whitespace().take(1));
-        let quoted = quoted.filter(|path| path.split_once('/').is_some_and(|(head, _)| heads.contains(head)));
-        let linked = line.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+        let quoted = line
+            .split('`')
+            .skip(1)
+            .step_by(2)
+            .flat_map(|span| span.split_whitespace().take(1));
+        let quoted = quoted.filter(|path| {
+            path.split_once('/')
+                .is_some_and(|(head, _)| heads.contains(head))
+        });
+        let linked = line
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split([')', '#']).next());
         let linked = linked.filter(|path| !path.is_empty() && !path.contains(':'));
         for path in quoted.chain(linked) {
-            let is_plain = path.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+            let is_plain = path
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
             let bare = path.trim_end_matches('/');
-            let places =
-                [home.join(bare), root.join(bare), root.join("src").join(bare), root.join(format!("src/{bare}.rs"))];
+            let places = [
+                home.join(bare),
+                root.join(bare),
+                root.join("src").join(bare),
+                root.join(format!("src/{bare}.rs")),
+            ];
             if is_plain && !places.iter().any(|place| place.exists()) {
                 found.push(format!("{name}:{number}: there is no {path}"));
             }
@@ -143,9 +209,13 @@ fn outside_fences(text: &str) -> impl Iterator<Item = (usize, &str)> {
 #[test]
 fn a_path_that_leads_nowhere_is_found() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let good = "`src/lib.rs`, `log/mod.rs`, `server/connection`, `tests/tidy.rs --all`, `topics/<id>/0`, `/metrics`, `a/b`, `src/`\n\
-                ```\nsrc/gone.rs `src/gone.rs`\n```\n[a](architecture.md), [b](https://example.com/src), [c](#here), `server/*.rs`";
-    assert!(dead_paths(root, "docs/x.md", good).is_empty(), "{:?}", dead_paths(root, "docs/x.md", good));
+    let good = "`src/lib.rs`, `log/lib.rs`, `server/connection`, `tests/tidy/main.rs --all`, `topics/<id>/0`, `/metrics`, `a/b`, `src/`\n\
+                ```\nsrc/gone.rs `src/gone.rs`\n```\n[a](internals/architecture.md), [b](https://example.com/src), [c](#here), `server/*.rs`";
+    assert!(
+        dead_paths(root, "docs/x.md", good).is_empty(),
+        "{:?}",
+        dead_paths(root, "docs/x.md", good)
+    );
     let bad = "see `src/gone.rs`\nand [this](gone.md) in `server/gone`";
     let found = dead_paths(root, "docs/x.md", bad);
     assert_eq!(found.len(), 3, "{found:?}");

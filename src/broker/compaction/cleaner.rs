@@ -1,37 +1,44 @@
-//! The log cleaner. It runs one compaction pass at a time, always on the dirtiest log that has a committed compaction pending.
+//! The log cleaner. It runs one compaction pass at a time, always on the dirtiest log that has a
+//! committed compaction pending.
 //!
-//! The cleaner works in short steps on the disk's background thread, and sleeps after each step for as long as the step took. It therefore uses at most half of one core and half of the disk's time, regardless of their speed.
+//! The cleaner works in short steps on the disk's background thread, and sleeps after each step for
+//! as long as the step took. It therefore uses at most half of one core and half of the disk's
+//! time, regardless of their speed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_base::ids::PartitionId;
+use ottla_base::sync::Mutex;
+use ottla_config::Config;
+use ottla_flush::blocking::{check_compaction_space, on_disk, swap};
+use ottla_log::LogError;
+use ottla_log::cleaned::{CleanError, CleanOptions, CleanerPass};
+use ottla_log::disk::Lane;
+use ottla_replica::{Replica, log_config};
 use rand::Rng;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Duration, Instant, sleep_until};
 
-use crate::broker::partitions::Partitions;
-use crate::broker::retry::RetryBackoff;
-use crate::broker::tasks::stopped;
-use crate::config::Config;
-use crate::ids::PartitionId;
-use crate::log::LogError;
-use crate::log::cleaned::{CleanError, CleanOptions, CleanerPass};
-use crate::log::disk::Lane;
-use crate::raft::blocking::{check_compaction_space, on_disk, swap};
-use crate::replica::{Replica, log_config};
-use crate::sync::Mutex;
+use crate::partitions::Partitions;
+use crate::retry::RetryBackoff;
+use crate::tasks::stopped;
 
-/// The number of bytes processed per step. A step takes less than a millisecond, because a client request may be waiting for the same core.
+/// The number of bytes processed per step. A step takes less than a millisecond, because a client
+/// request may be waiting for the same core.
 const STEP_BYTES: u64 = 1 << 20;
-/// The minimum and maximum backoff before a failed pass is retried. The duration of the failed pass is added to the backoff.
-const RETRY_BACKOFF: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(30);
-/// A cleaned segment spans at most `retention.ms` divided by this number, unless it is built from a single segment.
+/// The minimum and maximum backoff before a failed pass is retried. The duration of the failed pass
+/// is added to the backoff.
+const RETRY_BACKOFF: RangeInclusive<Duration> =
+    Duration::from_millis(250)..=Duration::from_secs(30);
+/// A cleaned segment spans at most `retention.ms` divided by this number, unless it is built from a
+/// single segment.
 const RETENTION_PARTS: i64 = 8;
 /// How late a timer may fire. A delay up to this long is credited to the cleaner's sleep time.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
 
-pub(in crate::broker) struct Cleaner {
+pub(crate) struct Cleaner {
     pub(super) partitions: Arc<Partitions>,
     memory_bytes: usize,
     bytes_per_second: u64,
@@ -52,7 +59,8 @@ struct CleanerQueue {
 struct FailedPass {
     pause: RetryBackoff,
     waits_for: String,
-    /// The free disk space, in bytes, that the failed pass needed. It is cached because recomputing it would read the whole dirty part of the log.
+    /// The free disk space, in bytes, that the failed pass needed. It is cached because recomputing
+    /// it would read the whole dirty part of the log.
     room: Option<u64>,
 }
 
@@ -64,16 +72,25 @@ impl FailedPass {
             CleanError::Log(LogError::Damaged(damage)) => format!("a repair: {damage}"),
             error => format!("the disk: {error}"),
         };
-        // A pass stops at the first corrupt range. If this is a different range than last time, the previous one was repaired and this one probably will be soon, so reset the backoff.
+        // A pass stops at the first corrupt range. If this is a different range than last time, the
+        // previous one was repaired and this one probably will be soon, so reset the backoff.
         let is_damage = matches!(error, CleanError::Log(LogError::Damaged(_)));
         let last = last.filter(|last| !is_damage || last.waits_for == waits_for);
-        let room = if let CleanError::Room(bytes) = error { Some(*bytes) } else { None };
-        Self { pause: RetryBackoff::after(last.map(|last| last.pause), RETRY_BACKOFF, from), waits_for, room }
+        let room = if let CleanError::Room(bytes) = error {
+            Some(*bytes)
+        } else {
+            None
+        };
+        Self {
+            pause: RetryBackoff::after(last.map(|last| last.pause), RETRY_BACKOFF, from),
+            waits_for,
+            room,
+        }
     }
 }
 
 impl Cleaner {
-    pub(in crate::broker) fn new(partitions: &Arc<Partitions>, config: &Config) -> Arc<Self> {
+    pub(crate) fn new(partitions: &Arc<Partitions>, config: &Config) -> Arc<Self> {
         Arc::new(Self {
             partitions: Arc::clone(partitions),
             memory_bytes: usize::try_from(config.compaction.memory_bytes).unwrap_or(usize::MAX),
@@ -83,11 +100,16 @@ impl Cleaner {
         })
     }
 
-    /// Queues a partition for a compaction pass, unless it is backing off. Returns the reason if its last pass failed.
+    /// Queues a partition for a compaction pass, unless it is backing off. Returns the reason if
+    /// its last pass failed.
     pub(super) fn add(&self, id: PartitionId, dirty_ratio: u32) -> Option<String> {
         let mut queue = self.queue.lock();
         let blocked = queue.blocked.get(&id).cloned();
-        if queue.running != Some(id) && blocked.as_ref().is_none_or(|blocked| blocked.pause.until <= Instant::now()) {
+        if queue.running != Some(id)
+            && blocked
+                .as_ref()
+                .is_none_or(|blocked| blocked.pause.until <= Instant::now())
+        {
             queue.waiting.insert(id, dirty_ratio);
             drop(queue);
             self.wake.notify_one();
@@ -105,7 +127,7 @@ impl Cleaner {
     }
 
     /// Runs compaction passes until `stop` becomes true.
-    pub(in crate::broker) async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         loop {
             tokio::select! {
                 biased;
@@ -118,11 +140,21 @@ impl Cleaner {
     async fn clean_next(&self) {
         let next = {
             let queue = &mut *self.queue.lock();
-            queue.running = queue.waiting.iter().max_by_key(|(_, ratio)| **ratio).map(|(id, _)| *id);
-            queue.running.filter(|id| queue.waiting.remove(id).is_some())
+            queue.running = queue
+                .waiting
+                .iter()
+                .max_by_key(|(_, ratio)| **ratio)
+                .map(|(id, _)| *id);
+            queue
+                .running
+                .filter(|id| queue.waiting.remove(id).is_some())
         };
-        let Some(id) = next else { return self.wake.notified().await };
-        let Some(replica) = self.partitions.replicas.get(id) else { return };
+        let Some(id) = next else {
+            return self.wake.notified().await;
+        };
+        let Some(replica) = self.partitions.replicas.get(id) else {
+            return;
+        };
 
         let began = Instant::now();
         let passed = self.run_pass(&replica).await;
@@ -146,33 +178,58 @@ impl Cleaner {
     }
 
     async fn run_pass(&self, replica: &Replica) -> Result<(), CleanError> {
-        let (log, cleaning, metrics) = (replica.log(), replica.cleaning(), &self.partitions.metrics.compaction);
+        let (log, cleaning, metrics) = (
+            replica.log(),
+            replica.cleaning(),
+            &self.partitions.metrics.compaction,
+        );
         if cleaning.is_done(log.cleaned()) {
             return Ok(());
         }
-        let lacked = self.queue.lock().blocked.get(&log.id()).and_then(|blocked| blocked.room);
+        let lacked = self
+            .queue
+            .lock()
+            .blocked
+            .get(&log.id())
+            .and_then(|blocked| blocked.room);
         if let Some(bytes) = lacked {
             check_compaction_space(log, bytes).await?;
         }
 
-        // Flush the log first, because the journal may only refer to offsets that are durable (`durable-before-named`).
-        replica.group().flushed().await.map_err(|_| LogError::Closed)?;
+        // Flush the log first, because the journal may only refer to offsets that are durable
+        // (`durable-before-named`).
+        replica
+            .group()
+            .flushed()
+            .await
+            .map_err(|_| LogError::Closed)?;
         log.mark_flushed();
 
         let (mut pass, mut next) = (
-            Box::new(CleanerPass::begin(log, cleaning, self.options(replica))?.starting_at(replica.log_start())),
+            Box::new(
+                CleanerPass::begin(log, cleaning, self.options(replica))?
+                    .starting_at(replica.log_start()),
+            ),
             Instant::now(),
         );
         loop {
             let began = Instant::now();
-            let stepped = on_disk(&log.disk(), Lane::Background, move || pass.step().map(|step| (pass, step))).await;
+            let stepped = on_disk(&log.disk(), Lane::Background, move || {
+                pass.step().map(|step| (pass, step))
+            })
+            .await;
             let step;
             (pass, step) = stepped.map_err(|_| LogError::Failed)??;
             metrics.stepped(step.read_bytes, step.written_bytes);
 
-            let nanos =
-                (step.read_bytes + step.written_bytes).saturating_mul(1_000_000_000).checked_div(self.bytes_per_second);
-            let start = if began - next < TIMER_SLACK { next } else { began };
+            let nanos = (step.read_bytes + step.written_bytes)
+                .saturating_mul(1_000_000_000)
+                .checked_div(self.bytes_per_second);
+            let start = if began - next < TIMER_SLACK {
+                next
+            } else {
+                began
+            };
             next = start + Duration::from_nanos(nanos.unwrap_or(0)).max(2 * began.elapsed());
             if let Some(next) = step.swap {
                 swap(log, next).await?;
@@ -193,7 +250,10 @@ impl Cleaner {
             memory_bytes: self.memory_bytes,
             step_bytes: STEP_BYTES,
             segment_bytes: log_config(&topic).segment_bytes,
-            span_ms: topic.retention_ms.filter(|_| topic.delete).map(|ms| ms / RETENTION_PARTS),
+            span_ms: topic
+                .retention_ms
+                .filter(|_| topic.delete)
+                .map(|ms| ms / RETENTION_PARTS),
             secret,
             flaws: self.partitions.node.flaws(),
         }
@@ -202,10 +262,11 @@ impl Cleaner {
 
 #[cfg(test)]
 mod tests {
+    use ottla_base::ids::{Offset, RaftIndex};
+    use ottla_log::entry::EntryFault;
+    use ottla_log::{CorruptRange, SegmentName};
+
     use super::*;
-    use crate::ids::{Offset, RaftIndex};
-    use crate::log::entry::EntryFault;
-    use crate::log::{CorruptRange, SegmentName};
 
     fn damage_at(position: u64) -> CleanError {
         let damage = CorruptRange {
@@ -230,11 +291,17 @@ mod tests {
 
     #[test]
     fn the_pause_grows_while_a_damage_stays_and_begins_anew_with_the_next() {
-        assert_eq!(pauses_ms(&[0, 0, 0, 100, 200, 200].map(damage_at)), [250, 500, 1_000, 250, 250, 500]);
+        assert_eq!(
+            pauses_ms(&[0, 0, 0, 100, 200, 200].map(damage_at)),
+            [250, 500, 1_000, 250, 250, 500]
+        );
     }
 
     #[test]
     fn the_pause_grows_on_a_full_disk_although_the_estimate_changes() {
-        assert_eq!(pauses_ms(&[10, 20, 30].map(CleanError::Room)), [250, 500, 1_000]);
+        assert_eq!(
+            pauses_ms(&[10, 20, 30].map(CleanError::Room)),
+            [250, 500, 1_000]
+        );
     }
 }

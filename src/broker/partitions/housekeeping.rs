@@ -1,4 +1,5 @@
-//! Periodic maintenance of active partitions: retention, checkpoints and background flushes. Idle partitions are checked less often, and only for time-based retention and producer expiry.
+//! Periodic maintenance of active partitions: retention, checkpoints and background flushes. Idle
+//! partitions are checked less often, and only for time-based retention and producer expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,35 +7,41 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use ottla_base::ids::{PartitionId, TopicId};
+use ottla_controller::ControllerHandle;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::Lane;
+use ottla_log::retention::{NewLogStart, RetentionRules};
+use ottla_metrics::Metrics;
+use ottla_replica::Replica;
+use ottla_state::groups::Topics as _;
+use ottla_state::metadata::PartitionScope;
+use ottla_state::metadata::names::is_internal;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::producer_expiry::IdleProducers;
 use super::state::Partitions;
-use crate::broker::retry::STEP_TIMEOUT;
-use crate::broker::tasks::stopped;
-use crate::controller::ControllerHandle;
-use crate::ids::{PartitionId, TopicId};
-use crate::log::disk::Lane;
-use crate::log::retention::{NewLogStart, RetentionRules};
-use crate::machine::controller::PartitionScope;
-use crate::machine::controller::names::is_internal;
-use crate::machine::groups::Topics as _;
-use crate::metrics::Metrics;
-use crate::raft::blocking::on_disk;
-use crate::replica::Replica;
+use crate::retry::STEP_TIMEOUT;
+use crate::tasks::stopped;
 
-/// How often to check the number of bytes that crash recovery would replay. A broker writes at most a few hundred MB in this time.
+/// How often to check the number of bytes that crash recovery would replay. A broker writes at most
+/// a few hundred MB in this time.
 const TICK: Duration = Duration::from_millis(250);
 /// The number of ticks between checks of recently written partitions, which amounts to one second.
 const BUSY_ROUND: u32 = 4;
 /// Seconds between checks of all partitions. Each of these checks also checkpoints any new writes.
 const FULL_ROUND: u32 = 30;
-/// Seconds between checks of time-based retention. This matches Kafka's `log.retention.check.interval.ms`, so records that arrive with old timestamps, as in an import, stay readable for as long as in Kafka.
+/// Seconds between checks of time-based retention. This matches Kafka's
+/// `log.retention.check.interval.ms`, so records that arrive with old timestamps, as in an import,
+/// stay readable for as long as in Kafka.
 const TIME_ROUND: u32 = 300;
-/// Seconds between scans for expired consumer offsets, half of Kafka's `offsets.retention.check.interval.ms`. Offsets of deleted topics are removed within seconds, independently of this scan.
+/// Seconds between scans for expired consumer offsets, half of Kafka's
+/// `offsets.retention.check.interval.ms`. Offsets of deleted topics are removed within seconds,
+/// independently of this scan.
 const OFFSETS_ROUND: u32 = TIME_ROUND;
-/// The maximum number of bytes that crash recovery should replay. Once more has been appended since the last checkpoints, all partitions are checkpointed.
+/// The maximum number of bytes that crash recovery should replay. Once more has been appended since
+/// the last checkpoints, all partitions are checkpointed.
 const REPLAY_BYTES_MAX: u64 = 256 << 20;
 /// Seconds between checks for replicas whose Raft core has terminated.
 const ENDED_ROUND: u32 = 5;
@@ -43,7 +50,11 @@ const OFFSET_EXPIRY_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_CONCURRENT_JOBS: usize = 64;
 
 /// Runs housekeeping until `stop` becomes true. Producer ids expire after `idle` without a write.
-pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(
+    partitions: Arc<Partitions>,
+    idle: Duration,
+    mut stop: watch::Receiver<bool>,
+) {
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut tick, mut round, mut has_marks) = (0u32, 0u32, false);
@@ -63,20 +74,32 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
                 second = tick == 0;
             }
         }
-        let checkpoint_is_due = partitions.flusher.replay_bytes.load(Ordering::Relaxed) > REPLAY_BYTES_MAX;
+        let checkpoint_is_due =
+            partitions.flusher.replay_bytes.load(Ordering::Relaxed) > REPLAY_BYTES_MAX;
         if !(second || woken || checkpoint_is_due) {
             continue;
         }
 
         round = (round + u32::from(second)) % TIME_ROUND;
-        let look = HousekeepingRound { full: second && round.is_multiple_of(FULL_ROUND), by_time: second && round == 0 };
+        let look = HousekeepingRound {
+            full: second && round.is_multiple_of(FULL_ROUND),
+            by_time: second && round == 0,
+        };
         let checkpoint = look.full || checkpoint_is_due;
         let looked_at = due_jobs(&partitions, &mut busy, look, (second, checkpoint));
         has_marks |= looked_at.iter().any(|turn| turn.touched);
-        // Run the jobs concurrently. Each waits for its partition's tasks, so a thousand busy partitions would take seconds in sequence.
-        let turns =
-            futures::stream::iter(looked_at).map(|turn| turn.run(&partitions, look)).buffer_unordered(MAX_CONCURRENT_JOBS);
-        log_deleted_records(&partitions.controller, &turns.filter_map(std::future::ready).collect::<Vec<_>>().await);
+        // Run the jobs concurrently. Each waits for its partition's tasks, so a thousand busy
+        // partitions would take seconds in sequence.
+        let turns = futures::stream::iter(looked_at)
+            .map(|turn| turn.run(&partitions, look))
+            .buffer_unordered(MAX_CONCURRENT_JOBS);
+        log_deleted_records(
+            &partitions.controller,
+            &turns
+                .filter_map(std::future::ready)
+                .collect::<Vec<_>>()
+                .await,
+        );
 
         if second {
             partitions.flusher.room.check_recovered();
@@ -86,27 +109,37 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
             busy.clear();
         }
         if second && std::mem::take(&mut has_marks) {
-            // Flushed marks do not trigger a journal sync on their own, and without a recent mark, recovery would mistake corruption for an unsynced tail. The result can be ignored: a failed sync stops the journal, and the next task that waits on it sees the error.
+            // Flushed marks do not trigger a journal sync on their own, and without a recent mark,
+            // recovery would mistake corruption for an unsynced tail. The result can be ignored: a
+            // failed sync stops the journal, and the next task that waits on it sees the error.
             partitions.journal.sync(Box::new(drop));
         }
 
         if look.full {
-            // A broker that has not seen a topic deletion yet may have announced a leader for that topic again, so clear those entries.
+            // A broker that has not seen a topic deletion yet may have announced a leader for that
+            // topic again, so clear those entries.
             partitions.clear_deleted_leaders(&PartitionScope::all());
             let disk = Arc::clone(&partitions.disk);
-            partitions.disk.offload(Lane::Background, Box::new(move || disk.close_idle()));
+            partitions
+                .disk
+                .offload(Lane::Background, Box::new(move || disk.close_idle()));
         }
         if second && round.is_multiple_of(ENDED_ROUND) {
             partitions.mark_terminated_offline(&stop).await;
         }
-        producers.expire_if_due(&partitions.replicas, began.elapsed()).await;
+        producers
+            .expire_if_due(&partitions.replicas, began.elapsed())
+            .await;
         if second {
-            partitions.expire_consumer_offsets(&mut compared, round.is_multiple_of(OFFSETS_ROUND)).await;
+            partitions
+                .expire_consumer_offsets(&mut compared, round.is_multiple_of(OFFSETS_ROUND))
+                .await;
         }
     }
 }
 
-/// Returns the jobs for one housekeeping round and updates the set of `busy` partitions. If `checkpoint` is set, every partition that is not hibernating gets a checkpoint.
+/// Returns the jobs for one housekeeping round and updates the set of `busy` partitions. If
+/// `checkpoint` is set, every partition that is not hibernating gets a checkpoint.
 fn due_jobs(
     partitions: &Partitions,
     busy: &mut BTreeSet<PartitionId>,
@@ -114,7 +147,8 @@ fn due_jobs(
     (second, checkpoint): (bool, bool),
 ) -> Vec<HousekeepingJob> {
     let mut looked_at = Vec::new();
-    // Skip hibernating partitions unless their config has changed or time-based retention is due. Nothing else about them can change.
+    // Skip hibernating partitions unless their config has changed or time-based retention is due.
+    // Nothing else about them can change.
     let is_due = |replica: &Replica| {
         look.by_time
             || replica.is_touched()
@@ -127,17 +161,24 @@ fn due_jobs(
         if touched {
             busy.insert(replica.id());
         }
-        // Checkpoint a partition that has just become idle, so that crash recovery has nothing to replay for it.
+        // Checkpoint a partition that has just become idle, so that crash recovery has nothing to
+        // replay for it.
         let checkpoint = checkpoint || (was_busy && !touched);
         if touched || look.full || checkpoint {
-            looked_at.push(HousekeepingJob { replica, touched, checkpoint });
+            looked_at.push(HousekeepingJob {
+                replica,
+                touched,
+                checkpoint,
+            });
         }
     }
     looked_at
 }
 
 impl Partitions {
-    /// Removes the consumer offsets of topics deleted since metadata version `compared`. Scans all offsets for expiry instead if `all` is set, if `compared` is `None`, or if too much has changed since that version.
+    /// Removes the consumer offsets of topics deleted since metadata version `compared`. Scans all
+    /// offsets for expiry instead if `all` is set, if `compared` is `None`, or if too much has
+    /// changed since that version.
     async fn expire_consumer_offsets(&self, compared: &mut Option<u64>, all: bool) {
         if all {
             *compared = None;
@@ -151,11 +192,13 @@ impl Partitions {
 
         if deleted.as_ref().is_none_or(|names| !names.is_empty()) {
             let catch_up = self.controller.catch_up();
-            let forgetting =
-                self.coordinators.expire_offsets(deleted, catch_up, move |topic| controller.topic_id(topic));
+            let forgetting = self
+                .coordinators
+                .expire_offsets(deleted, catch_up, move |topic| controller.topic_id(topic));
             match tokio::time::timeout(OFFSET_EXPIRY_TIMEOUT, forgetting).await {
                 Ok(true) => {}
-                // The controller is leaderless or unreachable. The next round retries in one second.
+                // The controller is leaderless or unreachable. The next round retries in one
+                // second.
                 Ok(false) => return,
                 Err(_) => tracing::warn!("timed out expiring consumer offsets; will retry"),
             }
@@ -182,7 +225,8 @@ impl HousekeepingJob {
         if self.checkpoint {
             self.replica.group().checkpoint().await;
         }
-        // Emptying a partition rolls its log, so a busy partition with `retention.bytes=0` is only emptied when it is checkpointed.
+        // Emptying a partition rolls its log, so a busy partition with `retention.bytes=0` is only
+        // emptied when it is checkpointed.
         let may_empty = self.checkpoint && self.replica.config().retention_bytes == Some(0);
         if self.touched || look.full || may_empty {
             apply_retention(partitions, &self.replica, look, may_empty).await
@@ -199,16 +243,21 @@ struct DeletedRecords {
     by: RetentionRules,
 }
 
-/// Logs one line per topic with the number of records that retention deleted. Operators look for this line when new records disappear, for example because their timestamps are in seconds.
+/// Logs one line per topic with the number of records that retention deleted. Operators look for
+/// this line when new records disappear, for example because their timestamps are in seconds.
 fn log_deleted_records(controller: &ControllerHandle, expired: &[DeletedRecords]) {
     let mut topics: BTreeMap<TopicId, (u32, i64, RetentionRules)> = BTreeMap::new();
     for DeletedRecords { topic, records, by } in expired {
         let (partitions, all, rules) = topics.entry(*topic).or_default();
         (*partitions, *all) = (*partitions + 1, *all + records);
-        *rules = RetentionRules { size: rules.size || by.size, time: rules.time || by.time };
+        *rules = RetentionRules {
+            size: rules.size || by.size,
+            time: rules.time || by.time,
+        };
     }
     for (id, (partitions, records, by)) in topics {
-        let name = controller.read(|controller| controller.topic_by_id(id).map(|topic| topic.name.clone()));
+        let name = controller
+            .read(|controller| controller.topic_by_id(id).map(|topic| topic.name.clone()));
         if let Some(topic) = name.filter(|name| !is_internal(name)) {
             tracing::info!(topic, partitions, records, %by, "retention has deleted records");
         }
@@ -221,7 +270,12 @@ struct HousekeepingRound {
     by_time: bool,
 }
 
-async fn apply_retention(partitions: &Partitions, replica: &Arc<Replica>, round: HousekeepingRound, may_empty: bool) -> Option<DeletedRecords> {
+async fn apply_retention(
+    partitions: &Partitions,
+    replica: &Arc<Replica>,
+    round: HousekeepingRound,
+    may_empty: bool,
+) -> Option<DeletedRecords> {
     let mut expired = None;
     let (looked_at, now) = (Arc::clone(replica), partitions.clock.now());
     let look = move || {
@@ -238,15 +292,21 @@ async fn apply_retention(partitions: &Partitions, replica: &Arc<Replica>, round:
 
     if replica.take_purgeable() {
         let ended = Arc::clone(replica);
-        let ended = on_disk(&partitions.disk, Lane::Background, move || ended.roll_below_log_start()).await;
+        let ended = on_disk(&partitions.disk, Lane::Background, move || {
+            ended.roll_below_log_start()
+        })
+        .await;
         if let Ok(Err(error)) = ended {
             tracing::warn!(partition = %replica.id(), %error, "failed to roll the active segment");
         }
         replica.group().checkpoint().await;
         if replica.log_start().max(replica.log().cleaned().cut_limit).0 > 0 {
-            // Sync the journal first. A purge only uses durable checkpoints, and the next purge does not run until the log start offset advances again.
+            // Sync the journal first. A purge only uses durable checkpoints, and the next purge
+            // does not run until the log start offset advances again.
             let (done, synced) = tokio::sync::oneshot::channel();
-            partitions.journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
+            partitions
+                .journal
+                .sync(Box::new(move |outcome| drop(done.send(outcome))));
             drop(tokio::time::timeout(STEP_TIMEOUT, synced).await);
         }
         replica.group().purge().await;
@@ -259,9 +319,14 @@ async fn apply_retention(partitions: &Partitions, replica: &Arc<Replica>, round:
     expired
 }
 
-async fn move_log_start(metrics: &Metrics, replica: &Arc<Replica>, due: NewLogStart) -> Option<DeletedRecords> {
+async fn move_log_start(
+    metrics: &Metrics,
+    replica: &Arc<Replica>,
+    due: NewLogStart,
+) -> Option<DeletedRecords> {
     let before = replica.watermarks().log_start;
-    let Ok(moved) = tokio::time::timeout(STEP_TIMEOUT, replica.move_log_start(due.log_start)).await else {
+    let Ok(moved) = tokio::time::timeout(STEP_TIMEOUT, replica.move_log_start(due.log_start)).await
+    else {
         tracing::warn!(partition = %replica.id(), "timed out advancing the log start offset: the partition has no quorum or no disk space; will retry");
         return None;
     };
@@ -269,7 +334,11 @@ async fn move_log_start(metrics: &Metrics, replica: &Arc<Replica>, due: NewLogSt
         Ok(()) => {
             metrics.log_start_moves.inc();
             tracing::debug!(partition = %replica.id(), log_start = %due.log_start, by = %due.by, "retention advanced the log start offset");
-            Some(DeletedRecords { topic: replica.id().topic, records: due.log_start.0 - before.0, by: due.by })
+            Some(DeletedRecords {
+                topic: replica.id().topic,
+                records: due.log_start.0 - before.0,
+                by: due.by,
+            })
         }
         Err(error) => {
             tracing::warn!(partition = %replica.id(), %error, "retention failed to advance the log start offset; will retry");

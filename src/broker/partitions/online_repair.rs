@@ -1,6 +1,10 @@
 //! Repairs corrupt ranges in this broker's logs with entries fetched from other replicas.
 //!
-//! Corruption found at startup is repaired before the Raft group is opened, so the replica neither votes nor replicates until then. Corruption found later, by a read or by the scrub, is repaired while the group keeps running, and the corrupt range is not served in the meantime. If the first repair attempt fails on a leader, it transfers leadership. If there is no other replica, the corruption remains until the operator runs `ottla repair`.
+//! Corruption found at startup is repaired before the Raft group is opened, so the replica neither
+//! votes nor replicates until then. Corruption found later, by a read or by the scrub, is repaired
+//! while the group keeps running, and the corrupt range is not served in the meantime. If the first
+//! repair attempt fails on a leader, it transfers leadership. If there is no other replica, the
+//! corruption remains until the operator runs `ottla repair`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
@@ -8,24 +12,24 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use ottla_base::ids::{BrokerId, PartitionId};
+use ottla_base::sync::Mutex;
+use ottla_controller::handle::ControllerHandle;
+use ottla_controller::leadership::hand_over;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::Lane;
+use ottla_log::{CorruptRange, CorruptionHandler, Log, OnlineRepairError, RepairableRange};
+use ottla_metrics::Metrics;
+use ottla_raft::Node;
+use ottla_raft::transport::lending::borrow;
+use ottla_raft::transport::link::Link;
+use ottla_replica::ReplicaSet;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::cleaned_repair;
-use crate::broker::retry::{LoggedReason, RetryBackoff};
-use crate::broker::tasks::stopped;
-use crate::controller::handle::ControllerHandle;
-use crate::controller::leadership::hand_over;
-use crate::ids::{BrokerId, PartitionId};
-use crate::log::disk::Lane;
-use crate::log::{CorruptRange, CorruptionHandler, RepairableRange, Log, OnlineRepairError};
-use crate::metrics::Metrics;
-use crate::raft::Node;
-use crate::raft::blocking::on_disk;
-use crate::raft::transport::lending::borrow;
-use crate::raft::transport::link::Link;
-use crate::replica::ReplicaSet;
-use crate::sync::Mutex;
+use crate::retry::{LoggedReason, RetryBackoff};
+use crate::tasks::stopped;
 
 /// The initial backoff before a failed repair is retried.
 pub(super) const REPAIR_BACKOFF_MIN: Duration = Duration::from_millis(500);
@@ -46,7 +50,8 @@ pub(crate) struct ReplicaRepair {
 /// Forwards the corruption reports of one log to `ReplicaRepair`.
 struct CorruptionObserver {
     id: PartitionId,
-    /// A weak reference that avoids a cycle: `ReplicaRepair` owns the node, and the node owns the log.
+    /// A weak reference that avoids a cycle: `ReplicaRepair` owns the node, and the node owns the
+    /// log.
     replica_repair: Weak<ReplicaRepair>,
 }
 
@@ -75,25 +80,40 @@ impl CorruptionHandler for CorruptionObserver {
     }
 
     fn mends(&self) -> bool {
-        self.replica_repair.upgrade().is_some_and(|replica_repair| !replica_repair.peers(self.id).is_empty())
+        self.replica_repair
+            .upgrade()
+            .is_some_and(|replica_repair| !replica_repair.peers(self.id).is_empty())
     }
 }
 
 impl ReplicaRepair {
     pub(crate) fn new(metrics: &Arc<Metrics>, node: &Arc<Node>) -> Arc<Self> {
         let (due, wake, controller) = (Mutex::default(), Notify::new(), OnceLock::new());
-        Arc::new(Self { due, wake, metrics: Arc::clone(metrics), node: Arc::clone(node), controller })
+        Arc::new(Self {
+            due,
+            wake,
+            metrics: Arc::clone(metrics),
+            node: Arc::clone(node),
+            controller,
+        })
     }
 
     /// Sets the controller handle used to look up replica assignments, and returns it.
-    pub(crate) fn set_controller(&self, controller: Arc<ControllerHandle>) -> Arc<ControllerHandle> {
+    pub(crate) fn set_controller(
+        &self,
+        controller: Arc<ControllerHandle>,
+    ) -> Arc<ControllerHandle> {
         drop(self.controller.set(Arc::downgrade(&controller)));
         controller
     }
 
-    /// Registers a log, so that corruption found in it is repaired and other brokers can fetch entries from it for their own repairs.
+    /// Registers a log, so that corruption found in it is repaired and other brokers can fetch
+    /// entries from it for their own repairs.
     pub(crate) fn watch(self: &Arc<Self>, log: &Arc<Log>) {
-        log.set_damage_handler(Box::new(CorruptionObserver { id: log.id(), replica_repair: Arc::downgrade(self) }));
+        log.set_damage_handler(Box::new(CorruptionObserver {
+            id: log.id(),
+            replica_repair: Arc::downgrade(self),
+        }));
         self.node.groups().lend(log);
 
         let cleaned = log.cleaned_damage();
@@ -101,21 +121,33 @@ impl ReplicaRepair {
             .iter()
             .for_each(|damage| tracing::error!(partition = %log.id(), %damage, "a range of the log is corrupt"));
         let known = log.damage().len() + cleaned.len();
-        self.metrics.corrupt_ranges.inc_by(u64::try_from(known).expect("a count fits in u64"));
+        self.metrics
+            .corrupt_ranges
+            .inc_by(u64::try_from(known).expect("a count fits in u64"));
         if known > 0 && !log.repairs_corruption() {
             tracing::error!(partition = %log.id(), "corrupt ranges are not served, and no other replica has them; run `ottla repair`");
         }
     }
 
-    /// Returns the other brokers that host a replica of the partition, with reachable brokers first.
+    /// Returns the other brokers that host a replica of the partition, with reachable brokers
+    /// first.
     pub(super) fn peers(&self, id: PartitionId) -> Vec<BrokerId> {
-        let Some(controller) = self.controller.get().and_then(Weak::upgrade) else { return Vec::new() };
+        let Some(controller) = self.controller.get().and_then(Weak::upgrade) else {
+            return Vec::new();
+        };
         let me = self.node.me();
         let mut peers: Vec<BrokerId> = controller.read(|controller| match id {
             PartitionId::CONTROLLER => controller.brokers().map(|(broker, _)| broker).collect(),
             _ => {
-                let removing = controller.pending_reassignment(id).map(|moving| moving.removing.as_slice()).unwrap_or_default();
-                let all = controller.replicas(id).unwrap_or_default().iter().chain(removing);
+                let removing = controller
+                    .pending_reassignment(id)
+                    .map(|moving| moving.removing.as_slice())
+                    .unwrap_or_default();
+                let all = controller
+                    .replicas(id)
+                    .unwrap_or_default()
+                    .iter()
+                    .chain(removing);
                 all.map(|replica| replica.broker).collect()
             }
         });
@@ -126,11 +158,17 @@ impl ReplicaRepair {
 
     /// Returns the reachable brokers among [`Self::peers`].
     pub(super) fn reachable_peers(&self, id: PartitionId) -> BTreeSet<BrokerId> {
-        self.peers(id).into_iter().filter(|peer| self.node.is_alive(*peer)).collect()
+        self.peers(id)
+            .into_iter()
+            .filter(|peer| self.node.is_alive(*peer))
+            .collect()
     }
 
     fn links(&self, id: PartitionId) -> Vec<Arc<Link>> {
-        self.peers(id).into_iter().filter_map(|peer| self.node.peers().link(peer)).collect()
+        self.peers(id)
+            .into_iter()
+            .filter_map(|peer| self.node.peers().link(peer))
+            .collect()
     }
 
     /// Schedules a repair of the partition's log.
@@ -139,24 +177,30 @@ impl ReplicaRepair {
         self.wake.notify_one();
     }
 
-    /// Repairs as many corrupt ranges of a log as possible. The error lists the remaining ranges, with the reasons.
+    /// Repairs as many corrupt ranges of a log as possible. The error lists the remaining ranges,
+    /// with the reasons.
     pub(crate) async fn repair_log(&self, log: &Arc<Log>) -> Result<(), String> {
         let links = self.links(log.id());
         self.repair_log_from(log, &links).await
     }
 
-    /// Repairs a log like [`Self::mend`], but fetches the entries from the peers in `links`.
-    pub(crate) async fn repair_log_from(&self, log: &Arc<Log>, links: &[Arc<Link>]) -> Result<(), String> {
+    /// Repairs a log like [`Self::repair_log`], but fetches the entries from the peers in `links`.
+    pub(crate) async fn repair_log_from(
+        &self,
+        log: &Arc<Log>,
+        links: &[Arc<Link>],
+    ) -> Result<(), String> {
         loop {
             let (disk, looked_at) = (log.disk(), Arc::clone(log));
-            let found =
-                on_disk(&disk, Lane::Read, move || looked_at.gaps()).await.map_err(|error| error.to_string())?;
+            let found = on_disk(&disk, Lane::Read, move || looked_at.gaps())
+                .await
+                .map_err(|error| error.to_string())?;
             let found = found.map_err(|error| error.to_string())?;
 
             let mut left: Vec<String> = Vec::new();
-            left.extend(
-                found.unproven.iter().map(|damage| format!("{damage}: cannot determine which entries the range contained")),
-            );
+            left.extend(found.unproven.iter().map(|damage| {
+                format!("{damage}: cannot determine which entries the range contained")
+            }));
             let mut has_mended = false;
             for gap in found.gaps {
                 let damage = gap.damage();
@@ -180,8 +224,13 @@ impl ReplicaRepair {
     }
 }
 
-/// Fills a gap in the log with entries fetched from each peer in turn. Returns the peer that supplied the last entries.
-async fn fill_gap(log: &Arc<Log>, mut gap: RepairableRange, links: &[Arc<Link>]) -> Result<String, String> {
+/// Fills a gap in the log with entries fetched from each peer in turn. Returns the peer that
+/// supplied the last entries.
+async fn fill_gap(
+    log: &Arc<Log>,
+    mut gap: RepairableRange,
+    links: &[Arc<Link>],
+) -> Result<String, String> {
     let mut refusals = Vec::new();
     for link in links {
         loop {
@@ -198,7 +247,9 @@ async fn fill_gap(log: &Arc<Log>, mut gap: RepairableRange, links: &[Arc<Link>])
                 (gap, mended)
             };
             let mended;
-            (gap, mended) = on_disk(&disk, Lane::Read, work).await.map_err(|error| error.to_string())?;
+            (gap, mended) = on_disk(&disk, Lane::Read, work)
+                .await
+                .map_err(|error| error.to_string())?;
             match mended {
                 Ok(true) | Err(OnlineRepairError::Gone) => return Ok(format!("{link:?}")),
                 Ok(false) => {}
@@ -209,7 +260,11 @@ async fn fill_gap(log: &Arc<Log>, mut gap: RepairableRange, links: &[Arc<Link>])
             }
         }
     }
-    Err(if refusals.is_empty() { "no other replica can be reached".to_owned() } else { refusals.join("; ") })
+    Err(if refusals.is_empty() {
+        "no other replica can be reached".to_owned()
+    } else {
+        refusals.join("; ")
+    })
 }
 
 /// The backoff state for repairing one log.
@@ -223,10 +278,16 @@ pub(super) struct RepairBackoff {
 
 impl RepairBackoff {
     pub(super) fn new() -> Self {
-        Self { pause: None, logged: LoggedReason::default(), heard: BTreeSet::new() }
+        Self {
+            pause: None,
+            logged: LoggedReason::default(),
+            heard: BTreeSet::new(),
+        }
     }
 
-    /// Returns whether to retry the repair now, either because the backoff has expired or because a peer that may have the missing entries is back online. Call this once every [`AGAIN_AFTER`].
+    /// Returns whether to retry the repair now, either because the backoff has expired or because a
+    /// peer that may have the missing entries is back online. Call this once every
+    /// [`REPAIR_BACKOFF_MIN`].
     pub(super) fn is_due(&mut self, heard: BTreeSet<BrokerId>) -> bool {
         let is_new = !heard.is_subset(&self.heard);
         if is_new {
@@ -236,12 +297,17 @@ impl RepairBackoff {
         is_new || self.pause.is_none_or(|pause| pause.until <= Instant::now())
     }
 
-    /// Records a failed repair and increases the backoff. The reason is logged only when it changes.
+    /// Records a failed repair and increases the backoff. The reason is logged only when it
+    /// changes.
     pub(super) fn failed(&mut self, id: PartitionId, why: &str) {
         if self.logged.should_log(why) {
             tracing::error!(partition = %id, why, "failed to repair a corrupt log; will retry");
         }
-        self.pause = Some(RetryBackoff::after(self.pause, REPAIR_BACKOFF_MIN..=REPAIR_BACKOFF_MAX, Instant::now()));
+        self.pause = Some(RetryBackoff::after(
+            self.pause,
+            REPAIR_BACKOFF_MIN..=REPAIR_BACKOFF_MAX,
+            Instant::now(),
+        ));
     }
 }
 
@@ -253,8 +319,10 @@ pub(crate) async fn run(
     mut stop: watch::Receiver<bool>,
 ) {
     let mut again: BTreeMap<PartitionId, RepairBackoff> = BTreeMap::new();
-    // Repair several logs concurrently, so that a slow copy of cleaned segments does not delay other partitions.
-    let (mut due, mut under_way, mut mending) = (VecDeque::new(), BTreeSet::new(), FuturesUnordered::new());
+    // Repair several logs concurrently, so that a slow copy of cleaned segments does not delay
+    // other partitions.
+    let (mut due, mut under_way, mut mending) =
+        (VecDeque::new(), BTreeSet::new(), FuturesUnordered::new());
     loop {
         let mut found = std::mem::take(&mut *repair.due.lock());
         for (id, again) in again.iter_mut().filter(|(id, _)| !under_way.contains(*id)) {
@@ -268,14 +336,29 @@ pub(crate) async fn run(
         due.extend(found);
 
         while under_way.len() < MAX_CONCURRENT_REPAIRS
-            && let Some(id) = due.iter().position(|id| !under_way.contains(id)).and_then(|at| due.remove(at))
+            && let Some(id) = due
+                .iter()
+                .position(|id| !under_way.contains(id))
+                .and_then(|at| due.remove(at))
         {
-            let (repair, controller, replicas, is_first) = (&repair, &controller, &replicas, !again.contains_key(&id));
+            let (repair, controller, replicas, is_first) =
+                (&repair, &controller, &replicas, !again.contains_key(&id));
             under_way.insert(id);
-            mending.push(async move { (id, repair.repair_group(controller, replicas, id, is_first).await) });
+            mending.push(async move {
+                (
+                    id,
+                    repair
+                        .repair_group(controller, replicas, id, is_first)
+                        .await,
+                )
+            });
         }
 
-        let rests = if again.is_empty() { REPAIR_BACKOFF_MAX } else { REPAIR_BACKOFF_MIN };
+        let rests = if again.is_empty() {
+            REPAIR_BACKOFF_MAX
+        } else {
+            REPAIR_BACKOFF_MIN
+        };
         tokio::select! {
             biased;
             () = stopped(&mut stop) => break,
@@ -296,7 +379,8 @@ pub(crate) async fn run(
 }
 
 impl ReplicaRepair {
-    /// Repairs the log of one Raft group. If the first attempt fails and this replica is the leader, transfers leadership to another replica.
+    /// Repairs the log of one Raft group. If the first attempt fails and this replica is the
+    /// leader, transfers leadership to another replica.
     async fn repair_group(
         &self,
         controller: &ControllerHandle,
@@ -316,7 +400,9 @@ impl ReplicaRepair {
             if mended.is_err() {
                 cleaned_repair::copy_past_corruption(&self.node, replica).await;
             }
-            mended = cleaned_repair::repair_cleaned_segments(&self.node, replica, &self.metrics).await.and(mended);
+            mended = cleaned_repair::repair_cleaned_segments(&self.node, replica, &self.metrics)
+                .await
+                .and(mended);
         }
 
         if log.is_closed() {

@@ -6,44 +6,48 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, ReplicaId};
+use ottla_base::sync::Mutex;
+use ottla_config::Config;
+use ottla_controller::handle::{ControllerHandle, ControllerObserver};
+use ottla_flush::Flusher;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::{Disk, Lane, Open};
+use ottla_log::journal::Journal;
+use ottla_log::{Log, LogConfig, LogError, LogRecoveryReport, PreviousShutdown};
+use ottla_raft::applier::SnapshotSource;
+use ottla_raft::transport::link::Link;
+use ottla_raft::{Group, GroupConfig, Node};
+use ottla_replica::set::HostedPartition;
+use ottla_replica::{Publisher, Replica, close_log, log_config};
+use ottla_state::StateMachine;
+use ottla_state::access::AccessChange;
+use ottla_state::groups::{Limits as GroupLimits, Setup as GroupSetup};
+use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
+use ottla_state::metadata::{
+    ClusterMetadata, ClusterVersion, CoordinatorKind, DirectoryId, Record,
+};
+use ottla_state::partition::PartitionState;
+use ottla_state::topic_config::Durability;
 use rand::Rng;
 
+use super::assignment::AssignedPartition;
 use super::online_repair::ReplicaRepair;
 use super::state::Partitions;
-use super::wanted::AssignedPartition;
-use crate::broker::env::Env;
-use crate::broker::error::BrokerError;
-use crate::broker::identity::DataDir;
-use crate::broker::retry::LoggedReason;
-use crate::config::Config;
-use crate::controller::handle::{ControllerHandle, ControllerObserver};
-use crate::flaws::Flaw;
-use crate::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, ReplicaId};
-use crate::log::disk::{Disk, Lane, Open};
-use crate::log::journal::Journal;
-use crate::log::{Log, LogConfig, LogError, PreviousShutdown, LogRecoveryReport};
-use crate::machine::StateMachine;
-use crate::machine::access::AccessChange;
-use crate::machine::controller::brokers::BOOTSTRAP_INCARNATION;
-use crate::machine::controller::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::machine::controller::{ClusterMetadata, DirectoryId, ClusterVersion, Record};
-use crate::machine::groups::{Limits as GroupLimits, Setup as GroupSetup};
-use crate::machine::partition::PartitionState;
-use crate::machine::topic_config::Durability;
-use crate::raft::applier::SnapshotSource;
-use crate::raft::blocking::on_disk;
-use crate::raft::transport::link::Link;
-use crate::raft::{Flusher, Group, GroupConfig, Node};
-use crate::replica::set::HostedPartition;
-use crate::replica::{Publisher, Replica, close_log, log_config};
-use crate::sync::Mutex;
+use crate::env::Env;
+use crate::error::BrokerError;
+use crate::identity::DataDir;
+use crate::retry::LoggedReason;
 
 /// The segment size of the controller log. It is small so that snapshots free disk space quickly.
 pub(crate) const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// How many times the preferred leader of a new partition campaigns. Retries are needed because the other replicas may not be open yet.
+/// How many times the preferred leader of a new partition campaigns. Retries are needed because the
+/// other replicas may not be open yet.
 const FIRST_ELECTION_ATTEMPTS: u32 = 20;
-/// If more than this many partitions are opened together, their first elections are left to the failure detector, which rate-limits them.
+/// If more than this many partitions are opened together, their first elections are left to the
+/// failure detector, which rate-limits them.
 const MAX_IMMEDIATE_ELECTIONS: usize = 64;
 /// The delay before retrying a failed request to replace a replica that has lost records.
 const REPLACE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -65,11 +69,15 @@ enum OpenLogError {
     Machine(String),
 }
 
-/// Returns whether the error came from opening the file to sync, in which case no sync was attempted.
+/// Returns whether the error came from opening the file to sync, in which case no sync was
+/// attempted.
 fn failed_before_sync(error: &io::Error) -> bool {
-    let of_no_handle = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE].map(|errno| Some(errno.raw_os_error()));
-    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
-        || of_no_handle.contains(&error.raw_os_error())
+    let of_no_handle = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE]
+        .map(|errno| Some(errno.raw_os_error()));
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
+    ) || of_no_handle.contains(&error.raw_os_error())
 }
 
 /// Recovers a log and restores the state machine from the latest checkpoint. Blocks on disk I/O.
@@ -84,16 +92,23 @@ fn open_log<M: StateMachine>(
     let (log, recovered) = Log::open(disk, journal, id, config, PreviousShutdown { clean })?;
     log_recovery(id, &recovered);
     let machine = match &recovered.checkpoint {
-        Some(checkpoint) => M::restore(&checkpoint.machine).map_err(|error| OpenLogError::Machine(error.to_string()))?,
+        Some(checkpoint) => M::restore(&checkpoint.machine)
+            .map_err(|error| OpenLogError::Machine(error.to_string()))?,
         None => fresh(),
     };
-    Ok(OpenedLog { log: Arc::new(log), machine: Arc::new(Mutex::new(machine)), recovered })
+    Ok(OpenedLog {
+        log: Arc::new(log),
+        machine: Arc::new(Mutex::new(machine)),
+        recovered,
+    })
 }
 
 /// Truncates the log at the last flushed mark. This is a planted bug, used only by the simulation.
 fn truncate_at_flushed_mark(disk: &dyn Disk, journal: &Journal, id: PartitionId) {
-    let Some(place) = journal.group(id).mark.map(|mark| mark.place) else { return };
-    let path = format!("{}/{}.log", crate::log::directory(id), place.segment);
+    let Some(place) = journal.group(id).mark.map(|mark| mark.place) else {
+        return;
+    };
+    let path = format!("{}/{}.log", ottla_log::directory(id), place.segment);
     if let Ok(file) = disk.open(&path, Open::Existing) {
         drop(file.set_len(place.position).and_then(|()| file.sync()));
     }
@@ -123,18 +138,42 @@ pub(crate) struct ControllerParts<'a> {
     pub(crate) seed: u64,
 }
 
-/// Opens the controller log and starts its Raft group. If this broker is the only voter, it is the leader and has bootstrapped the cluster by the time this returns.
-pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerHandle, BrokerError> {
-    let ControllerParts { replica_repair, env, config, home, journal, flusher, node, clean, seed } = parts;
+/// Opens the controller log and starts its Raft group. If this broker is the only voter, it is the
+/// leader and has bootstrapped the cluster by the time this returns.
+pub(crate) async fn controller(
+    parts: ControllerParts<'_>,
+) -> Result<ControllerHandle, BrokerError> {
+    let ControllerParts {
+        replica_repair,
+        env,
+        config,
+        home,
+        journal,
+        flusher,
+        node,
+        clean,
+        seed,
+    } = parts;
     let (disk, for_log) = (Arc::clone(&env.disk), Arc::clone(journal));
-    let log_config = LogConfig { segment_bytes: CONTROLLER_SEGMENT_BYTES, ..LogConfig::default() };
+    let log_config = LogConfig {
+        segment_bytes: CONTROLLER_SEGMENT_BYTES,
+        ..LogConfig::default()
+    };
     let opened = on_disk(&env.disk, Lane::Read, move || {
-        open_log(disk, for_log, PartitionId::CONTROLLER, log_config, clean, ClusterMetadata::default)
+        open_log(
+            disk,
+            for_log,
+            PartitionId::CONTROLLER,
+            log_config,
+            clean,
+            ClusterMetadata::default,
+        )
     })
     .await?
     .map_err(|error| BrokerError::Controller(error.to_string()))?;
     if opened.recovered.forgotten {
-        let reason = "its log ends before its durable checkpoint, so entries were lost; run `ottla repair`";
+        let reason =
+            "its log ends before its durable checkpoint, so entries were lost; run `ottla repair`";
         return Err(BrokerError::Controller(reason.to_owned()));
     }
 
@@ -148,8 +187,15 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
         wake.restored(checkpoint.id.index);
     }
     let broker = config.broker.id;
-    let me = ReplicaId { broker, incarnation: Incarnation(home.identity.controller_incarnation) };
-    let founders = if me.incarnation == BOOTSTRAP_INCARNATION { BTreeSet::from([me]) } else { BTreeSet::new() };
+    let me = ReplicaId {
+        broker,
+        incarnation: Incarnation(home.identity.controller_incarnation),
+    };
+    let founders = if me.incarnation == BOOTSTRAP_INCARNATION {
+        BTreeSet::from([me])
+    } else {
+        BTreeSet::new()
+    };
     let group = Group::open(GroupConfig {
         me,
         initial_voters: founders,
@@ -169,15 +215,21 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
 
     let has_others = group.voters() != [BTreeSet::from([me])];
     if has_others && config.cluster.seeds.is_empty() {
-        let reason = "the data directory belongs to a multi-broker cluster: set cluster.seeds to the other brokers' addresses";
+        let reason = "the data directory belongs to a multi-broker cluster: set cluster.seeds to \
+                      the other brokers' addresses";
         return Err(BrokerError::Controller(reason.to_owned()));
     }
 
-    node.open(PartitionId::CONTROLLER, group.member(), group.voters(), group.order());
+    node.open(
+        PartitionId::CONTROLLER,
+        group.member(),
+        group.voters(),
+        group.order(),
+    );
     if let Some(term) = wake.term() {
         node.began_term(PartitionId::CONTROLLER, term);
     }
-    let values = crate::broker::topic_defaults::file_values(config);
+    let values = crate::topic_defaults::file_values(config);
     let handle = ControllerHandle::new(group, opened.machine, wake, broker, values);
     if has_others {
         return Ok(handle);
@@ -186,25 +238,40 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
     Ok(handle)
 }
 
-/// Bootstraps the cluster metadata, unless it already exists. If `is_closed` is set, ACLs are enforced from the first entry.
-async fn bootstrap_cluster(handle: &ControllerHandle, home: &DataDir, is_closed: bool) -> Result<(), BrokerError> {
+/// Bootstraps the cluster metadata, unless it already exists. If `is_closed` is set, ACLs are
+/// enforced from the first entry.
+async fn bootstrap_cluster(
+    handle: &ControllerHandle,
+    home: &DataDir,
+    is_closed: bool,
+) -> Result<(), BrokerError> {
     let broker = BrokerId(home.identity.broker_id);
     let found = |controller: &ClusterMetadata| {
         let identity = &home.identity;
         let directory = DirectoryId(identity.directory());
-        let mut records = controller.decide_bootstrap(&identity.cluster_id, broker, directory).unwrap_or_default();
-        // On the bootstrapping broker, the directory's format version equals the initial cluster version.
+        let mut records = controller
+            .decide_bootstrap(&identity.cluster_id, broker, directory)
+            .unwrap_or_default();
+        // On the bootstrapping broker, the directory's format version equals the initial cluster
+        // version.
         let level = ClusterVersion(identity.format_version);
         if !records.is_empty() && level > ClusterVersion::FIRST {
             records.push(Record::LevelRaised { level });
-            records.extend((is_closed && level >= ClusterVersion::SECURITY).then_some(Record::Access(AccessChange::Enforced(true))));
+            records.extend(
+                (is_closed && level >= ClusterVersion::SECURITY)
+                    .then_some(Record::Access(AccessChange::Enforced(true))),
+            );
         }
         Ok::<_, Infallible>((records, ()))
     };
-    handle.change(found).await.map_err(|error| BrokerError::Controller(format!("bootstrap the cluster: {error}")))
+    handle
+        .change(found)
+        .await
+        .map_err(|error| BrokerError::Controller(format!("bootstrap the cluster: {error}")))
 }
 
-/// Repairs the controller log before its Raft group starts, fetching entries from the seeds and from the brokers listed in the last checkpoint. Retries until the log is intact.
+/// Repairs the controller log before its Raft group starts, fetching entries from the seeds and
+/// from the brokers listed in the last checkpoint. Retries until the log is intact.
 async fn repair_controller_log(
     replica_repair: &ReplicaRepair,
     env: &Env,
@@ -216,14 +283,26 @@ async fn repair_controller_log(
     let known: Vec<_> = {
         let controller = opened.machine.lock();
         let others = controller.brokers().filter(|(id, _)| *id != me);
-        others.filter_map(|(_, broker)| Some(broker.endpoints.as_ref()?.cluster.clone())).collect()
+        others
+            .filter_map(|(_, broker)| Some(broker.endpoints.as_ref()?.cluster.clone()))
+            .collect()
     };
-    let mine = config.cluster.advertised(config.cluster.listen.port).to_string();
-    let mut addresses: Vec<String> = config.cluster.seeds.iter().map(ToString::to_string).chain(known).collect();
+    let mine = config
+        .cluster
+        .advertised(config.cluster.listen.port)
+        .to_string();
+    let mut addresses: Vec<String> = config
+        .cluster
+        .seeds
+        .iter()
+        .map(ToString::to_string)
+        .chain(known)
+        .collect();
     addresses.sort_unstable();
     addresses.dedup();
     addresses.retain(|address| *address != mine);
-    let link = |address: &String| Link::to_stranger(address, &home.identity.cluster_id, &env.network).ok();
+    let link =
+        |address: &String| Link::to_stranger(address, &home.identity.cluster_id, &env.network).ok();
     let links: Vec<_> = addresses.iter().filter_map(link).collect();
 
     let mut logged = LoggedReason::default();
@@ -233,8 +312,9 @@ async fn repair_controller_log(
             Err(why) if logged.should_log(&why) => {
                 tracing::error!(
                     why,
-                    "the controller log is corrupt, and no other broker has supplied the missing entries; will retry. \
-                     If no broker has them any more, start this broker with an empty data directory to rebuild it"
+                    "the controller log is corrupt, and no other broker has supplied the missing \
+                     entries; will retry. If no broker has them any more, start this broker with \
+                     an empty data directory to rebuild it"
                 );
             }
             Err(_) => {}
@@ -255,7 +335,10 @@ pub(crate) fn group_setup(config: &Config, controller: &Arc<ControllerHandle>) -
         members_max: usize::try_from(groups.members).expect("a u32 fits in usize"),
         offsets_kept_ms: i64::from(groups.offsets_retention_minutes) * 60_000,
     };
-    GroupSetup { limits, topics: Arc::clone(controller) as _ }
+    GroupSetup {
+        limits,
+        topics: Arc::clone(controller) as _,
+    }
 }
 
 enum OpenPartitionError {
@@ -263,15 +346,18 @@ enum OpenPartitionError {
     Offline(String),
     /// The log is missing records that the replica acknowledged, so the replica must not vote.
     LostRecords,
-    /// The log is corrupt, and no other replica has supplied the missing entries yet. Holds the log and the reason.
+    /// The log is corrupt, and no other replica has supplied the missing entries yet. Holds the log
+    /// and the reason.
     Damaged(Arc<Log>, String),
 }
 
 impl Partitions {
-    /// Opens a partition and adds it to the replica set as online or offline. If the replica has lost acknowledged records that other replicas have, asks the controller to replace it instead.
+    /// Opens a partition and adds it to the replica set as online or offline. If the replica has
+    /// lost acknowledged records that other replicas have, asks the controller to replace it
+    /// instead.
     ///
     /// `count` is the number of partitions being opened together.
-    pub(crate) async fn open_partition(&self, id: PartitionId, wanted: AssignedPartition, count: usize) {
+    pub async fn open_partition(&self, id: PartitionId, wanted: AssignedPartition, count: usize) {
         let replica = match self.try_open(id, &wanted).await {
             Ok(replica) => replica,
             Err(OpenPartitionError::LostRecords) if wanted.is_shared => {
@@ -284,14 +370,20 @@ impl Partitions {
         if self.replicas.held(id).is_some() {
             tracing::info!(topic = wanted.name, partition = %id, "an offline partition is back online");
         }
-        self.replicas.insert(id, HostedPartition::Online(Arc::clone(&replica)));
-        // Repeat the leadership callback, because the replica may have been elected before it was added to the set.
+        self.replicas
+            .insert(id, HostedPartition::Online(Arc::clone(&replica)));
+        // Repeat the leadership callback, because the replica may have been elected before it was
+        // added to the set.
         self.node.renotify_hook(id);
         if !replica.log().cleaned_damage().is_empty() && replica.log().repairs_corruption() {
             self.replica_repair.schedule_repair(id);
         }
 
-        let is_new = replica.log().state().last.is_none_or(|last| last.index == RaftIndex(0));
+        let is_new = replica
+            .log()
+            .state()
+            .last
+            .is_none_or(|last| last.index == RaftIndex(0));
         if is_new && count > MAX_IMMEDIATE_ELECTIONS {
             self.node.set_new(id, count);
         } else if is_new && wanted.founders.first() == Some(&wanted.me) {
@@ -299,15 +391,23 @@ impl Partitions {
         }
     }
 
-    /// Marks a partition as offline after it failed to open. Opening is retried if the log can be repaired, or if the replica was open earlier and terminated. In all other cases, the operator must intervene.
+    /// Marks a partition as offline after it failed to open. Opening is retried if the log can be
+    /// repaired, or if the replica was open earlier and terminated. In all other cases, the
+    /// operator must intervene.
     fn mark_offline(&self, id: PartitionId, wanted: &AssignedPartition, why: OpenPartitionError) {
         if let OpenPartitionError::Damaged(log, why) = why {
-            let reason = format!("its log is corrupt and is waiting for a repair from another replica: {why}");
+            let reason = format!(
+                "its log is corrupt and is waiting for a repair from another replica: {why}"
+            );
             tracing::error!(topic = wanted.name, partition = %id, reason, "a partition is offline");
-            self.replicas.insert(id, HostedPartition::Offline(reason.into()));
+            self.replicas
+                .insert(id, HostedPartition::Offline(reason.into()));
             let (has_met, is_state) = (
                 !wanted.damage.is_empty(),
-                log.cleaned().end.0 > 0 || self.controller.read(|controller| controller.has_coordinators(&wanted.name)),
+                log.cleaned().end.0 > 0
+                    || self
+                        .controller
+                        .read(|controller| controller.has_coordinators(&wanted.name)),
             );
             return self.reopen_after_repair(log, wanted.me, (has_met, is_state));
         }
@@ -315,7 +415,8 @@ impl Partitions {
         let (reason, is_tried_again) = match why {
             OpenPartitionError::Offline(reason) => (reason, self.ended.has(id)),
             _ => {
-                let lost = "its log ends before its durable checkpoint: acknowledged records were lost";
+                let lost =
+                    "its log ends before its durable checkpoint: acknowledged records were lost";
                 (format!("{lost}; run `ottla repair`"), false)
             }
         };
@@ -324,7 +425,8 @@ impl Partitions {
             topic = wanted.name, partition = %id, reason, repair,
             "a partition is offline; if its files are corrupt, stop the broker and repair them"
         );
-        self.replicas.insert(id, HostedPartition::Offline(reason.into()));
+        self.replicas
+            .insert(id, HostedPartition::Offline(reason.into()));
         if is_tried_again {
             self.schedule_reopen(id, Vec::new());
         }
@@ -333,15 +435,20 @@ impl Partitions {
     /// Returns the `ottla repair` command line that discards the unreadable ranges of a partition.
     fn repair_command(&self, id: PartitionId, topic: &str) -> String {
         let (data_dir, partition) = (self.data_dir.display(), id.partition.0);
-        format!("ottla repair --data-dir {data_dir} --topic {topic} --partition {partition} --apply")
+        format!(
+            "ottla repair --data-dir {data_dir} --topic {topic} --partition {partition} --apply"
+        )
     }
 
-    /// Starts an election immediately, without waiting for the failure detector. Called on the preferred leader of a new partition.
+    /// Starts an election immediately, without waiting for the failure detector. Called on the
+    /// preferred leader of a new partition.
     fn start_first_election(&self, id: PartitionId, replica: &Arc<Replica>) {
         let (node, replica) = (Arc::clone(&self.node), Arc::downgrade(replica));
         self.tasks.spawn(async move {
             for _ in 0..FIRST_ELECTION_ATTEMPTS {
-                let Some(replica) = replica.upgrade().filter(|_| node.leader(id).is_none()) else { return };
+                let Some(replica) = replica.upgrade().filter(|_| node.leader(id).is_none()) else {
+                    return;
+                };
                 replica.group().elect().await;
                 drop(replica);
                 tokio::time::sleep(FIRST_ELECTION_RETRY_DELAY).await;
@@ -349,11 +456,13 @@ impl Partitions {
         });
     }
 
-    /// Asks the controller to replace a replica that has lost acknowledged records, then deletes the replica's files.
+    /// Asks the controller to replace a replica that has lost acknowledged records, then deletes
+    /// the replica's files.
     async fn discard_replica(&self, id: PartitionId, wanted: &AssignedPartition) {
         let forgotten = [(id, wanted.me)];
-        let replace =
-            |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_replace_replicas(&forgotten), ()));
+        let replace = |controller: &ClusterMetadata| {
+            Ok::<_, Infallible>((controller.decide_replace_replicas(&forgotten), ()))
+        };
         if let Err(error) = self.controller.change(replace).await {
             tracing::error!(
                 topic = wanted.name, partition = %id, %error,
@@ -371,7 +480,8 @@ impl Partitions {
             topic = wanted.name, partition = %id, replica = %wanted.me,
             "a replica has lost acknowledged records; rebuilding it from the other replicas"
         );
-        // Delete the files only after the replacement is committed. With an empty log, the old incarnation would vote as if it had never acknowledged anything.
+        // Delete the files only after the replacement is committed. With an empty log, the old
+        // incarnation would vote as if it had never acknowledged anything.
         self.remove_replica_files(id).await;
     }
 
@@ -380,7 +490,7 @@ impl Partitions {
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let removed = on_disk(&self.disk, Lane::Background, move || {
             journal.remove_group(id, Box::new(drop));
-            match disk.remove_dir_all(&crate::log::directory(id)) {
+            match disk.remove_dir_all(&ottla_log::directory(id)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 _ => Ok(()),
             }
@@ -394,20 +504,36 @@ impl Partitions {
         false
     }
 
-    /// Starts the group coordinator or transaction coordinator for a partition of an internal topic.
+    /// Starts the group coordinator or transaction coordinator for a partition of an internal
+    /// topic.
     pub(crate) fn start_coordinator(&self, replica: &Arc<Replica>) {
-        match self.controller.topic_name(replica.id().topic).as_deref() {
-            Some(OFFSETS_TOPIC) => {
+        match self
+            .controller
+            .topic_name(replica.id().topic)
+            .as_deref()
+            .and_then(CoordinatorKind::of_topic)
+        {
+            Some(CoordinatorKind::Group) => {
                 let (clock, disk) = (Arc::clone(&self.clock), Arc::clone(&self.disk));
-                self.tasks.spawn(self.coordinators.start(replica, clock, disk, self.group_setup.clone(), None));
+                self.tasks.spawn(self.coordinators.start(
+                    replica,
+                    clock,
+                    disk,
+                    self.group_setup.clone(),
+                    None,
+                ));
             }
-            Some(TRANSACTIONS_TOPIC) => self.tasks.spawn(self.transactions.start(replica)),
+            Some(CoordinatorKind::Transaction) => {
+                self.tasks.spawn(self.transactions.start(replica))
+            }
             // The topic was deleted.
-            _ => {}
+            None => {}
         }
     }
 
-    /// Converts an error from opening a log into the reason why the partition stays offline. A failed sync terminates the whole broker, because other partitions share the same parent directories, whose entries may no longer be durable.
+    /// Converts an error from opening a log into the reason why the partition stays offline. A
+    /// failed sync terminates the whole broker, because other partitions share the same parent
+    /// directories, whose entries may no longer be durable.
     fn handle_open_error(&self, id: PartitionId, error: &OpenLogError) -> OpenPartitionError {
         if let OpenLogError::Log(LogError::Sync(cause)) = error
             && !failed_before_sync(cause)
@@ -417,7 +543,8 @@ impl Partitions {
         OpenPartitionError::Offline(error.to_string())
     }
 
-    /// Closes any previously opened log of the partition, so that its files can be reopened or deleted.
+    /// Closes any previously opened log of the partition, so that its files can be reopened or
+    /// deleted.
     pub(crate) async fn release_log(&self, id: PartitionId) {
         if let Some(log) = self.node.groups().log(id) {
             close_log(&log).await;
@@ -429,7 +556,11 @@ impl Partitions {
         }
     }
 
-    async fn try_open(&self, id: PartitionId, wanted: &AssignedPartition) -> Result<Arc<Replica>, OpenPartitionError> {
+    async fn try_open(
+        &self,
+        id: PartitionId,
+        wanted: &AssignedPartition,
+    ) -> Result<Arc<Replica>, OpenPartitionError> {
         self.release_log(id).await;
         if self.flusher.is_dead() {
             // Do not reopen the log: the WAL may still contain records from when it was last open.
@@ -439,8 +570,14 @@ impl Partitions {
         let clean = self.left_clean.lock().remove(&id);
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let config = log_config(&wanted.config);
-        let coordinates = self.controller.read(|controller| controller.has_coordinators(&wanted.name));
-        let fresh = if coordinates { PartitionState::coordinator } else { PartitionState::default };
+        let coordinates = self
+            .controller
+            .read(|controller| controller.has_coordinators(&wanted.name));
+        let fresh = if coordinates {
+            PartitionState::coordinator
+        } else {
+            PartitionState::default
+        };
         let reuses = !clean && self.node.flaws().has(Flaw::OffsetsReused);
         let damage = wanted.damage.clone();
         let work = move || {
@@ -464,7 +601,10 @@ impl Partitions {
 
         self.replica_repair.watch(&opened.log);
         if opened.log.repairs_corruption() && !opened.log.damage().is_empty() {
-            // The corrupt entries may contain membership changes or commands, so the replica must not join its Raft group until they are repaired. Ranges that were already known to be unrepairable are not fetched again here, because that would delay opening other partitions.
+            // The corrupt entries may contain membership changes or commands, so the replica must
+            // not join its Raft group until they are repaired. Ranges that were already known to be
+            // unrepairable are not fetched again here, because that would delay opening other
+            // partitions.
             let mended = match wanted.damage.is_empty() {
                 true => self.replica_repair.repair_log(&opened.log).await,
                 false => Err("no replica has supplied the missing entries".to_owned()),
@@ -472,9 +612,15 @@ impl Partitions {
             mended.map_err(|why| OpenPartitionError::Damaged(Arc::clone(&opened.log), why))?;
         }
 
-        // Page-cache durability applies only once the topic is listed in the `page-cache-topics` file. Until then, writes are synced.
-        let page_cache = wanted.config.durability == Durability::PageCache && self.page_cache_topics.has(id.topic);
-        let published = Publisher::new(id, Arc::clone(&self.wake_housekeeping), Arc::clone(&self.node));
+        // Page-cache durability applies only once the topic is listed in the `page-cache-topics`
+        // file. Until then, writes are synced.
+        let page_cache = wanted.config.durability == Durability::PageCache
+            && self.page_cache_topics.has(id.topic);
+        let published = Publisher::new(
+            id,
+            Arc::clone(&self.wake_housekeeping),
+            Arc::clone(&self.node),
+        );
         let group = GroupConfig {
             me: wanted.me,
             initial_voters: wanted.founders.iter().copied().collect(),
@@ -491,7 +637,10 @@ impl Partitions {
             seed: self.random.lock().random(),
         };
         let config = Arc::clone(&wanted.config);
-        let opened = Replica::open(group, opened.machine, config, published, |task| self.tasks.spawn(task)).await;
+        let opened = Replica::open(group, opened.machine, config, published, |task| {
+            self.tasks.spawn(task)
+        })
+        .await;
         opened.map_err(|error| OpenPartitionError::Offline(error.to_string()))
     }
 }
@@ -502,15 +651,25 @@ mod tests {
 
     #[test]
     fn what_could_not_be_opened_to_be_synced_is_no_failed_sync() {
-        let of_errno = |errno: rustix::io::Errno| io::Error::from_raw_os_error(errno.raw_os_error());
-        for errno in
-            [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE, rustix::io::Errno::NOENT, rustix::io::Errno::ACCESS]
-        {
+        let of_errno =
+            |errno: rustix::io::Errno| io::Error::from_raw_os_error(errno.raw_os_error());
+        for errno in [
+            rustix::io::Errno::MFILE,
+            rustix::io::Errno::NFILE,
+            rustix::io::Errno::NOENT,
+            rustix::io::Errno::ACCESS,
+        ] {
             assert!(failed_before_sync(&of_errno(errno)), "{errno}");
         }
-        for errno in [rustix::io::Errno::IO, rustix::io::Errno::NOSPC, rustix::io::Errno::DQUOT] {
+        for errno in [
+            rustix::io::Errno::IO,
+            rustix::io::Errno::NOSPC,
+            rustix::io::Errno::DQUOT,
+        ] {
             assert!(!failed_before_sync(&of_errno(errno)), "{errno}");
         }
-        assert!(!failed_before_sync(&io::Error::other("an earlier sync of this disk has failed")));
+        assert!(!failed_before_sync(&io::Error::other(
+            "an earlier sync of this disk has failed"
+        )));
     }
 }

@@ -1,16 +1,19 @@
-//! Reads and writes the `page-cache-topics` file, which lists the topics whose acknowledged records may be unsynced on this broker.
+//! Reads and writes the `page-cache-topics` file, which lists the topics whose acknowledged records
+//! may be unsynced on this broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use super::wanted::AssignedPartition;
-use crate::broker::identity::{self, IdentityError};
-use crate::ids::{PartitionId, TopicId};
-use crate::log::disk::{Disk, Lane, Open};
-use crate::machine::topic_config::Durability;
-use crate::raft::blocking::on_disk;
-use crate::sync::Mutex;
+use ottla_base::ids::{PartitionId, TopicId};
+use ottla_base::sync::Mutex;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::{Disk, Lane, Open};
+use ottla_state::topic_config::Durability;
+
+use super::assignment::AssignedPartition;
+use crate::identity;
+use crate::identity::IdentityError;
 
 const FILE: &str = "page-cache-topics";
 
@@ -40,15 +43,29 @@ impl PageCacheTopics {
             bytes.truncate(length);
             Ok(bytes)
         };
-        let bytes =
-            read().map_err(|source| IdentityError::Io { doing: "read the page-cache-topics file", source })?;
+        let bytes = read().map_err(|source| IdentityError::Io {
+            doing: "read the page-cache-topics file",
+            source,
+        })?;
 
-        let topics = std::str::from_utf8(&bytes).ok().and_then(|text| text.lines().map(TopicId::parse).collect());
+        let topics = std::str::from_utf8(&bytes)
+            .ok()
+            .and_then(|text| text.lines().map(TopicId::parse).collect());
         let topics = topics.unwrap_or_else(|| {
-            tracing::error!(file = FILE, "a file in the data directory is corrupt; falling back to the current topic configs");
+            tracing::error!(
+                file = FILE,
+                "a file in the data directory is corrupt; falling back to the current topic \
+                 configs"
+            );
             BTreeSet::new()
         });
-        Ok(Self { disk, noted: Mutex::new(ListedTopics { topics, leaving: BTreeSet::new() }) })
+        Ok(Self {
+            disk,
+            noted: Mutex::new(ListedTopics {
+                topics,
+                leaving: BTreeSet::new(),
+            }),
+        })
     }
 
     /// Returns whether acknowledged records of a topic may be unsynced on this broker.
@@ -56,7 +73,8 @@ impl PageCacheTopics {
         self.noted.lock().topics.contains(&topic)
     }
 
-    /// Durably updates the file. Blocks on disk I/O. Only the reconciler task calls this, so releasing the lock during the write cannot lose an update.
+    /// Durably updates the file. Blocks on disk I/O. Only the reconciler task calls this, so
+    /// releasing the lock during the write cannot lose an update.
     fn change(&self, change: impl FnOnce(&mut BTreeSet<TopicId>)) -> io::Result<()> {
         let mut topics = self.noted.lock().topics.clone();
         change(&mut topics);
@@ -71,21 +89,34 @@ impl PageCacheTopics {
         change: impl FnOnce(&mut BTreeSet<TopicId>) + Send + 'static,
     ) -> io::Result<()> {
         let note = Arc::clone(self);
-        on_disk(&self.disk, Lane::Read, move || note.change(change)).await.map_err(io::Error::other)?
+        on_disk(&self.disk, Lane::Read, move || note.change(change))
+            .await
+            .map_err(io::Error::other)?
     }
 
-    /// Adds the topics with page-cache durability to the file, before any of their records are acknowledged. If the write fails, switches those topics to `fsync` in `wanted`.
-    pub(crate) async fn add_topics(self: &Arc<Self>, wanted: &mut BTreeMap<PartitionId, AssignedPartition>) {
+    /// Adds the topics with page-cache durability to the file, before any of their records are
+    /// acknowledged. If the write fails, switches those topics to `fsync` in `wanted`.
+    pub(crate) async fn add_topics(
+        self: &Arc<Self>,
+        wanted: &mut BTreeMap<PartitionId, AssignedPartition>,
+    ) {
         let is_new = |(id, wanted): &(&PartitionId, &AssignedPartition)| {
             wanted.config.durability == Durability::PageCache && !self.has(id.topic)
         };
-        let new: BTreeSet<TopicId> = wanted.iter().filter(is_new).map(|(id, _)| id.topic).collect();
+        let new: BTreeSet<TopicId> = wanted
+            .iter()
+            .filter(is_new)
+            .map(|(id, _)| id.topic)
+            .collect();
         if new.is_empty() {
             return;
         }
 
         let added = new.clone();
-        if let Err(error) = self.change_on_disk(move |topics| topics.extend(added)).await {
+        if let Err(error) = self
+            .change_on_disk(move |topics| topics.extend(added))
+            .await
+        {
             tracing::error!(
                 %error, topics = new.len(),
                 "failed to add topics to page-cache-topics; they will use fsync durability until the broker restarts"

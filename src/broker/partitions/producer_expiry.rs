@@ -1,15 +1,18 @@
 //! Expires the state of idle producers (`limits.producer_idle_seconds`).
 //!
-//! Only the leader detects idle producers, using only its own clock. It proposes a command that lists each producer with its last batch. Every replica therefore expires the same producers at the same log entry, and a producer that has written in the meantime is kept.
+//! Only the leader detects idle producers, using only its own clock. It proposes a command that
+//! lists each producer with its last batch. Every replica therefore expires the same producers at
+//! the same log entry, and a producer that has written in the meantime is kept.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::broker::retry::STEP_TIMEOUT;
-use crate::ids::{Offset, PartitionId, ProducerId, Term};
-use crate::machine::partition::EXPIRED_MAX;
-use crate::machine::producer_state::{ExpiredProducer, IdleProducerTracker};
-use crate::replica::ReplicaSet;
+use ottla_base::ids::{Offset, PartitionId, ProducerId, Term};
+use ottla_replica::ReplicaSet;
+use ottla_state::partition::EXPIRED_MAX;
+use ottla_state::producer_state::{ExpiredProducer, IdleProducerTracker};
+
+use crate::retry::STEP_TIMEOUT;
 
 /// The number of checks per idle timeout. With 10, a producer expires at most 10% late.
 const CHECKS_PER_TIMEOUT: u32 = 10;
@@ -27,10 +30,15 @@ pub(crate) struct IdleProducers {
 impl IdleProducers {
     /// Creates a tracker that expires producers after `idle` without a write.
     pub(crate) fn new(idle: Duration) -> Self {
-        Self { idle, next: Duration::ZERO, watches: BTreeMap::new() }
+        Self {
+            idle,
+            next: Duration::ZERO,
+            watches: BTreeMap::new(),
+        }
     }
 
-    /// Expires idle producers in every partition that this broker leads, if a check is due. `now` must be monotonic.
+    /// Expires idle producers in every partition that this broker leads, if a check is due. `now`
+    /// must be monotonic.
     pub(crate) async fn expire_if_due(&mut self, replicas: &ReplicaSet, now: Duration) {
         if now < self.next {
             return;
@@ -39,8 +47,11 @@ impl IdleProducers {
 
         let mut before = std::mem::take(&mut self.watches);
         for replica in replicas.open() {
-            // Work on a copy of the producer list, so that the comparison does not block the leader.
-            let (Some(term), producers) = (replica.term(), replica.last_batches()) else { continue };
+            // Work on a copy of the producer list, so that the comparison does not block the
+            // leader.
+            let (Some(term), producers) = (replica.term(), replica.last_batches()) else {
+                continue;
+            };
             let watch = before.remove(&replica.id());
             let expired = self.find_expired(replica.id(), term, watch, producers, now);
             if expired.is_empty() {
@@ -48,12 +59,16 @@ impl IdleProducers {
             }
 
             let count = expired.len();
-            let Ok(outcome) = tokio::time::timeout(STEP_TIMEOUT, replica.expire_producers(expired)).await else {
+            let Ok(outcome) =
+                tokio::time::timeout(STEP_TIMEOUT, replica.expire_producers(expired)).await
+            else {
                 tracing::warn!(partition = %replica.id(), "timed out expiring idle producers; will retry");
                 continue;
             };
             match outcome {
-                Ok(()) => tracing::debug!(partition = %replica.id(), count, "expired idle producers"),
+                Ok(()) => {
+                    tracing::debug!(partition = %replica.id(), count, "expired idle producers")
+                }
                 Err(error) => {
                     tracing::warn!(partition = %replica.id(), %error, "failed to expire idle producers; will retry")
                 }
@@ -61,7 +76,8 @@ impl IdleProducers {
         }
     }
 
-    /// Returns the producers whose idle timeout has passed. A new term resets the timeout of every producer.
+    /// Returns the producers whose idle timeout has passed. A new term resets the timeout of every
+    /// producer.
     fn find_expired(
         &mut self,
         id: PartitionId,
@@ -73,7 +89,10 @@ impl IdleProducers {
         if producers.is_empty() {
             return Vec::new();
         }
-        let mut watch = watch.filter(|(watched, _)| *watched == term).map(|(_, watch)| watch).unwrap_or_default();
+        let mut watch = watch
+            .filter(|(watched, _)| *watched == term)
+            .map(|(_, watch)| watch)
+            .unwrap_or_default();
         let expired = watch.find_idle(producers, now, self.idle, EXPIRED_MAX);
         self.watches.insert(id, (term, watch));
         expired
@@ -82,25 +101,53 @@ impl IdleProducers {
 
 #[cfg(test)]
 mod tests {
+    use ottla_base::ids::{PartitionIndex, TopicId};
+
     use super::*;
-    use crate::ids::{PartitionIndex, TopicId};
 
     #[test]
     fn a_leader_of_a_new_term_gives_every_producer_its_time_again() {
-        let id = PartitionId { topic: TopicId([1; 16]), partition: PartitionIndex(0) };
+        let id = PartitionId {
+            topic: TopicId([1; 16]),
+            partition: PartitionIndex(0),
+        };
         let hour = Duration::from_secs(3600);
         let mut idle = IdleProducers::new(hour);
         let mut look = |term, now: u32, last| {
             let watch = idle.watches.remove(&id);
-            let found = idle.find_expired(id, Term(term), watch, vec![(ProducerId(5), Offset(last))], hour * now);
+            let found = idle.find_expired(
+                id,
+                Term(term),
+                watch,
+                vec![(ProducerId(5), Offset(last))],
+                hour * now,
+            );
             found.len()
         };
         assert_eq!((look(1, 0, 7), look(1, 1, 7)), (0, 1), "idle for an hour");
-        assert_eq!((look(2, 2, 7), look(2, 3, 7)), (0, 1), "a new term resets the timeout");
-        assert_eq!((look(2, 4, 9), look(2, 5, 9)), (0, 1), "a write resets the timeout");
-        assert_eq!(look(2, 6, 9), 1, "expiry is proposed again until the producer is removed");
+        assert_eq!(
+            (look(2, 2, 7), look(2, 3, 7)),
+            (0, 1),
+            "a new term resets the timeout"
+        );
+        assert_eq!(
+            (look(2, 4, 9), look(2, 5, 9)),
+            (0, 1),
+            "a write resets the timeout"
+        );
+        assert_eq!(
+            look(2, 6, 9),
+            1,
+            "expiry is proposed again until the producer is removed"
+        );
         let watch = idle.watches.remove(&id);
-        assert!(idle.find_expired(id, Term(2), watch, Vec::new(), hour * 7).is_empty());
-        assert!(idle.watches.is_empty(), "no state is kept for a partition without producers");
+        assert!(
+            idle.find_expired(id, Term(2), watch, Vec::new(), hour * 7)
+                .is_empty()
+        );
+        assert!(
+            idle.watches.is_empty(),
+            "no state is kept for a partition without producers"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Reconciles the local replicas with the controller's assignments by opening, closing and reconfiguring partitions.
+//! Reconciles the local replicas with the controller's assignments by opening, closing and
+//! reconfiguring partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -7,24 +8,25 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use ottla_base::ids::{PartitionId, PartitionIndex, RaftIndex, ReplicaId, TopicId};
+use ottla_flush::blocking::on_disk;
+use ottla_log::TOPICS;
+use ottla_log::disk::{Disk, Lane};
+use ottla_log::journal::Journal;
+use ottla_replica::set::HostedPartition;
+use ottla_state::metadata::names::is_internal;
+use ottla_state::metadata::{ClusterMetadata, PartitionScope};
+use ottla_state::topic_config::Durability;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::assignment::AssignedPartition;
 use super::state::Partitions;
-use super::wanted::AssignedPartition;
-use crate::broker::retry::RetryBackoff;
-use crate::broker::tasks::stopped;
-use crate::ids::{PartitionId, PartitionIndex, RaftIndex, ReplicaId, TopicId};
-use crate::log::TOPICS;
-use crate::log::disk::{Disk, Lane};
-use crate::log::journal::Journal;
-use crate::machine::controller::names::is_internal;
-use crate::machine::controller::{ClusterMetadata, PartitionScope};
-use crate::machine::topic_config::Durability;
-use crate::raft::blocking::on_disk;
-use crate::replica::set::HostedPartition;
+use crate::retry::RetryBackoff;
+use crate::tasks::stopped;
 
-/// The maximum number of partitions opened or closed concurrently. Concurrency helps because recovery waits for disk reads, and elections can share journal syncs.
+/// The maximum number of partitions opened or closed concurrently. Concurrency helps because
+/// recovery waits for disk reads, and elections can share journal syncs.
 const OPENING_MAX: usize = 64;
 
 /// The initial backoff before a failed file deletion is retried.
@@ -43,12 +45,14 @@ pub(crate) struct ReconcilerState {
     again: Option<RetryBackoff>,
     /// The replica id of each partition that has exactly one replica.
     only_replicas: BTreeMap<PartitionId, ReplicaId>,
-    /// Publishes the reason why this broker must shut down: it was removed from the cluster, or its id is registered with a different data directory.
+    /// Publishes the reason why this broker must shut down: it was removed from the cluster, or its
+    /// id is registered with a different data directory.
     expelled: watch::Sender<Option<String>>,
 }
 
 impl ReconcilerState {
-    /// Creates the initial reconciler state. If the cluster removes or replaces this broker, the reason is sent to `expelled`.
+    /// Creates the initial reconciler state. If the cluster removes or replaces this broker, the
+    /// reason is sent to `expelled`.
     pub(crate) fn new(expelled: watch::Sender<Option<String>>) -> Self {
         Self {
             seen: None,
@@ -75,7 +79,8 @@ impl ReconcilerState {
         }
     }
 
-    /// Records the outcome of an attempt to delete all leftover files, and resets or increases the backoff.
+    /// Records the outcome of an attempt to delete all leftover files, and resets or increases the
+    /// backoff.
     fn record_retry(&mut self, all: bool) {
         if all {
             self.again = None;
@@ -91,11 +96,16 @@ impl ReconcilerState {
 }
 
 /// Reconciles after every change to the cluster metadata, until `stop` becomes true.
-pub(crate) async fn run(partitions: Arc<Partitions>, mut reconciled: ReconcilerState, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(
+    partitions: Arc<Partitions>,
+    mut reconciled: ReconcilerState,
+    mut stop: watch::Receiver<bool>,
+) {
     // Finish any deletions that a crash interrupted in the previous run.
     reconciled.record_retry(partitions.remove_deleted().await);
 
-    // Delete topic files concurrently with reconciliation, so that deleting a large topic does not delay creating others. This is safe because topic ids are never reused.
+    // Delete topic files concurrently with reconciliation, so that deleting a large topic does not
+    // delay creating others. This is safe because topic ids are never reused.
     let (mut removal, partitions) = (FuturesUnordered::new(), &*partitions);
     loop {
         if removal.is_empty() && std::mem::take(&mut reconciled.has_more_left) {
@@ -115,12 +125,16 @@ pub(crate) async fn run(partitions: Arc<Partitions>, mut reconciled: ReconcilerS
     }
 }
 
-/// Reconciles the partitions whose metadata has changed since the last call. The first call reconciles all partitions.
-pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut ReconcilerState) {
+/// Reconciles the partitions whose metadata has changed since the last call. The first call
+/// reconciles all partitions.
+pub async fn reconcile(partitions: &Partitions, reconciled: &mut ReconcilerState) {
     let again = partitions.controller.take_reconcile_requests();
-    let (version, touched) = partitions
-        .controller
-        .read(|controller| (controller.version(), controller.partitions_changed_since(reconciled.seen)));
+    let (version, touched) = partitions.controller.read(|controller| {
+        (
+            controller.version(),
+            controller.partitions_changed_since(reconciled.seen),
+        )
+    });
     let mut scope = touched.and(again);
     if let Some(why) = partitions.removal_reason() {
         tracing::error!(why, "this broker no longer serves any partitions");
@@ -131,12 +145,22 @@ pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconcil
     partitions.clear_deleted_leaders(&scope);
     partitions.clear_replaced_leaders(&scope, &mut reconciled.only_replicas);
     let mut wanted = partitions.assigned_partitions(&scope);
-    let gone: Vec<PartitionId> =
-        partitions.replicas.ids_in(&scope).into_iter().filter(|id| !wanted.contains_key(id)).collect();
+    let gone: Vec<PartitionId> = partitions
+        .replicas
+        .ids_in(&scope)
+        .into_iter()
+        .filter(|id| !wanted.contains_key(id))
+        .collect();
     partitions.metrics.compared(wanted.len() + gone.len());
     let has_dropped = !gone.is_empty();
-    let dropped = futures::stream::iter(gone).map(|id| partitions.drop_partition(id)).buffer_unordered(OPENING_MAX);
-    reconciled.record_removal(dropped.fold(true, |all, removed| std::future::ready(all && removed)).await);
+    let dropped = futures::stream::iter(gone)
+        .map(|id| partitions.drop_partition(id))
+        .buffer_unordered(OPENING_MAX);
+    reconciled.record_removal(
+        dropped
+            .fold(true, |all, removed| std::future::ready(all && removed))
+            .await,
+    );
 
     partitions.page_cache_topics.add_topics(&mut wanted).await;
     partitions.open_assigned(wanted).await;
@@ -154,7 +178,8 @@ pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconcil
 }
 
 impl Partitions {
-    /// Opens the assigned partitions that are not open yet, and updates the configs of the open ones.
+    /// Opens the assigned partitions that are not open yet, and updates the configs of the open
+    /// ones.
     async fn open_assigned(&self, wanted: BTreeMap<PartitionId, AssignedPartition>) {
         let mut new = Vec::new();
         for (id, mut wanted) in wanted {
@@ -180,12 +205,17 @@ impl Partitions {
 
         let count = new.len();
         let opening = futures::stream::iter(new)
-            .for_each_concurrent(OPENING_MAX, |(id, wanted)| self.open_partition(id, wanted, count));
+            .for_each_concurrent(OPENING_MAX, |(id, wanted)| {
+                self.open_partition(id, wanted, count)
+            });
         opening.await;
     }
 
     /// Returns the partitions in `scope` that are assigned to this broker.
-    pub(crate) fn assigned_partitions(&self, scope: &PartitionScope) -> BTreeMap<PartitionId, AssignedPartition> {
+    pub(crate) fn assigned_partitions(
+        &self,
+        scope: &PartitionScope,
+    ) -> BTreeMap<PartitionId, AssignedPartition> {
         if self.removal_reason().is_some() {
             return BTreeMap::new();
         }
@@ -194,24 +224,46 @@ impl Partitions {
             for (topic, first, partitions) in controller.partitions_in(scope) {
                 let mut config = self.controller.topic_config(controller, &topic.configs);
                 if is_internal(&topic.name) {
-                    // Internal topics always use `fsync`, regardless of their config, because coordinators must not lose acknowledged writes.
+                    // Internal topics always use `fsync`, regardless of their config, because
+                    // coordinators must not lose acknowledged writes.
                     config.durability = Durability::Fsync;
                 }
                 let config = Arc::new(config);
                 for (partition, replicas) in (first.0..).zip(partitions) {
-                    let id = PartitionId { topic: topic.id, partition: PartitionIndex(partition) };
-                    // A replica that is being removed stays assigned until it has left its Raft group.
-                    let removing =
-                        controller.pending_reassignment(id).map(|moving| moving.removing.as_slice()).unwrap_or_default();
+                    let id = PartitionId {
+                        topic: topic.id,
+                        partition: PartitionIndex(partition),
+                    };
+                    // A replica that is being removed stays assigned until it has left its Raft
+                    // group.
+                    let removing = controller
+                        .pending_reassignment(id)
+                        .map(|moving| moving.removing.as_slice())
+                        .unwrap_or_default();
                     let mut all = replicas.iter().chain(removing);
                     if let Some(me) = all.find(|replica| replica.broker == self.node.me()) {
                         let (name, config) = (topic.name.clone(), Arc::clone(&config));
                         let founders = controller.initial_replicas(id).unwrap_or_default().to_vec();
                         let order = replicas.iter().map(|replica| replica.broker).collect();
-                        // Only brokers that already have the partition's data can be used to rebuild this replica.
-                        let is_shared = controller.holders(id).iter().any(|holder| *holder != self.node.me());
+                        // Only brokers that already have the partition's data can be used to
+                        // rebuild this replica.
+                        let is_shared = controller
+                            .holders(id)
+                            .iter()
+                            .any(|holder| *holder != self.node.me());
                         let damage = Vec::new();
-                        wanted.insert(id, AssignedPartition { name, me: *me, founders, order, is_shared, config, damage });
+                        wanted.insert(
+                            id,
+                            AssignedPartition {
+                                name,
+                                me: *me,
+                                founders,
+                                order,
+                                is_shared,
+                                config,
+                                damage,
+                            },
+                        );
                     }
                 }
             }
@@ -222,51 +274,84 @@ impl Partitions {
     /// Clears the cached leaders of deleted partitions.
     pub(crate) fn clear_deleted_leaders(&self, scope: &PartitionScope) {
         let mut deleted = self.node.groups_with_seen_leader(scope);
-        // Never hold the node lock and the controller lock together, because other threads acquire them in either order.
+        // Never hold the node lock and the controller lock together, because other threads acquire
+        // them in either order.
         self.controller.read(|controller| {
-            deleted.retain(|id| *id != PartitionId::CONTROLLER && controller.replicas(*id).is_none());
+            deleted
+                .retain(|id| *id != PartitionId::CONTROLLER && controller.replicas(*id).is_none());
         });
         self.node.forget(&deleted);
     }
 
-    /// Clears the cached leaders of partitions whose only replica was replaced, because their Raft groups restart from the first term. `known` holds the previous replica of each single-replica partition, and is updated.
-    fn clear_replaced_leaders(&self, scope: &PartitionScope, known: &mut BTreeMap<PartitionId, ReplicaId>) {
+    /// Clears the cached leaders of partitions whose only replica was replaced, because their Raft
+    /// groups restart from the first term. `known` holds the previous replica of each
+    /// single-replica partition, and is updated.
+    fn clear_replaced_leaders(
+        &self,
+        scope: &PartitionScope,
+        known: &mut BTreeMap<PartitionId, ReplicaId>,
+    ) {
         let present: BTreeMap<PartitionId, ReplicaId> = self.controller.read(|controller| {
-            let all = controller.partitions_in(scope).flat_map(|(topic, first, partitions)| {
-                let id = |at| PartitionId { topic: topic.id, partition: PartitionIndex(at) };
-                (first.0..).zip(partitions).map(move |(at, replicas)| (id(at), replicas))
-            });
-            all.filter(|(_, replicas)| replicas.len() == 1).map(|(id, replicas)| (id, replicas[0])).collect()
+            let all = controller
+                .partitions_in(scope)
+                .flat_map(|(topic, first, partitions)| {
+                    let id = |at| PartitionId {
+                        topic: topic.id,
+                        partition: PartitionIndex(at),
+                    };
+                    (first.0..)
+                        .zip(partitions)
+                        .map(move |(at, replicas)| (id(at), replicas))
+                });
+            all.filter(|(_, replicas)| replicas.len() == 1)
+                .map(|(id, replicas)| (id, replicas[0]))
+                .collect()
         });
         let before = scope.take_from(known);
-        let is_other = |(id, replica): &(PartitionId, ReplicaId)| present.get(id).is_some_and(|new| new != replica);
+        let is_other = |(id, replica): &(PartitionId, ReplicaId)| {
+            present.get(id).is_some_and(|new| new != replica)
+        };
         known.extend(&present);
-        let replaced: Vec<PartitionId> = before.into_iter().filter(is_other).map(|(id, _)| id).collect();
+        let replaced: Vec<PartitionId> = before
+            .into_iter()
+            .filter(is_other)
+            .map(|(id, _)| id)
+            .collect();
         self.node.forget(&replaced);
     }
 
     /// Returns the reason if this broker has been removed from the cluster or replaced.
     fn removal_reason(&self) -> Option<String> {
-        let known = self.controller.read(|controller| controller.broker(self.node.me()).map(|broker| broker.directory));
+        let known = self.controller.read(|controller| {
+            controller
+                .broker(self.node.me())
+                .map(|broker| broker.directory)
+        });
         match known {
             Some(known) if known == self.directory => None,
-            Some(_) => Some("this broker was replaced by one with the same id and a different data directory".to_owned()),
+            Some(_) => Some(
+                "this broker was replaced by one with the same id and a different data directory"
+                    .to_owned(),
+            ),
             None => Some("this broker was removed from the cluster".to_owned()),
         }
     }
 
-    /// Closes a partition that is no longer assigned to this broker, because its topic was deleted or it was reassigned. Returns `false` if deleting its files failed.
+    /// Closes a partition that is no longer assigned to this broker, because its topic was deleted
+    /// or it was reassigned. Returns `false` if deleting its files failed.
     async fn drop_partition(&self, id: PartitionId) -> bool {
         self.close_partition(id).await;
         if self.removal_reason().is_some() {
             return true;
         }
 
-        // Release the log, because its files are about to be deleted, either here or with the rest of the topic.
+        // Release the log, because its files are about to be deleted, either here or with the rest
+        // of the topic.
         self.release_log(id).await;
         if self.controller.has_partition(id) {
             tracing::info!(partition = %id, "the replica was reassigned to another broker; deleting its files");
-            // Only reassigned replicas are deleted here. The files of a deleted topic are removed later, all at once.
+            // Only reassigned replicas are deleted here. The files of a deleted topic are removed
+            // later, all at once.
             self.remove_replica_files(id).await
         } else {
             self.journal.remove_group(id, Box::new(drop));
@@ -282,15 +367,22 @@ impl Partitions {
         }
     }
 
-    /// Deletes the files of the deleted topics in `topics`. On return, `topics` contains only the deleted topics that still have local files. Returns whether every deletion succeeded.
+    /// Deletes the files of the deleted topics in `topics`. On return, `topics` contains only the
+    /// deleted topics that still have local files. Returns whether every deletion succeeded.
     async fn remove_topics(&self, topics: &mut BTreeSet<TopicId>) -> bool {
         // The controller's log is never removed.
         let is_deleted = |controller: &ClusterMetadata, topic: TopicId| {
             topic != TopicId::CONTROLLER && controller.topic_by_id(topic).is_none()
         };
-        self.controller.read(|controller| topics.retain(|topic| is_deleted(controller, *topic)));
-        // Skip topics that were deleted since the last reconciliation. Their files are removed once their replicas are closed.
-        let is_closed = |topic: &TopicId| self.replicas.ids_in(&PartitionScope::topic(*topic)).is_empty();
+        self.controller
+            .read(|controller| topics.retain(|topic| is_deleted(controller, *topic)));
+        // Skip topics that were deleted since the last reconciliation. Their files are removed once
+        // their replicas are closed.
+        let is_closed = |topic: &TopicId| {
+            self.replicas
+                .ids_in(&PartitionScope::topic(*topic))
+                .is_empty()
+        };
         let over: Vec<TopicId> = topics.iter().copied().filter(is_closed).collect();
         if over.is_empty() || self.removal_reason().is_some() {
             return true;
@@ -315,18 +407,25 @@ impl Partitions {
         all
     }
 
-    /// Deletes the files of deleted topics, and of replicas that were reassigned while this broker was offline. Returns whether all of them were deleted.
+    /// Deletes the files of deleted topics, and of replicas that were reassigned while this broker
+    /// was offline. Returns whether all of them were deleted.
     ///
-    /// These files cannot belong to a live partition: topic ids are never reused, and an assignment is committed before the replica's first file is created.
+    /// These files cannot belong to a live partition: topic ids are never reused, and an assignment
+    /// is committed before the replica's first file is created.
     async fn remove_deleted(&self) -> bool {
         if self.removal_reason().is_some() {
             return true;
         }
 
-        let mut known: BTreeSet<TopicId> =
-            self.controller.read(|controller| controller.topics().map(|topic| topic.id).collect());
-        let mut held: BTreeSet<PartitionId> = self.assigned_partitions(&PartitionScope::all()).into_keys().collect();
-        // Keep the files of replicas that are still open, even if their topic was just deleted. They are removed once the replicas are closed.
+        let mut known: BTreeSet<TopicId> = self
+            .controller
+            .read(|controller| controller.topics().map(|topic| topic.id).collect());
+        let mut held: BTreeSet<PartitionId> = self
+            .assigned_partitions(&PartitionScope::all())
+            .into_keys()
+            .collect();
+        // Keep the files of replicas that are still open, even if their topic was just deleted.
+        // They are removed once the replicas are closed.
         held.extend(self.replicas.all().into_iter().map(|(id, _)| id));
         known.extend(held.iter().map(|id| id.topic));
 
@@ -334,7 +433,9 @@ impl Partitions {
         let removed = on_disk(&self.disk, Lane::Background, move || {
             let (mut count, mut outcome) = (0, Ok(()));
             for entry in disk.list(TOPICS)? {
-                let Some(topic) = TopicId::parse(&entry.name).filter(|topic| *topic != TopicId::CONTROLLER) else {
+                let Some(topic) =
+                    TopicId::parse(&entry.name).filter(|topic| *topic != TopicId::CONTROLLER)
+                else {
                     continue;
                 };
                 let removed = if known.contains(&topic) {
@@ -342,7 +443,8 @@ impl Partitions {
                 } else {
                     let groups = journal.groups().into_iter().filter(|id| id.topic == topic);
                     groups.for_each(|id| journal.remove_group(id, Box::new(drop)));
-                    disk.remove_dir_all(&format!("{TOPICS}/{}", entry.name)).map(|()| count += 1)
+                    disk.remove_dir_all(&format!("{TOPICS}/{}", entry.name))
+                        .map(|()| count += 1)
                 };
                 // Continue after a failure, so that the remaining files are still deleted.
                 outcome = outcome.and(removed);
@@ -363,11 +465,22 @@ impl Partitions {
     }
 }
 
-/// Deletes a topic's files. Also removes its partitions from the journal, because some of them may never have been opened in this run.
+/// Deletes a topic's files. Also removes its partitions from the journal, because some of them may
+/// never have been opened in this run.
 fn remove_topic(disk: &dyn Disk, journal: &Arc<Journal>, topic: TopicId) -> std::io::Result<()> {
     let directory = format!("{TOPICS}/{topic}");
-    for partition in disk.list(&directory)?.iter().filter_map(|entry| entry.name.parse().ok()) {
-        journal.remove_group(PartitionId { topic, partition: PartitionIndex(partition) }, Box::new(drop));
+    for partition in disk
+        .list(&directory)?
+        .iter()
+        .filter_map(|entry| entry.name.parse().ok())
+    {
+        journal.remove_group(
+            PartitionId {
+                topic,
+                partition: PartitionIndex(partition),
+            },
+            Box::new(drop),
+        );
     }
     disk.remove_dir_all(&directory)
 }
@@ -381,12 +494,17 @@ fn remove_strays(
 ) -> std::io::Result<()> {
     let mut outcome = Ok(());
     for entry in disk.list(&format!("{TOPICS}/{topic}"))? {
-        let Ok(partition) = entry.name.parse::<i32>() else { continue };
-        let id = PartitionId { topic, partition: PartitionIndex(partition) };
+        let Ok(partition) = entry.name.parse::<i32>() else {
+            continue;
+        };
+        let id = PartitionId {
+            topic,
+            partition: PartitionIndex(partition),
+        };
         if partition >= 0 && !held.contains(&id) {
             tracing::info!(partition = %id, "removing the files of a reassigned replica");
             journal.remove_group(id, Box::new(drop));
-            outcome = outcome.and(disk.remove_dir_all(&crate::log::directory(id)));
+            outcome = outcome.and(disk.remove_dir_all(&ottla_log::directory(id)));
         }
     }
     outcome

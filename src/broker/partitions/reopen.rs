@@ -1,29 +1,35 @@
 //! Reopens replicas whose Raft core has terminated while the broker keeps running.
 //!
-//! Such a partition is marked offline until it is reopened. The cause may be temporary, such as a full disk, or a corrupt range that no other replica could supply yet. If a core terminates repeatedly, the backoff grows.
+//! Such a partition is marked offline until it is reopened. The cause may be temporary, such as a
+//! full disk, or a corrupt range that no other replica could supply yet. If a core terminates
+//! repeatedly, the backoff grows.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use ottla_base::ids::{PartitionId, ReplicaId};
+use ottla_controller::handle::ControllerHandle;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::Lane;
+use ottla_log::journal::Journal;
+use ottla_log::{CorruptRange, Log};
+use ottla_replica::Replica;
+use ottla_state::metadata::ClusterMetadata;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::online_repair::{REPAIR_BACKOFF_MIN, RepairBackoff};
 use super::state::Partitions;
-use crate::controller::handle::ControllerHandle;
-use crate::ids::{PartitionId, ReplicaId};
-use crate::log::disk::Lane;
-use crate::log::journal::Journal;
-use crate::log::{CorruptRange, Log};
-use crate::machine::controller::ClusterMetadata;
-use crate::raft::blocking::on_disk;
-use crate::replica::Replica;
 
 impl Partitions {
-    /// Marks partitions as offline if their local Raft core has terminated, so that operators and other brokers can see the failure. If the controller's core has terminated, the broker exits.
+    /// Marks partitions as offline if their local Raft core has terminated, so that operators and
+    /// other brokers can see the failure. If the controller's core has terminated, the broker
+    /// exits.
     pub(crate) async fn mark_terminated_offline(&self, stop: &watch::Receiver<bool>) {
         let has_ended = |replica: &Arc<Replica>| !replica.group().is_alive();
-        let awake = self.replicas.open_where(|replica| !replica.group().is_hibernating());
+        let awake = self
+            .replicas
+            .open_where(|replica| !replica.group().is_hibernating());
         let ended: Vec<Arc<Replica>> = awake.into_iter().filter(has_ended).collect();
         let is_controller_whole = self.controller.is_alive();
         // During shutdown, all cores are expected to terminate.
@@ -31,10 +37,12 @@ impl Partitions {
             return;
         }
         if !is_controller_whole {
-            crate::sync::broken("the controller's replica");
+            ottla_base::sync::broken("the controller's replica");
         }
 
-        let reason: Arc<str> = "its replica has terminated (see the error above) and will be reopened after a backoff".into();
+        let reason: Arc<str> = "its replica has terminated (see the error above) and will be \
+                                reopened after a backoff"
+            .into();
         for replica in &ended {
             // This is a no-op if the partition has since been deleted or its replica replaced.
             if self.replicas.take_offline(replica, &reason) {
@@ -63,13 +71,25 @@ impl Partitions {
 }
 
 impl Partitions {
-    /// Spawns a task that keeps trying to repair a log that was too corrupt to open, and then reopens the partition.
+    /// Spawns a task that keeps trying to repair a log that was too corrupt to open, and then
+    /// reopens the partition.
     ///
-    /// - `has_met`: the replica was open before. It is reopened even if no other replica has the missing entries.
-    /// - `is_state`: only the latest state of the log matters, so the other replicas may have purged the missing entries. Once another replica is the leader, this replica is discarded and rebuilt from that state.
-    pub(crate) fn reopen_after_repair(&self, log: Arc<Log>, me: ReplicaId, (has_met, is_state): (bool, bool)) {
-        let (replica_repair, controller, node) =
-            (Arc::clone(&self.replica_repair), Arc::clone(&self.controller), Arc::clone(&self.node));
+    /// - `has_met`: the replica was open before. It is reopened even if no other replica has the
+    ///   missing entries.
+    /// - `is_state`: only the latest state of the log matters, so the other replicas may have
+    ///   purged the missing entries. Once another replica is the leader, this replica is discarded
+    ///   and rebuilt from that state.
+    pub(crate) fn reopen_after_repair(
+        &self,
+        log: Arc<Log>,
+        me: ReplicaId,
+        (has_met, is_state): (bool, bool),
+    ) {
+        let (replica_repair, controller, node) = (
+            Arc::clone(&self.replica_repair),
+            Arc::clone(&self.controller),
+            Arc::clone(&self.node),
+        );
         let (ended, journal) = (Arc::clone(&self.ended), Arc::clone(&self.journal));
         self.tasks.spawn(async move {
             let (id, mut again) = (log.id(), RepairBackoff::new());
@@ -86,7 +106,10 @@ impl Partitions {
                     return;
                 }
                 let Err(why) = mended else { break };
-                if is_state && node.leader(id).is_some() && discard_corrupt_replica(&controller, &journal, &log, me).await {
+                if is_state
+                    && node.leader(id).is_some()
+                    && discard_corrupt_replica(&controller, &journal, &log, me).await
+                {
                     break;
                 }
                 again.failed(id, &why);
@@ -100,21 +123,30 @@ impl Partitions {
     }
 }
 
-/// Asks the controller to replace a replica that cannot be repaired, then deletes its files. Returns whether both steps succeeded.
-async fn discard_corrupt_replica(controller: &ControllerHandle, journal: &Arc<Journal>, log: &Arc<Log>, me: ReplicaId) -> bool {
+/// Asks the controller to replace a replica that cannot be repaired, then deletes its files.
+/// Returns whether both steps succeeded.
+async fn discard_corrupt_replica(
+    controller: &ControllerHandle,
+    journal: &Arc<Journal>,
+    log: &Arc<Log>,
+    me: ReplicaId,
+) -> bool {
     let id = log.id();
     let damaged = [(id, me)];
-    let replace = |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_replace_replicas(&damaged), ()));
+    let replace = |controller: &ClusterMetadata| {
+        Ok::<_, Infallible>((controller.decide_replace_replicas(&damaged), ()))
+    };
     if controller.change(replace).await.is_err() {
         return false;
     }
     tracing::warn!(partition = %id, replica = %me, "a replica cannot be repaired; rebuilding it from the other replicas");
 
-    // Delete the files only after the replacement is committed. With an empty log, the old incarnation would vote as if it had never acknowledged anything.
+    // Delete the files only after the replacement is committed. With an empty log, the old
+    // incarnation would vote as if it had never acknowledged anything.
     let (disk, threads, journal) = (log.disk(), log.disk(), Arc::clone(journal));
     let removed = on_disk(&threads, Lane::Background, move || {
         journal.remove_group(id, Box::new(drop));
-        disk.remove_dir_all(&crate::log::directory(id))
+        disk.remove_dir_all(&ottla_log::directory(id))
     });
     matches!(removed.await, Ok(Ok(())))
 }

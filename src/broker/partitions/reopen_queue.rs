@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_base::ids::PartitionId;
+use ottla_base::sync::Mutex;
+use ottla_controller::handle::ControllerHandle;
+use ottla_log::CorruptRange;
 use tokio::time::Instant;
 
-use crate::broker::retry::RetryBackoff;
-use crate::controller::handle::ControllerHandle;
-use crate::ids::PartitionId;
-use crate::log::CorruptRange;
-use crate::sync::Mutex;
+use crate::retry::RetryBackoff;
 
 /// The initial backoff before a partition is reopened.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// The offline partitions that are reopened automatically. Other offline partitions need operator action.
+/// The offline partitions that are reopened automatically. Other offline partitions need operator
+/// action.
 #[derive(Default)]
 pub(crate) struct ReopenQueue {
     /// The most recent backoff of each partition whose replica has terminated.
@@ -25,10 +26,13 @@ pub(crate) struct ReopenQueue {
 }
 
 impl ReopenQueue {
-    /// Returns the next backoff for a partition. The backoff doubles each time, and resets once the partition has stayed open for the maximum backoff.
+    /// Returns the next backoff for a partition. The backoff doubles each time, and resets once the
+    /// partition has stayed open for the maximum backoff.
     pub(super) fn next_backoff(&self, id: PartitionId, now: Instant) -> Duration {
         let mut pauses = self.pauses.lock();
-        let last = pauses.get(&id).filter(|last| now < last.until + BACKOFF_MAX);
+        let last = pauses
+            .get(&id)
+            .filter(|last| now < last.until + BACKOFF_MAX);
         let pause = RetryBackoff::after(last.copied(), BACKOFF_MIN..=BACKOFF_MAX, now);
         pauses.insert(id, pause);
         pause.length
@@ -46,12 +50,18 @@ impl ReopenQueue {
     }
 
     /// Asks the reconciler to reopen a partition now.
-    pub(crate) fn request_reopen(&self, controller: &ControllerHandle, id: PartitionId, damage: Vec<CorruptRange>) {
+    pub(crate) fn request_reopen(
+        &self,
+        controller: &ControllerHandle,
+        id: PartitionId,
+        damage: Vec<CorruptRange>,
+    ) {
         self.due.lock().insert(id, damage);
         controller.request_reconcile(id);
     }
 
-    /// Dequeues a partition if it is ready to be reopened, and returns the known corrupt ranges of its log.
+    /// Dequeues a partition if it is ready to be reopened, and returns the known corrupt ranges of
+    /// its log.
     pub(crate) fn take(&self, id: PartitionId) -> Option<Vec<CorruptRange>> {
         self.due.lock().remove(&id)
     }
@@ -59,12 +69,16 @@ impl ReopenQueue {
 
 #[cfg(test)]
 mod tests {
+    use ottla_base::ids::{PartitionIndex, TopicId};
+
     use super::*;
-    use crate::ids::{PartitionIndex, TopicId};
 
     #[test]
     fn what_ends_again_and_again_waits_longer_and_longer() {
-        let id = PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(0) };
+        let id = PartitionId {
+            topic: TopicId([7; 16]),
+            partition: PartitionIndex(0),
+        };
         let (ended, mut now) = (ReopenQueue::default(), Instant::now());
         let mut pauses = Vec::new();
         for _ in 0..11 {
@@ -74,6 +88,10 @@ mod tests {
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
         now += BACKOFF_MAX;
-        assert_eq!(ended.next_backoff(id, now), BACKOFF_MIN, "the backoff resets after a long time online");
+        assert_eq!(
+            ended.next_backoff(id, now),
+            BACKOFF_MIN,
+            "the backoff resets after a long time online"
+        );
     }
 }

@@ -1,33 +1,36 @@
-//! The scrub: periodically reads all local logs at a low rate, to detect corruption while it can still be repaired from another replica.
+//! The scrub: periodically reads all local logs at a low rate, to detect corruption while it can
+//! still be repaired from another replica.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::ids::{LogId, PartitionId};
+use ottla_controller::ControllerHandle;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::{Disk, Lane};
+use ottla_log::{Log, LogError};
+use ottla_metrics::Metrics;
+use ottla_replica::ReplicaSet;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::broker::tasks::stopped;
-use crate::controller::ControllerHandle;
-use crate::ids::{LogId, PartitionId};
-use crate::log::disk::{Disk, Lane};
-use crate::log::{Log, LogError};
-use crate::metrics::Metrics;
-use crate::raft::blocking::on_disk;
-use crate::replica::ReplicaSet;
+use crate::tasks::stopped;
 
 /// The delay before the first scrub, because the broker has more urgent work right after startup.
 const START_DELAY: Duration = Duration::from_secs(5);
 /// The minimum duration of a scrub round, so that small logs are not read continuously.
 const MIN_ROUND_DURATION: Duration = Duration::from_secs(60);
-/// The minimum duration of a scrub round per log, so that thousands of small logs do not keep an idle broker busy.
+/// The minimum duration of a scrub round per log, so that thousands of small logs do not keep an
+/// idle broker busy.
 const MIN_ROUND_DURATION_PER_LOG: Duration = Duration::from_millis(250);
 const STEP_BYTES: u64 = 256 << 10;
-/// The minimum number of bytes charged to the rate limit per step. Even a tiny read opens a file and waits for the device.
+/// The minimum number of bytes charged to the rate limit per step. Even a tiny read opens a file
+/// and waits for the device.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 
 /// The background task that verifies all logs.
-pub(crate) struct Scrub {
+pub struct Scrub {
     /// The read rate, from `limits.scrub_bytes_per_second`. 0 disables the scrub.
     pub(crate) rate: u64,
     pub(crate) disk: Arc<dyn Disk>,
@@ -54,7 +57,12 @@ impl Scrub {
         let mut ends = BTreeMap::new();
         loop {
             let began = Instant::now();
-            let logs: Vec<PartitionId> = self.replicas.open().iter().map(|replica| replica.id()).collect();
+            let logs: Vec<PartitionId> = self
+                .replicas
+                .open()
+                .iter()
+                .map(|replica| replica.id())
+                .collect();
             let ended = std::mem::take(&mut ends);
             for id in logs.into_iter().chain([PartitionId::CONTROLLER]) {
                 let end = self.scrub_log(id, ended.get(&id).copied()).await;
@@ -65,12 +73,17 @@ impl Scrub {
         }
     }
 
-    /// Scrubs one log and returns the id of its last entry at the start of this round. `ended` is the value returned by the previous round. The very end of the log is read only if the log has not grown since then.
+    /// Scrubs one log and returns the id of its last entry at the start of this round. `ended` is
+    /// the value returned by the previous round. The very end of the log is read only if the log
+    /// has not grown since then.
     async fn scrub_log(&self, id: PartitionId, ended: Option<LogId>) -> Option<LogId> {
         let log = || -> Option<Arc<Log>> {
             match id {
                 PartitionId::CONTROLLER => Some(Arc::clone(self.controller.log())),
-                _ => self.replicas.get(id).map(|replica| Arc::clone(replica.log())),
+                _ => self
+                    .replicas
+                    .get(id)
+                    .map(|replica| Arc::clone(replica.log())),
             }
         };
         let end = log()?.state().last;

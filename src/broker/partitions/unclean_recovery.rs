@@ -1,10 +1,19 @@
 //! Recovers partitions that have lost their quorum, using the longest surviving log.
 //!
-//! Recovery starts in two cases. An operator may have declared a majority of the replicas lost (`ottla cluster unsafe-recover`). Or the other voters have lost their disks, and either the survivors are known to have all acknowledged records or the topic uses page-cache durability.
+//! Recovery starts in two cases. An operator may have declared a majority of the replicas lost
+//! (`ottla cluster unsafe-recover`). Or the other voters have lost their disks, and either the
+//! survivors are known to have all acknowledged records or the topic uses page-cache durability.
 //!
-//! Each broker with a surviving replica asks the other survivors where their logs end. It waits for all responses, because any of them may have a longer log. A log is not eligible if it lacks an entry that another survivor knows to be committed: even the highest term may belong to a leader that never had a majority. The broker with the longest log then records the recovery with the controller, under a new incarnation. Its replica is reopened as the group's only voter (`raft/unclean_recovery`), and the other replicas follow it.
+//! Each broker with a surviving replica asks the other survivors where their logs end. It waits for
+//! all responses, because any of them may have a longer log. A log is not eligible if it lacks an
+//! entry that another survivor knows to be committed: even the highest term may belong to a leader
+//! that never had a majority. The broker with the longest log then records the recovery with the
+//! controller, under a new incarnation. Its replica is reopened as the group's only voter
+//! (`raft/unclean_recovery`), and the other replicas follow it.
 //!
-//! A partition that was being reassigned may still have a quorum on the target brokers, so a partition with a serving leader is never recovered. The survivors are given enough time for an election before the partition is considered leaderless.
+//! A partition that was being reassigned may still have a quorum on the target brokers, so a
+//! partition with a serving leader is never recovered. The survivors are given enough time for an
+//! election before the partition is considered leaderless.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -12,19 +21,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use ottla_base::ids::{BrokerId, LogId, PartitionId, ReplicaId};
+use ottla_log::Log;
+use ottla_raft::transport::lending;
+use ottla_raft::transport::lending::End;
+use ottla_raft::transport::link::Link;
+use ottla_state::metadata::{ClusterMetadata, PartitionScope};
+use ottla_state::topic_config::Durability;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::assignment::AssignedPartition;
 use super::state::Partitions;
-use super::wanted::AssignedPartition;
-use crate::broker::retry::LoggedReason;
-use crate::broker::tasks::stopped;
-use crate::ids::{BrokerId, LogId, PartitionId, ReplicaId};
-use crate::log::Log;
-use crate::machine::controller::{ClusterMetadata, PartitionScope};
-use crate::machine::topic_config::Durability;
-use crate::raft::transport::lending::{self, End};
-use crate::raft::transport::link::Link;
+use crate::retry::LoggedReason;
+use crate::tasks::stopped;
 
 /// The polling interval while any partition is waiting for recovery.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -33,12 +43,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_CONCURRENT_CHECKS: usize = 16;
 /// The maximum number of partitions recovered by a single controller log entry.
 const MAX_RECOVERIES_PER_ENTRY: usize = 256;
-/// How long a partition must be without a serving leader before it is recovered. This is longer than an election takes.
+/// How long a partition must be without a serving leader before it is recovered. This is longer
+/// than an election takes.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 struct RecoveryWait {
-    /// The time since which all survivors have been reachable without any of them serving as leader.
+    /// The time since which all survivors have been reachable without any of them serving as
+    /// leader.
     unserved: Option<Instant>,
     /// The last logged reason why recovery is waiting.
     logged: LoggedReason,
@@ -49,7 +61,8 @@ struct RecoveryWait {
 enum RecoveryReason {
     /// An operator has declared a majority of the replicas lost.
     GivenUp,
-    /// The other voters have lost their disks. `has_all` is set if the survivors are known to have all acknowledged records.
+    /// The other voters have lost their disks. `has_all` is set if the survivors are known to have
+    /// all acknowledged records.
     Outnumbered { has_all: bool },
 }
 
@@ -74,24 +87,41 @@ async fn recovery_loop(partitions: &Partitions) {
 }
 
 impl Partitions {
-    /// Returns the partitions that need recovery and have a surviving local replica, each with the reason and the list of survivors.
+    /// Returns the partitions that need recovery and have a surviving local replica, each with the
+    /// reason and the list of survivors.
     fn needing_recovery(&self) -> BTreeMap<PartitionId, (RecoveryReason, Vec<ReplicaId>)> {
-        let mut found: BTreeMap<PartitionId, (RecoveryReason, Vec<ReplicaId>)> = self.controller.read(|controller| {
-            let given_up = controller.without_majority().map(|(id, left)| (id, (RecoveryReason::GivenUp, left.to_vec())));
-            let outnumbered = controller.quorum_lost_to_disk_failures();
-            let outnumbered =
-                outnumbered.map(|(id, left)| (id, (RecoveryReason::Outnumbered { has_all: left.has_all }, left.replicas)));
-            given_up.chain(outnumbered).collect()
-        });
+        let mut found: BTreeMap<PartitionId, (RecoveryReason, Vec<ReplicaId>)> =
+            self.controller.read(|controller| {
+                let given_up = controller
+                    .without_majority()
+                    .map(|(id, left)| (id, (RecoveryReason::GivenUp, left.to_vec())));
+                let outnumbered = controller.quorum_lost_to_disk_failures();
+                let outnumbered = outnumbered.map(|(id, left)| {
+                    (
+                        id,
+                        (
+                            RecoveryReason::Outnumbered {
+                                has_all: left.has_all,
+                            },
+                            left.replicas,
+                        ),
+                    )
+                });
+                given_up.chain(outnumbered).collect()
+            });
         found.retain(|_, (_, left)| left.iter().any(|replica| replica.broker == self.node.me()));
 
-        // Check the `page-cache-topics` file too. A topic that uses `fsync` now may have had unsynced records when the power failed.
+        // Check the `page-cache-topics` file too. A topic that uses `fsync` now may have had
+        // unsynced records when the power failed.
         let forgets = |id: &PartitionId| {
             let wanted = self.assigned_partitions(&PartitionScope::topic(id.topic));
-            let is_page_cache = |wanted: &AssignedPartition| wanted.config.durability == Durability::PageCache;
+            let is_page_cache =
+                |wanted: &AssignedPartition| wanted.config.durability == Durability::PageCache;
             self.page_cache_topics.has(id.topic) || wanted.get(id).is_some_and(is_page_cache)
         };
-        found.retain(|id, (why, _)| *why != RecoveryReason::Outnumbered { has_all: false } || forgets(id));
+        found.retain(|id, (why, _)| {
+            *why != RecoveryReason::Outnumbered { has_all: false } || forgets(id)
+        });
         found
     }
 
@@ -100,13 +130,18 @@ impl Partitions {
         let due = self.needing_recovery();
         let mut known = std::mem::take(looks);
         let has_left = !due.is_empty();
-        let due: Vec<_> =
-            due.into_iter().map(|(id, (why, left))| (id, why, left, known.remove(&id).unwrap_or_default())).collect();
+        let due: Vec<_> = due
+            .into_iter()
+            .map(|(id, (why, left))| (id, why, left, known.remove(&id).unwrap_or_default()))
+            .collect();
         let looking = futures::stream::iter(due).map(|(id, why, left, mut look)| async move {
             let found = self.check_recovery(id, why, &left, &mut look).await;
             (id, look, found.map(|(me, last)| (id, why, me, last)))
         });
-        let looked_at: Vec<_> = looking.buffer_unordered(MAX_CONCURRENT_CHECKS).collect().await;
+        let looked_at: Vec<_> = looking
+            .buffer_unordered(MAX_CONCURRENT_CHECKS)
+            .collect()
+            .await;
 
         let mut may_go_on = Vec::new();
         for (id, look, found) in looked_at {
@@ -116,17 +151,21 @@ impl Partitions {
 
         for some in may_go_on.chunks(MAX_RECOVERIES_PER_ENTRY) {
             let replicas: Vec<_> = some.iter().map(|(id, _, me, _)| (*id, *me)).collect();
-            let refound = |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_force_recovery(&replicas), ()));
+            let refound = |controller: &ClusterMetadata| {
+                Ok::<_, Infallible>((controller.decide_force_recovery(&replicas), ()))
+            };
             if let Err(error) = self.controller.change(refound).await {
                 tracing::warn!(%error, "failed to record the unclean recovery of partitions with the controller; will retry");
                 break;
             }
-            some.iter().for_each(|(id, why, _, last)| log_recovery(*id, *why, *last));
+            some.iter()
+                .for_each(|(id, why, _, last)| log_recovery(*id, *why, *last));
         }
         has_left
     }
 
-    /// Returns the local replica and its last log entry if the partition should be recovered from this replica.
+    /// Returns the local replica and its last log entry if the partition should be recovered from
+    /// this replica.
     async fn check_recovery(
         &self,
         id: PartitionId,
@@ -134,7 +173,10 @@ impl Partitions {
         left: &[ReplicaId],
         look: &mut RecoveryWait,
     ) -> Option<(ReplicaId, Option<LogId>)> {
-        let me = left.iter().copied().find(|replica| replica.broker == self.node.me())?;
+        let me = left
+            .iter()
+            .copied()
+            .find(|replica| replica.broker == self.node.me())?;
         match self.compare_logs(id, why, (me, left), look).await {
             Ok(last) => Some((me, last)),
             Err(waits) => {
@@ -146,7 +188,8 @@ impl Partitions {
         }
     }
 
-    /// Compares the logs of all survivors, and returns the last local entry if recovery should use the local log. Otherwise, the error explains why not, or why not yet.
+    /// Compares the logs of all survivors, and returns the last local entry if recovery should use
+    /// the local log. Otherwise, the error explains why not, or why not yet.
     async fn compare_logs(
         &self,
         id: PartitionId,
@@ -154,10 +197,17 @@ impl Partitions {
         (me, left): (ReplicaId, &[ReplicaId]),
         look: &mut RecoveryWait,
     ) -> Result<Option<LogId>, String> {
-        let replica = self.replicas.get(id).ok_or("the partition is not open on this broker")?;
+        let replica = self
+            .replicas
+            .get(id)
+            .ok_or("the partition is not open on this broker")?;
         let log = Arc::clone(replica.log());
-        // A leader without a quorum recovers immediately: it has every committed entry, and no other replica can be elected. Waiting would never end, because new replicas acknowledge the leader before they become voters, which makes the partition look healthy.
-        if why != RecoveryReason::GivenUp && replica.group().term().is_some() && lacks_quorum(&replica.group().members().voters, left)
+        // A leader without a quorum recovers immediately: it has every committed entry, and no
+        // other replica can be elected. Waiting would never end, because new replicas acknowledge
+        // the leader before they become voters, which makes the partition look healthy.
+        if why != RecoveryReason::GivenUp
+            && replica.group().term().is_some()
+            && lacks_quorum(&replica.group().members().voters, left)
         {
             return Ok(log.state().last);
         }
@@ -166,23 +216,36 @@ impl Partitions {
         let mut links = Vec::new();
         for other in left.iter().filter(|other| **other != me) {
             let link = self.node.peers().link(other.broker);
-            links.push((other.broker, link.ok_or_else(|| format!("no address of broker {} is known", other.broker))?));
+            links.push((
+                other.broker,
+                link.ok_or_else(|| format!("no address of broker {} is known", other.broker))?,
+            ));
         }
-        let committed =
-            self.fetch_log_ends(&log, &links, None).await?.values().filter_map(|end| end.committed).max_by_key(|id| id.index);
+        let committed = self
+            .fetch_log_ends(&log, &links, None)
+            .await?
+            .values()
+            .filter_map(|end| end.committed)
+            .max_by_key(|id| id.index);
         let ends = self.fetch_log_ends(&log, &links, committed).await?;
 
         if let Some((leader, _)) = ends.iter().find(|(_, end)| end.serves) {
             look.unserved = None;
-            return Err(format!("broker {leader} is the leader, and a majority of the voters are online"));
+            return Err(format!(
+                "broker {leader} is the leader, and a majority of the voters are online"
+            ));
         }
         if look.unserved.get_or_insert_with(Instant::now).elapsed() < LEADERLESS_TIMEOUT {
             return Err("the surviving replicas may be about to elect a leader".to_owned());
         }
         match best_survivor(&ends) {
             Some(best) if best == self.node.me() => Ok(ends[&best].last),
-            Some(better) => Err(format!("the partition will be recovered from the log of broker {better}")),
-            None => Err("no surviving replica has all entries that are known to be committed".to_owned()),
+            Some(better) => Err(format!(
+                "the partition will be recovered from the log of broker {better}"
+            )),
+            None => Err(
+                "no surviving replica has all entries that are known to be committed".to_owned(),
+            ),
         }
     }
 
@@ -201,9 +264,12 @@ impl Partitions {
     }
 }
 
-/// Returns whether the replicas in `there` fail to form a majority in at least one of the voter sets.
+/// Returns whether the replicas in `there` fail to form a majority in at least one of the voter
+/// sets.
 fn lacks_quorum(voters: &[BTreeSet<ReplicaId>], there: &[ReplicaId]) -> bool {
-    voters.iter().any(|set| 2 * set.iter().filter(|voter| there.contains(voter)).count() <= set.len())
+    voters
+        .iter()
+        .any(|set| 2 * set.iter().filter(|voter| there.contains(voter)).count() <= set.len())
 }
 
 fn log_recovery(partition: PartitionId, why: RecoveryReason, last: Option<LogId>) {
@@ -224,21 +290,33 @@ fn log_recovery(partition: PartitionId, why: RecoveryReason, last: Option<LogId>
     }
 }
 
-/// Returns the broker with the most up-to-date log (by term, then index), among those that have every entry known to be committed.
+/// Returns the broker with the most up-to-date log (by term, then index), among those that have
+/// every entry known to be committed.
 fn best_survivor(ends: &BTreeMap<BrokerId, End>) -> Option<BrokerId> {
     let whole = ends.iter().filter(|(_, end)| end.holds);
     let order = |end: &End| end.last.map(|last| (last.term, last.index));
-    whole.max_by_key(|(broker, end)| (order(end), std::cmp::Reverse(**broker))).map(|(broker, _)| *broker)
+    whole
+        .max_by_key(|(broker, end)| (order(end), std::cmp::Reverse(**broker)))
+        .map(|(broker, _)| *broker)
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_base::ids::{Incarnation, RaftIndex, Term};
+
     use super::*;
-    use crate::ids::{Incarnation, RaftIndex, Term};
 
     fn end((term, index): (u64, u64), holds: bool) -> End {
-        let last = Some(LogId { term: Term(term), index: RaftIndex(index) });
-        End { last, committed: None, holds, serves: false }
+        let last = Some(LogId {
+            term: Term(term),
+            index: RaftIndex(index),
+        });
+        End {
+            last,
+            committed: None,
+            holds,
+            serves: false,
+        }
     }
 
     fn best_of(ends: &[End]) -> Option<i32> {
@@ -248,23 +326,44 @@ mod tests {
 
     #[test]
     fn a_leader_is_alone_until_enough_of_the_new_replicas_vote() {
-        let replica =
-            |broker, incarnation| ReplicaId { broker: BrokerId(broker), incarnation: Incarnation(incarnation) };
+        let replica = |broker, incarnation| ReplicaId {
+            broker: BrokerId(broker),
+            incarnation: Incarnation(incarnation),
+        };
         let (old, lost, new) = (replica(1, 1), replica(2, 2), replica(2, 9));
         let there = [old, new];
         assert!(lacks_quorum(&[BTreeSet::from([old, lost])], &there));
-        assert!(lacks_quorum(&[BTreeSet::from([old, lost]), BTreeSet::from([old, new])], &there));
+        assert!(lacks_quorum(
+            &[BTreeSet::from([old, lost]), BTreeSet::from([old, new])],
+            &there
+        ));
         assert!(!lacks_quorum(&[BTreeSet::from([old, new])], &there));
         assert!(!lacks_quorum(&[BTreeSet::from([old, lost, new])], &there));
     }
 
     #[test]
     fn the_longest_log_goes_on_but_never_one_that_lacks_what_is_committed() {
-        assert_eq!(best_of(&[end((2, 7), true), end((2, 9), true), end((1, 20), true)]), Some(2));
-        assert_eq!(best_of(&[end((2, 7), true), end((2, 7), true)]), Some(1), "the lowest broker id breaks a tie");
-        // Broker 3 was the leader in term 3 but had no followers. In term 4, the other brokers committed entries from term 2.
-        assert_eq!(best_of(&[end((2, 7), true), end((2, 6), true), end((3, 30), false)]), Some(1));
-        let empty = End { last: None, committed: None, holds: true, serves: false };
+        assert_eq!(
+            best_of(&[end((2, 7), true), end((2, 9), true), end((1, 20), true)]),
+            Some(2)
+        );
+        assert_eq!(
+            best_of(&[end((2, 7), true), end((2, 7), true)]),
+            Some(1),
+            "the lowest broker id breaks a tie"
+        );
+        // Broker 3 was the leader in term 3 but had no followers. In term 4, the other brokers
+        // committed entries from term 2.
+        assert_eq!(
+            best_of(&[end((2, 7), true), end((2, 6), true), end((3, 30), false)]),
+            Some(1)
+        );
+        let empty = End {
+            last: None,
+            committed: None,
+            holds: true,
+            serves: false,
+        };
         assert_eq!(best_of(&[empty, end((0, 0), true)]), Some(2));
         assert_eq!(best_of(&[empty]), Some(1));
         assert_eq!(best_of(&[end((1, 1), false)]), None);

@@ -1,30 +1,40 @@
-//! Reassigns replicas away from draining brokers and toward brokers with fewer replicas. Runs only on the controller leader.
+//! Reassigns replicas away from draining brokers and toward brokers with fewer replicas. Runs only
+//! on the controller leader.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::metadata::balance::Availability;
 use tokio::time::Instant;
 
-use crate::broker::reassignment::Reassignment;
-use crate::broker::reassignment::group_members::AvailabilityTracker;
-use crate::machine::controller::ClusterMetadata;
-use crate::machine::controller::balance::Availability;
+use crate::reassignment::Reassignment;
+use crate::reassignment::group_members::AvailabilityTracker;
 
 /// The minimum interval between rebalancing runs, each of which scans all partitions.
 const REBALANCE_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Reassignment {
     /// Starts the reassignments needed to balance the cluster, a few at a time.
-    pub(crate) async fn rebalance(&self, availability: &mut AvailabilityTracker) {
-        let is_soon = availability.relocated.is_some_and(|last| last.elapsed() < REBALANCE_INTERVAL);
+    pub async fn rebalance(&self, availability: &mut AvailabilityTracker) {
+        let is_soon = availability
+            .relocated
+            .is_some_and(|last| last.elapsed() < REBALANCE_INTERVAL);
         if is_soon || !self.controller.leads() {
             return;
         }
         availability.relocated = Some(Instant::now());
 
-        let presence = Availability { steady: availability.steady(), lost: availability.lost() };
+        let presence = Availability {
+            steady: availability.steady(),
+            lost: availability.lost(),
+        };
         let evens_out = self.balances;
-        if self.controller.read(|controller| controller.decide_rebalance(&presence, evens_out)).is_empty() {
+        if self
+            .controller
+            .read(|controller| controller.decide_rebalance(&presence, evens_out))
+            .is_empty()
+        {
             return;
         }
 

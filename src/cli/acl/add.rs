@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::rules::{self, ALL, Resources};
-use crate::cli::connect::{Connect, Failure, Format};
-use crate::cli::topic::outcome::{Outcome, check};
-use crate::machine::access::{Acl, Operation, Pattern, Permission, ResourceType};
-use crate::protocol::messages::CreateAclsRequest;
+use ottla_admin::outcome::{Outcome, check};
+use ottla_admin::rules;
+use ottla_admin::rules::{ALL, Resources};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_protocol::messages::CreateAclsRequest;
+use ottla_state::access::{Acl, Operation, Pattern, Permission, ResourceType};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The user that the ACL applies to, or * for all clients; may be repeated. (--user is the user to authenticate as.).
+    /// The user that the ACL applies to, or * for all clients; may be repeated. (--user is the user
+    /// to authenticate as.).
     #[arg(long, required = true, value_name = "USER", value_parser = rules::principal)]
     principal: Vec<String>,
     #[command(flatten)]
@@ -18,10 +20,12 @@ pub struct Args {
     /// Treat the resource names as prefixes.
     #[arg(long)]
     prefix: bool,
-    /// The operations, such as Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs or All.
+    /// The operations, such as Read, Write, Create, Delete, Alter, Describe, DescribeConfigs,
+    /// AlterConfigs or All.
     #[arg(long, num_args = 1.., value_delimiter = ',', value_parser = rules::operation)]
     operation: Vec<Operation>,
-    /// Add the producer operations: Write, Describe and Create on topics, Write and Describe on transactional ids.
+    /// Add the producer operations: Write, Describe and Create on topics, Write and Describe on
+    /// transactional ids.
     #[arg(long)]
     producer: bool,
     /// Add the consumer operations: Read and Describe on topics, Read on groups.
@@ -46,26 +50,48 @@ impl Args {
             ResourceType::Group => (&[], &[Read]),
             _ => (&[], &[]),
         };
-        let roles = of_producer.iter().filter(|_| self.producer).chain(of_consumer.iter().filter(|_| self.consumer));
+        let roles = of_producer
+            .iter()
+            .filter(|_| self.producer)
+            .chain(of_consumer.iter().filter(|_| self.consumer));
         self.operation.iter().chain(roles).copied().collect()
     }
 
     fn acls(&self, permission: Permission) -> Result<Vec<Acl>, Failure> {
         let mut all = BTreeSet::new();
         for (resource_type, name) in self.resources.require_any()? {
-            let (operations, pattern) = (self.operations(resource_type), rules::pattern(resource_type, self.prefix));
+            let (operations, pattern) = (
+                self.operations(resource_type),
+                rules::pattern(resource_type, self.prefix),
+            );
             if operations.is_empty() {
-                return Err(Failure::Usage(format!("specify an --operation for {resource_type} {name:?}")));
+                return Err(Failure::Usage(format!(
+                    "specify an --operation for {resource_type} {name:?}"
+                )));
             }
             if pattern == Pattern::Prefixed && name.ends_with(ALL) {
                 return Err(Failure::Usage(format!(
-                    "with --prefix, the * in {name:?} would be matched literally: remove either the * or --prefix"
+                    "with --prefix, the * in {name:?} would be matched literally: remove either \
+                     the * or --prefix"
                 )));
             }
-            for (principal, host) in self.principal.iter().flat_map(|it| self.host.iter().map(move |host| (it, host))) {
+            for (principal, host) in self
+                .principal
+                .iter()
+                .flat_map(|it| self.host.iter().map(move |host| (it, host)))
+            {
                 all.extend(operations.iter().map(|&operation| {
-                    let (name, principal, host) = (name.to_owned(), principal.clone(), host.clone());
-                    Acl { resource_type, name, pattern, principal, host, operation, permission }
+                    let (name, principal, host) =
+                        (name.to_owned(), principal.clone(), host.clone());
+                    Acl {
+                        resource_type,
+                        name,
+                        pattern,
+                        principal,
+                        host,
+                        operation,
+                        permission,
+                    }
                 }));
             }
         }
@@ -75,12 +101,23 @@ impl Args {
 
 pub(super) async fn run(args: &Args, permission: Permission) -> Result<(), Failure> {
     let acls = args.acls(permission)?;
-    let request = CreateAclsRequest { creations: acls.iter().map(rules::creation).collect() };
-    let results = args.connect.client().await?.call_controller(&request).await?.results;
-    let outcomes = acls
-        .iter()
-        .zip(&results)
-        .map(|(acl, it)| Outcome::new(&format!("`{acl}`"), it.error_code, it.error_message.as_deref()));
+    let request = CreateAclsRequest {
+        creations: acls.iter().map(rules::creation).collect(),
+    };
+    let results = args
+        .connect
+        .client()
+        .await?
+        .call_controller(&request)
+        .await?
+        .results;
+    let outcomes = acls.iter().zip(&results).map(|(acl, it)| {
+        Outcome::new(
+            &format!("`{acl}`"),
+            it.error_code,
+            it.error_message.as_deref(),
+        )
+    });
     check("adding the ACL", &outcomes.collect::<Vec<_>>())?;
     rules::print(&acls, args.format)
 }

@@ -1,18 +1,19 @@
 //! `ottla acl enforce`.
 
-use crate::cli::client::ClientError;
-use crate::cli::cluster::BROKER_RESOURCE;
-use crate::cli::connect::{Connect, Failure, print_text};
-use crate::protocol::messages::IncrementalAlterConfigsRequest;
-use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use crate::server::handlers::enforce::ENFORCE;
+use ottla_admin::cluster_status::BROKER_RESOURCE;
+use ottla_client::ClientError;
+use ottla_command::connect::{Connect, Failure, print_text};
+use ottla_protocol::extension::ENFORCE;
+use ottla_protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
 /// The SET operation of IncrementalAlterConfigs (KIP-339).
 const SET: i8 = 0;
 
 /// Enable ACL enforcement on all brokers.
 ///
-/// The request is rejected if no user who can authenticate would be allowed to change ACLs afterwards.
+/// The request is rejected if no user who can authenticate would be allowed to change ACLs
+/// afterwards.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla acl enforce\n  ottla acl enforce --off")]
 pub struct Args {
@@ -27,13 +28,33 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let switch =
-        AlterableConfig { name: ENFORCE.into(), config_operation: SET, value: Some((!args.off).to_string().into()) };
-    let all_brokers =
-        AlterConfigsResource { resource_type: BROKER_RESOURCE, resource_name: "".into(), configs: vec![switch] };
-    let request = IncrementalAlterConfigsRequest { resources: vec![all_brokers], validate_only: args.dry_run };
-    for result in args.connect.client().await?.call_controller(&request).await?.responses {
-        let what = if args.off { "disabling ACL enforcement" } else { "enforcing ACLs" };
+    let switch = AlterableConfig {
+        name: ENFORCE.into(),
+        config_operation: SET,
+        value: Some((!args.off).to_string().into()),
+    };
+    let all_brokers = AlterConfigsResource {
+        resource_type: BROKER_RESOURCE,
+        resource_name: "".into(),
+        configs: vec![switch],
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![all_brokers],
+        validate_only: args.dry_run,
+    };
+    for result in args
+        .connect
+        .client()
+        .await?
+        .call_controller(&request)
+        .await?
+        .responses
+    {
+        let what = if args.off {
+            "disabling ACL enforcement"
+        } else {
+            "enforcing ACLs"
+        };
         ClientError::check(what, result.error_code, result.error_message.as_deref())?;
     }
     print_text(match (args.dry_run, args.off) {

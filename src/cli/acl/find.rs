@@ -1,10 +1,11 @@
 //! `ottla acl list` and `ottla acl delete`.
 
-use super::rules::{self, Resources};
-use crate::cli::client::ClientError;
-use crate::cli::connect::{Connect, Failure, Format};
-use crate::machine::access::{Acl, Operation, Pattern, Permission};
-use crate::protocol::messages::DeleteAclsRequest;
+use ottla_admin::rules;
+use ottla_admin::rules::Resources;
+use ottla_client::ClientError;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_protocol::messages::DeleteAclsRequest;
+use ottla_state::access::{Acl, Operation, Pattern, Permission};
 
 /// The number of ACLs deleted per request. The broker's limit is ten times higher.
 const DELETE_CHUNK_SIZE: usize = 1000;
@@ -14,7 +15,8 @@ const DELETE_CHUNK_SIZE: usize = 1000;
 /// A resource filter also matches the prefixed and wildcard (*) ACLs that apply to the resource.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  ottla acl list\n  ottla acl list --principal ann\n  ottla acl list --topic orders --format json"
+    after_help = "Examples:\n  ottla acl list\n  ottla acl list --principal ann\n  ottla acl list \
+                  --topic orders --format json"
 )]
 pub struct ListArgs {
     #[command(flatten)]
@@ -30,8 +32,11 @@ pub struct ListArgs {
 ///
 /// Resource names must match exactly. An omitted filter matches all ACLs.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla acl delete --principal ann --topic orders --operation write\n  \
-ottla acl delete --principal shop --topic shop. --prefix\n  ottla acl delete --principal ann --dry-run")]
+#[command(
+    after_help = "Examples:\n  ottla acl delete --principal ann --topic orders --operation \
+                  write\n  ottla acl delete --principal shop --topic shop. --prefix\n  ottla acl \
+                  delete --principal ann --dry-run"
+)]
 pub struct DeleteArgs {
     #[command(flatten)]
     filter: Filter,
@@ -50,7 +55,8 @@ pub struct DeleteArgs {
 
 #[derive(Debug, clap::Args)]
 struct Filter {
-    /// Match only ACLs for this user, or for *; may be repeated. (--user is the user to authenticate as.).
+    /// Match only ACLs for this user, or for *; may be repeated. (--user is the user to
+    /// authenticate as.).
     #[arg(long, value_name = "USER", value_parser = rules::principal)]
     principal: Vec<String>,
     #[command(flatten)]
@@ -73,19 +79,31 @@ struct Filter {
 }
 
 impl Filter {
-    /// Returns whether an ACL matches the filter. Unless `is_exact` is set, a resource name matches every ACL that applies to the resource.
+    /// Returns whether an ACL matches the filter. Unless `is_exact` is set, a resource name matches
+    /// every ACL that applies to the resource.
     fn matches(&self, acl: &Acl, is_exact: bool) -> bool {
         fn among<T: PartialEq>(wanted: &[T], value: &T) -> bool {
             wanted.is_empty() || wanted.contains(value)
         }
         let has_pattern = acl.pattern == rules::pattern(acl.resource_type, self.prefix);
-        let has_name =
-            |name: &str| if is_exact || self.prefix { has_pattern && acl.name == name } else { acl.matches_resource(name) };
+        let has_name = |name: &str| {
+            if is_exact || self.prefix {
+                has_pattern && acl.name == name
+            } else {
+                acl.matches_resource(name)
+            }
+        };
         let has_resource = match &self.resources.all()[..] {
             [] => !self.prefix || acl.pattern == Pattern::Prefixed,
-            named => named.iter().any(|(kind, name)| *kind == acl.resource_type && has_name(name)),
+            named => named
+                .iter()
+                .any(|(kind, name)| *kind == acl.resource_type && has_name(name)),
         };
-        let is_left_out = if acl.permission == Permission::Allow { self.deny } else { self.allow };
+        let is_left_out = if acl.permission == Permission::Allow {
+            self.deny
+        } else {
+            self.allow
+        };
         has_resource
             && !is_left_out
             && among(&self.principal, &acl.principal)
@@ -102,21 +120,36 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
 
 pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     if args.filter.principal.is_empty() && args.filter.resources.all().is_empty() {
-        return Err(Failure::Usage("specify a --principal or a resource: deleting all ACLs at once is not supported".to_owned()));
+        return Err(Failure::Usage(
+            "specify a --principal or a resource: deleting all ACLs at once is not supported"
+                .to_owned(),
+        ));
     }
     let mut client = args.connect.client().await?;
     let mut acls = rules::fetch(&mut client).await?;
     acls.retain(|acl| args.filter.matches(acl, true));
     if acls.is_empty() && !args.if_exists {
-        return Err(Failure::NotFound("no ACL matches; to delete a prefixed ACL, pass --prefix".to_owned()));
+        return Err(Failure::NotFound(
+            "no ACL matches; to delete a prefixed ACL, pass --prefix".to_owned(),
+        ));
     }
 
     for some in acls.chunks(DELETE_CHUNK_SIZE).filter(|_| !args.dry_run) {
-        let request = DeleteAclsRequest { filters: some.iter().map(rules::exact_filter).collect() };
+        let request = DeleteAclsRequest {
+            filters: some.iter().map(rules::exact_filter).collect(),
+        };
         for result in client.call_controller(&request).await?.filter_results {
-            ClientError::check("deleting ACLs", result.error_code, result.error_message.as_deref())?;
+            ClientError::check(
+                "deleting ACLs",
+                result.error_code,
+                result.error_message.as_deref(),
+            )?;
             for acl in &result.matching_acls {
-                ClientError::check("deleting ACLs", acl.error_code, acl.error_message.as_deref())?;
+                ClientError::check(
+                    "deleting ACLs",
+                    acl.error_code,
+                    acl.error_message.as_deref(),
+                )?;
             }
         }
     }

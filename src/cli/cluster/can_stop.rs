@@ -1,31 +1,39 @@
-//! `ottla cluster can-stop`: approves one broker at a time to stop, and only if no partition would lose its majority.
+//! `ottla cluster can-stop`: approves one broker at a time to stop, and only if no partition would
+//! lose its majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_admin::cluster_status::{describe, list_reassignments, of_metadata, partitions};
+use ottla_admin::health::{Partition, Reassignment};
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::{Connect, Failure, print_text, seconds};
+use ottla_command::value;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::describe_quorum::{
+    DescribeQuorumRequestPartition, DescribeQuorumRequestTopic,
+};
+use ottla_protocol::messages::{DescribeQuorumRequest, MetadataRequest};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::health::{Reassignment, Partition};
-use super::status::{describe, of_metadata, partitions, list_reassignments};
 use super::stop_lock::{self, LockHolder};
-use crate::cli::client::{Client, ClientError};
-use crate::cli::connect::{Connect, Failure, print_text, seconds};
-use crate::cli::value;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_quorum::{DescribeQuorumRequestPartition, DescribeQuorumRequestTopic};
-use crate::protocol::messages::{DescribeQuorumRequest, MetadataRequest};
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// How long leaders may take to notice that the previous broker has missed records during a quick restart.
+/// How long leaders may take to notice that the previous broker has missed records during a quick
+/// restart.
 const ISR_SETTLE_DELAY: Duration = Duration::from_secs(2);
 
 /// Check that a broker can be stopped without taking a partition offline.
 ///
-/// On success the broker holds a cluster-wide lock, so no other broker is approved to stop at the same time.
+/// On success the broker holds a cluster-wide lock, so no other broker is approved to stop at the
+/// same time.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla cluster can-stop 2 --wait && systemctl restart ottla\n\n\
-One broker is admitted at a time. The admission ends when that broker has restarted, or after two minutes.\n\n\
-Exit codes: 0 the broker may stop (or is down already), 1 not safe to stop now, 3 no broker responded, 4 no such broker.")]
+#[command(
+    after_help = "Examples:\n  ottla cluster can-stop 2 --wait && systemctl restart ottla\n\nOne \
+                  broker is admitted at a time. The admission ends when that broker has \
+                  restarted, or after two minutes.\n\nExit codes: 0 the broker may stop (or is \
+                  down already), 1 not safe to stop now, 3 no broker responded, 4 no such broker."
+)]
 pub struct Args {
     /// The broker id.
     #[arg(value_name = "BROKER", env = "OTTLA_BROKER_ID", value_parser = value::number(0, i32::MAX))]
@@ -59,24 +67,37 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         None => waiting.await,
         Some(limit) => match tokio::time::timeout_at(Instant::now() + limit, waiting).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(cannot_stop_error(args, format!("{reason} (waited {} s)", limit.as_secs_f64()))),
+            Err(_) => Err(cannot_stop_error(
+                args,
+                format!("{reason} (waited {} s)", limit.as_secs_f64()),
+            )),
         },
     }
 }
 
 fn cannot_stop_error(args: &Args, problem: String) -> Failure {
-    Failure::Data { what: format!("broker {} cannot stop", args.broker), problem }
+    Failure::Data {
+        what: format!("broker {} cannot stop", args.broker),
+        problem,
+    }
 }
 
-/// Checks whether the broker can stop, retrying if `--wait` is set. Stores the latest reason for waiting in `reason`.
+/// Checks whether the broker can stop, retrying if `--wait` is set. Stores the latest reason for
+/// waiting in `reason`.
 async fn retry(args: &Args, reason: &mut String) -> Result<(), Failure> {
     let (mut client, waits) = (None, args.wait || args.wait_timeout.is_some());
     loop {
         let why = match Box::pin(connect_and_attempt(&mut client, args)).await {
-            Ok(Verdict::Admitted) => return print_text(&format!("broker {} can stop\n", args.broker)),
-            Ok(Verdict::IsDown) => return print_text(&format!("broker {} is down already\n", args.broker)),
+            Ok(Verdict::Admitted) => {
+                return print_text(&format!("broker {} can stop\n", args.broker));
+            }
+            Ok(Verdict::IsDown) => {
+                return print_text(&format!("broker {} is down already\n", args.broker));
+            }
             Ok(Verdict::NotNow(why)) if waits => why,
-            Ok(Verdict::NotNow(why) | Verdict::Never(why)) => return Err(cannot_stop_error(args, why)),
+            Ok(Verdict::NotNow(why) | Verdict::Never(why)) => {
+                return Err(cannot_stop_error(args, why));
+            }
             Err(Failure::Client(error)) if waits && error.is_retriable() => error.to_string(),
             Err(failure) => return Err(failure),
         };
@@ -88,14 +109,17 @@ async fn retry(args: &Args, reason: &mut String) -> Result<(), Failure> {
     }
 }
 
-/// Runs one attempt, connecting first if necessary. The client is kept for the next attempt unless this attempt fails.
+/// Runs one attempt, connecting first if necessary. The client is kept for the next attempt unless
+/// this attempt fails.
 async fn connect_and_attempt(kept: &mut Option<Client>, args: &Args) -> Result<Verdict, Failure> {
     let mut client = match kept.take() {
         Some(client) => client,
         None => args.connect.client().await?,
     };
     let verdict = match attempt(&mut client, args).await {
-        Err(Failure::Client(error)) if error.is_retriable() => return Ok(Verdict::NotNow(error.to_string())),
+        Err(Failure::Client(error)) if error.is_retriable() => {
+            return Ok(Verdict::NotNow(error.to_string()));
+        }
         outcome => outcome?,
     };
     *kept = Some(client);
@@ -103,8 +127,11 @@ async fn connect_and_attempt(kept: &mut Option<Client>, args: &Args) -> Result<V
 }
 
 async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
-    // Check without the lock first, so that a broker that has to wait does not block one that could stop.
-    if let verdict @ (Verdict::IsDown | Verdict::NotNow(_) | Verdict::Never(_)) = check(client, args).await? {
+    // Check without the lock first, so that a broker that has to wait does not block one that could
+    // stop.
+    if let verdict @ (Verdict::IsDown | Verdict::NotNow(_) | Verdict::Never(_)) =
+        check(client, args).await?
+    {
         return Ok(verdict);
     }
 
@@ -112,9 +139,15 @@ async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     let lock = match stop_lock::acquire(client, args.broker).await? {
         Ok(lock) => lock,
         Err(LockHolder(Some(broker))) => {
-            return Ok(Verdict::NotNow(format!("broker {broker} was admitted and has not restarted yet")));
+            return Ok(Verdict::NotNow(format!(
+                "broker {broker} was admitted and has not restarted yet"
+            )));
         }
-        Err(LockHolder(None)) => return Ok(Verdict::NotNow("another broker is being admitted".to_owned())),
+        Err(LockHolder(None)) => {
+            return Ok(Verdict::NotNow(
+                "another broker is being admitted".to_owned(),
+            ));
+        }
     };
 
     sleep_until(settled).await;
@@ -125,20 +158,29 @@ async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     verdict
 }
 
-/// Checks that the controller and every partition keep a majority of in-sync replicas without the broker.
+/// Checks that the controller and every partition keep a majority of in-sync replicas without the
+/// broker.
 async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     client.metadata(Some(&[]), false).await?;
     let brokers = describe(client).await?.brokers;
     let Some(broker) = brokers.iter().find(|it| it.broker_id == args.broker) else {
-        return Err(Failure::NotFound(format!("the cluster has no broker {}", args.broker)));
+        return Err(Failure::NotFound(format!(
+            "the cluster has no broker {}",
+            args.broker
+        )));
     };
-    // Require a controller: a broker without one may be cut off from the cluster and report stale state for the others.
+    // Require a controller: a broker without one may be cut off from the cluster and report stale
+    // state for the others.
     let controller = controller(client).await?;
     if broker.is_fenced {
         return Ok(Verdict::IsDown);
     }
 
-    let listed: BTreeSet<i32> = brokers.iter().filter(|it| !it.is_fenced).map(|it| it.broker_id).collect();
+    let listed: BTreeSet<i32> = brokers
+        .iter()
+        .filter(|it| !it.is_fenced)
+        .map(|it| it.broker_id)
+        .collect();
     let mut quorums = partition_quorums(client).await?;
     quorums.push(controller);
     match evaluate_quorums(&quorums, args.broker, &listed, args.allow_offline) {
@@ -146,7 +188,8 @@ async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
         refused => return Ok(refused),
     }
 
-    // A broker that has just crashed, or could not open an idle partition, is still listed as in sync by the others.
+    // A broker that has just crashed, or could not open an idle partition, is still listed as in
+    // sync by the others.
     let (mut up, mut offline) = (BTreeSet::new(), BTreeSet::new());
     for id in listed.into_iter().filter(|id| *id != args.broker) {
         match offline_on(client, id).await {
@@ -159,14 +202,31 @@ async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     for Quorum { name, in_sync, .. } in &mut quorums {
         in_sync.retain(|id| !offline.contains(&(name.clone(), *id)));
     }
-    Ok(evaluate_quorums(&quorums, args.broker, &up, args.allow_offline))
+    Ok(evaluate_quorums(
+        &quorums,
+        args.broker,
+        &up,
+        args.allow_offline,
+    ))
 }
 
 /// Returns the names of the partitions whose local replicas `broker` reports as offline.
 async fn offline_on(client: &mut Client, broker: i32) -> Result<Vec<String>, ClientError> {
-    let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
-    let all = client.call_broker(broker, &request).await?.topics.into_iter().flat_map(of_metadata);
-    Ok(all.filter(|it| it.offline.contains(&broker)).map(|it| name_of(&it)).collect())
+    let request = MetadataRequest {
+        topics: None,
+        allow_auto_topic_creation: false,
+        ..Default::default()
+    };
+    let all = client
+        .call_broker(broker, &request)
+        .await?
+        .topics
+        .into_iter()
+        .flat_map(of_metadata);
+    Ok(all
+        .filter(|it| it.offline.contains(&broker))
+        .map(|it| name_of(&it))
+        .collect())
 }
 
 fn name_of(partition: &Partition) -> String {
@@ -181,8 +241,15 @@ struct Quorum {
     in_sync: Vec<i32>,
 }
 
-fn evaluate_quorums(quorums: &[Quorum], broker: i32, up: &BTreeSet<i32>, allow_offline: bool) -> Verdict {
-    let affected = quorums.iter().filter(|quorum| quorum.voters.contains(&broker));
+fn evaluate_quorums(
+    quorums: &[Quorum],
+    broker: i32,
+    up: &BTreeSet<i32>,
+    allow_offline: bool,
+) -> Verdict {
+    let affected = quorums
+        .iter()
+        .filter(|quorum| quorum.voters.contains(&broker));
     let (small, others): (Vec<_>, Vec<_>) = affected.partition(|quorum| quorum.voters.len() < 3);
     let list = |all: &[&Quorum]| match all.len() {
         1 => all[0].name.clone(),
@@ -191,62 +258,115 @@ fn evaluate_quorums(quorums: &[Quorum], broker: i32, up: &BTreeSet<i32>, allow_o
     if !small.is_empty() && !allow_offline {
         let names = list(&small);
         return Verdict::Never(format!(
-            "{names} would go offline, with fewer than three replicas: add replicas, or pass --allow-offline"
+            "{names} would go offline, with fewer than three replicas: add replicas, or pass \
+             --allow-offline"
         ));
     }
 
     let loses_majority = |quorum: &&Quorum| {
-        let stays = |voter: &&i32| **voter != broker && up.contains(voter) && quorum.in_sync.contains(voter);
+        let stays = |voter: &&i32| {
+            **voter != broker && up.contains(voter) && quorum.in_sync.contains(voter)
+        };
         2 * quorum.voters.iter().filter(stays).count() <= quorum.voters.len()
     };
-    match &others.into_iter().filter(loses_majority).collect::<Vec<_>>()[..] {
+    match &others
+        .into_iter()
+        .filter(loses_majority)
+        .collect::<Vec<_>>()[..]
+    {
         [] => Verdict::Admitted,
-        at_risk => Verdict::NotNow(format!("{} would lose the majority of in-sync replicas", list(at_risk))),
+        at_risk => Verdict::NotNow(format!(
+            "{} would lose the majority of in-sync replicas",
+            list(at_risk)
+        )),
     }
 }
 
 async fn controller(client: &mut Client) -> Result<Quorum, ClientError> {
     let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
-    let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
+    let topics = vec![DescribeQuorumRequestTopic {
+        topic_name: "__cluster_metadata".into(),
+        partitions,
+    }];
     let response = client.call_any(&DescribeQuorumRequest { topics }).await?;
     if response.error_code == ErrorCode::BROKER_NOT_AVAILABLE {
-        return Err(ClientError::NoLeader { topic: "__cluster_metadata".to_owned(), partition: 0 });
+        return Err(ClientError::NoLeader {
+            topic: "__cluster_metadata".to_owned(),
+            partition: 0,
+        });
     }
-    ClientError::check("DescribeQuorum", response.error_code, response.error_message.as_deref())?;
+    ClientError::check(
+        "DescribeQuorum",
+        response.error_code,
+        response.error_message.as_deref(),
+    )?;
 
-    let mut quorum = Quorum { name: "the controller".to_owned(), voters: Vec::new(), in_sync: Vec::new() };
+    let mut quorum = Quorum {
+        name: "the controller".to_owned(),
+        voters: Vec::new(),
+        in_sync: Vec::new(),
+    };
     for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-        ClientError::check("DescribeQuorum", partition.error_code, partition.error_message.as_deref())?;
+        ClientError::check(
+            "DescribeQuorum",
+            partition.error_code,
+            partition.error_message.as_deref(),
+        )?;
         for voter in &partition.current_voters {
             quorum.voters.push(voter.replica_id);
-            quorum.in_sync.extend((voter.log_end_offset >= partition.high_watermark).then_some(voter.replica_id));
+            quorum.in_sync.extend(
+                (voter.log_end_offset >= partition.high_watermark).then_some(voter.replica_id),
+            );
         }
     }
     Ok(quorum)
 }
 
-/// Returns the quorums of all partitions. A partition that is being reassigned has two, because both the old and the new replica set need a majority.
+/// Returns the quorums of all partitions. A partition that is being reassigned has two, because
+/// both the old and the new replica set need a majority.
 async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientError> {
     let all = partitions(client).await?;
     let moves = list_reassignments(client).await?;
-    let moves: BTreeMap<_, &Reassignment> = moves.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
+    let moves: BTreeMap<_, &Reassignment> = moves
+        .iter()
+        .map(|it| ((it.topic.as_str(), it.partition), it))
+        .collect();
 
     let mut quorums = Vec::new();
     for partition in &all {
         let name = name_of(partition);
         // The in-sync replicas of a leaderless partition are not known.
         let is_in_sync = |it: &&i32| partition.leader >= 0 && !partition.offline.contains(it);
-        let in_sync = partition.in_sync.iter().filter(is_in_sync).copied().collect();
-        let quorum = Quorum { name, voters: partition.replicas.clone(), in_sync };
-        let Some(Reassignment { adding, removing, .. }) = moves.get(&(partition.topic.as_str(), partition.partition)) else {
+        let in_sync = partition
+            .in_sync
+            .iter()
+            .filter(is_in_sync)
+            .copied()
+            .collect();
+        let quorum = Quorum {
+            name,
+            voters: partition.replicas.clone(),
+            in_sync,
+        };
+        let Some(Reassignment {
+            adding, removing, ..
+        }) = moves.get(&(partition.topic.as_str(), partition.partition))
+        else {
             quorums.push(quorum);
             continue;
         };
         // A broker whose disk was wiped is in both lists: it remains a voter but is not in sync.
         for (without, unless) in [(adding, removing), (removing, adding)] {
-            let voters =
-                quorum.voters.iter().filter(|it| !without.contains(it) || unless.contains(it)).copied().collect();
-            quorums.push(Quorum { voters, ..quorum.clone() });
+            let voters = quorum
+                .voters
+                .iter()
+                .filter(|it| !without.contains(it) || unless.contains(it))
+                .copied()
+                .collect();
+            quorums.push(Quorum {
+                voters,
+                ..quorum.clone()
+            });
         }
     }
     Ok(quorums)
@@ -257,7 +377,11 @@ mod tests {
     use super::*;
 
     fn verdict(voters: &[i32], in_sync: &[i32], up: &[i32], allow_offline: bool) -> &'static str {
-        let quorum = Quorum { name: "p".to_owned(), voters: voters.to_vec(), in_sync: in_sync.to_vec() };
+        let quorum = Quorum {
+            name: "p".to_owned(),
+            voters: voters.to_vec(),
+            in_sync: in_sync.to_vec(),
+        };
         match evaluate_quorums(&[quorum], 1, &up.iter().copied().collect(), allow_offline) {
             Verdict::Admitted | Verdict::IsDown => "yes",
             Verdict::NotNow(_) => "wait",
@@ -273,7 +397,14 @@ mod tests {
         assert_eq!(verdict(&[1, 2, 3], &all, &[1, 2], true), "wait");
         assert_eq!(verdict(&[1, 2, 3, 4], &[1, 2, 3], &all, true), "wait");
         assert_eq!(verdict(&all, &[1, 2, 3, 4], &all, false), "yes");
-        assert_eq!(verdict(&[2, 3, 4], &[], &all, false), "yes", "the broker has no replica");
-        assert_eq!([false, true].map(|allow| verdict(&[1, 2], &all, &all, allow)), ["never", "yes"]);
+        assert_eq!(
+            verdict(&[2, 3, 4], &[], &all, false),
+            "yes",
+            "the broker has no replica"
+        );
+        assert_eq!(
+            [false, true].map(|allow| verdict(&[1, 2], &all, &all, allow)),
+            ["never", "yes"]
+        );
     }
 }

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
+use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::{Connect, Failure, print_text};
+use ottla_command::value;
+use ottla_protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_state::metadata::configs::DRAIN;
 use tokio::time::sleep;
-
-use super::status::{BROKER_RESOURCE, fetch_health};
-use crate::cli::client::{Client, ClientError};
-use crate::cli::connect::{Connect, Failure, print_text};
-use crate::cli::value;
-use crate::machine::controller::configs::DRAIN;
-use crate::protocol::messages::IncrementalAlterConfigsRequest;
-use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
 pub(super) const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -19,11 +18,16 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Move all replicas off a broker.
 ///
-/// Partitions are reassigned a few at a time. The broker receives no new replicas until the drain is undone.
+/// Partitions are reassigned a few at a time. The broker receives no new replicas until the drain
+/// is undone.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla cluster drain 3 --wait\n  ottla cluster drain 3 --undo\n\n\
-The broker may be running or permanently lost. Clients see only a brief pause for each partition that it leads. Once it is empty, \
-remove it from the cluster with `ottla cluster remove`.\n\nExit codes: 0 success, 1 rejected, 3 no broker responded.")]
+#[command(
+    after_help = "Examples:\n  ottla cluster drain 3 --wait\n  ottla cluster drain 3 \
+                  --undo\n\nThe broker may be running or permanently lost. Clients see only a \
+                  brief pause for each partition that it leads. Once it is empty, remove it from \
+                  the cluster with `ottla cluster remove`.\n\nExit codes: 0 success, 1 rejected, \
+                  3 no broker responded."
+)]
 pub struct Args {
     /// The broker id.
     #[arg(value_name = "BROKER", value_parser = value::number(0, i32::MAX))]
@@ -57,7 +61,10 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
                     return print_text(&format!("broker {} is empty\n", args.broker));
                 }
                 if said != Some(left) {
-                    print_text(&format!("broker {} holds replicas of {left} partitions\n", args.broker))?;
+                    print_text(&format!(
+                        "broker {} holds replicas of {left} partitions\n",
+                        args.broker
+                    ))?;
                     said = Some(left);
                 }
             }
@@ -69,17 +76,29 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 }
 
 async fn set_drain_config(client: &mut Client, args: &Args) -> Result<(), Failure> {
-    let (config_operation, value) = if args.undo { (DELETE, None) } else { (SET, Some("true".into())) };
+    let (config_operation, value) = if args.undo {
+        (DELETE, None)
+    } else {
+        (SET, Some("true".into()))
+    };
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
             resource_type: BROKER_RESOURCE,
             resource_name: args.broker.to_string().into(),
-            configs: vec![AlterableConfig { name: DRAIN.into(), config_operation, value }],
+            configs: vec![AlterableConfig {
+                name: DRAIN.into(),
+                config_operation,
+                value,
+            }],
         }],
         validate_only: args.dry_run,
     };
     let response = client.call_controller(&request).await?;
-    match response.responses.into_iter().find(|response| response.error_code.is_error()) {
+    match response
+        .responses
+        .into_iter()
+        .find(|response| response.error_code.is_error())
+    {
         None => Ok(()),
         Some(refused) => Err(Failure::Client(ClientError::Refused {
             what: format!("draining broker {}", args.broker),

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use ottla_admin::cluster_status::describe;
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::{Connect, Failure};
+use ottla_command::value;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::UnregisterBrokerRequest;
 use tokio::time::sleep;
-
-use super::status::describe;
-use crate::cli::client::{Client, ClientError};
-use crate::cli::connect::{Connect, Failure};
-use crate::cli::value;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::UnregisterBrokerRequest;
 
 const POLL_ATTEMPTS: u32 = 6;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -17,15 +16,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Permanently remove a drained, stopped broker from the cluster.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  ottla cluster drain 3 --wait && ottla cluster remove 3 --force\n  ottla cluster remove 3\n\n\
-The id can be reused by a broker with an empty data directory. A broker that returns with the old directory is rejected.\n\n\
-Exit codes: 0 removed, 1 rejected, 3 no broker responded."
+    after_help = "Examples:\n  ottla cluster drain 3 --wait && ottla cluster remove 3 --force\n  \
+                  ottla cluster remove 3\n\nThe id can be reused by a broker with an empty data \
+                  directory. A broker that returns with the old directory is rejected.\n\nExit \
+                  codes: 0 removed, 1 rejected, 3 no broker responded."
 )]
 pub struct Args {
     /// The broker id.
     #[arg(value_name = "BROKER", value_parser = value::number(0, i32::MAX))]
     broker: i32,
-    /// Remove the broker even if it is running, which makes it shut down. The broker must still be drained first.
+    /// Remove the broker even if it is running, which makes it shut down. The broker must still be
+    /// drained first.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -38,21 +39,37 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         return Err(removal_error(
             args.broker,
             ErrorCode::POLICY_VIOLATION,
-            Some("the broker is running: stop it first, or pass --force to make it shut down".to_owned()),
+            Some(
+                "the broker is running: stop it first, or pass --force to make it shut down"
+                    .to_owned(),
+            ),
         ));
     }
-    let response = client.call_controller(&UnregisterBrokerRequest { broker_id: args.broker }).await?;
+    let response = client
+        .call_controller(&UnregisterBrokerRequest {
+            broker_id: args.broker,
+        })
+        .await?;
     if response.error_code.is_error() {
-        return Err(removal_error(args.broker, response.error_code, response.error_message.map(|it| it.to_string())));
+        return Err(removal_error(
+            args.broker,
+            response.error_code,
+            response.error_message.map(|it| it.to_string()),
+        ));
     }
     Ok(())
 }
 
-/// Returns whether a broker is running. Polls several times, because the cluster takes a moment to notice that a broker has stopped.
+/// Returns whether a broker is running. Polls several times, because the cluster takes a moment to
+/// notice that a broker has stopped.
 async fn is_running(client: &mut Client, broker: i32) -> Result<bool, Failure> {
     for _ in 0..POLL_ATTEMPTS {
         let cluster = describe(client).await?;
-        if !cluster.brokers.iter().any(|listed| listed.broker_id == broker && !listed.is_fenced) {
+        if !cluster
+            .brokers
+            .iter()
+            .any(|listed| listed.broker_id == broker && !listed.is_fenced)
+        {
             return Ok(false);
         }
         sleep(POLL_INTERVAL).await;
@@ -61,5 +78,9 @@ async fn is_running(client: &mut Client, broker: i32) -> Result<bool, Failure> {
 }
 
 fn removal_error(broker: i32, code: ErrorCode, message: Option<String>) -> Failure {
-    Failure::Client(ClientError::Refused { what: format!("removing broker {broker}"), code, message })
+    Failure::Client(ClientError::Refused {
+        what: format!("removing broker {broker}"),
+        code,
+        message,
+    })
 }

@@ -1,37 +1,53 @@
-//! `ottla cluster unsafe-recover`: forces a cluster that has lost its majority to continue with the surviving brokers.
+//! `ottla cluster unsafe-recover`: forces a cluster that has lost its majority to continue with the
+//! surviving brokers.
 
 use std::path::PathBuf;
 
+use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin::health::Partition;
+use ottla_base::ids::BrokerId;
+use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, unsafe_recover};
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::{
+    Connect, Failure, Format, finish, print_json, print_table, print_text,
+};
+use ottla_command::exit::Exit;
+use ottla_command::json::with_deprecated_keys;
+use ottla_command::{connect, value};
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaDeclareBrokerLostRequest};
+use ottla_state::metadata::configs::DECLARE_LOST;
 use serde_json::json;
 
-use super::super::client::{Client, ClientError};
-use super::super::connect::{self, Connect, Failure, Format, finish, print_json, print_table, print_text};
-use super::super::data_dir;
-use super::super::exit::Exit;
 use super::drain::SET;
-use super::health::Partition;
-use super::status::{BROKER_RESOURCE, fetch_health};
-use crate::broker::unsafe_recover::{NamedPartition, RecoveryPlan, unsafe_recover};
-use crate::cli::value;
-use crate::ids::BrokerId;
-use crate::machine::controller::configs::DECLARE_LOST;
-use crate::protocol::messages::IncrementalAlterConfigsRequest;
-use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use crate::data_dir;
 
 /// Recover from the permanent loss of a majority of brokers (loses data).
 ///
-/// Use this only if the disks of the lost brokers cannot be recovered. If a majority of brokers can be started with their data, start them instead, and nothing is lost.
+/// Use this only if the disks of the lost brokers cannot be recovered. If a majority of brokers can
+/// be started with their data, start them instead, and nothing is lost.
 ///
-/// Stop all brokers first. Run this command without --apply on each surviving broker, and choose the broker with the most recent metadata log. On that broker, list the lost brokers with --lost and add --apply. Then start that broker, followed by the other survivors. Nothing is changed without --apply.
+/// Stop all brokers first. Run this command without --apply on each surviving broker, and choose
+/// the broker with the most recent metadata log. On that broker, list the lost brokers with --lost
+/// and add --apply. Then start that broker, followed by the other survivors. Nothing is changed
+/// without --apply.
 ///
-/// Each partition that has lost its majority continues from the longest surviving log. Records that only the lost brokers had are gone, even if they were acknowledged. A lost broker can rejoin only with an empty data directory; it is rejected with its old one.
+/// Each partition that has lost its majority continues from the longest surviving log. Records that
+/// only the lost brokers had are gone, even if they were acknowledged. A lost broker can rejoin
+/// only with an empty data directory; it is rejected with its old one.
 ///
-/// If the controller quorum still has a majority and only partitions have lost theirs, the cluster can keep running: pass --running instead of a data directory.
+/// If the controller quorum still has a majority and only partitions have lost theirs, the cluster
+/// can keep running: pass --running instead of a data directory.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla cluster unsafe-recover --data-dir /var/lib/ottla --lost 1,3\n  \
-ottla cluster unsafe-recover --config /etc/ottla/ottla.toml --lost 1,3 --apply\n  \
-ottla cluster unsafe-recover --running --brokers broker-2:9092 --lost 4,5 --apply\n\n\
-Exit codes: 0 recovered, or recovery is possible; 1 recovery is not possible, or a broker is running; 2 invalid arguments; 3 (--running) no broker responded.")]
+#[command(
+    after_help = "Examples:\n  ottla cluster unsafe-recover --data-dir /var/lib/ottla --lost \
+                  1,3\n  ottla cluster unsafe-recover --config /etc/ottla/ottla.toml --lost 1,3 \
+                  --apply\n  ottla cluster unsafe-recover --running --brokers broker-2:9092 \
+                  --lost 4,5 --apply\n\nExit codes: 0 recovered, or recovery is possible; 1 \
+                  recovery is not possible, or a broker is running; 2 invalid arguments; 3 \
+                  (--running) no broker responded."
+)]
 pub struct Args {
     /// The configuration file to read broker.data_dir from.
     #[arg(long, value_name = "FILE")]
@@ -39,13 +55,15 @@ pub struct Args {
     /// The data directory (broker.data_dir).
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// Recover a running cluster whose controller quorum has a majority, where only partitions have lost theirs.
+    /// Recover a running cluster whose controller quorum has a majority, where only partitions have
+    /// lost theirs.
     #[arg(long, conflicts_with_all = ["config", "data_dir"])]
     running: bool,
     /// The ids of the permanently lost brokers.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true, value_parser = value::number(0, i32::MAX))]
     lost: Vec<i32>,
-    /// Perform the recovery. Without this flag, only print what would be done and what would be lost.
+    /// Perform the recovery. Without this flag, only print what would be done and what would be
+    /// lost.
     #[arg(long)]
     apply: bool,
     /// The output format.
@@ -78,7 +96,8 @@ pub fn run(args: &Args) -> Exit {
     }
 }
 
-/// Declares the brokers lost in a running cluster, after validating that the controller accepts this for all of them.
+/// Declares the brokers lost in a running cluster, after validating that the controller accepts
+/// this for all of them.
 async fn recover_running(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     declare_lost(&mut client, args, true).await?;
@@ -88,41 +107,100 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     }
 
     let left = |partition: &Partition| -> Vec<BrokerId> {
-        partition.replicas.iter().filter(|broker| !args.lost.contains(broker)).copied().map(BrokerId).collect()
+        partition
+            .replicas
+            .iter()
+            .filter(|broker| !args.lost.contains(broker))
+            .copied()
+            .map(BrokerId)
+            .collect()
     };
     let all = health.leaderless.iter().chain(&health.under_replicated);
-    let doomed = all.map(|it| ((it.topic.clone(), it.partition), left(it), it.replicas.len()));
+    let doomed = all.map(|it| {
+        (
+            (it.topic.clone(), it.partition),
+            left(it),
+            it.replicas.len(),
+        )
+    });
     let doomed = doomed.filter(|(_, left, replicas)| 2 * left.len() <= *replicas);
-    let (refounded, gone): (Vec<_>, Vec<_>) =
-        doomed.map(|(named, left, _)| (named, left)).partition(|(_, left)| !left.is_empty());
+    let (refounded, gone): (Vec<_>, Vec<_>) = doomed
+        .map(|(named, left, _)| (named, left))
+        .partition(|(_, left)| !left.is_empty());
     let gone: Vec<_> = gone.into_iter().map(|(named, _)| named).collect();
 
     if args.format == Format::Json {
         let (refounded, gone) = partitions_as_json(&refounded, &gone);
-        return print_json(&json!({"applied": args.apply, "lost": args.lost, "refounded": refounded, "gone": gone}));
+        return print_json(&with_deprecated_keys(
+            json!({"applied": args.apply, "lost": args.lost, "recovered": refounded, "unrecoverable": gone}),
+            &[("recovered", "refounded"), ("unrecoverable", "gone")],
+        ));
     }
     print_partition_outcomes(&refounded, &gone)?;
     print_text(match args.apply {
         true => {
-            "Done. The recovered partitions will be available in a few seconds. A broker that was declared lost is rejected with its old data directory: start it with an empty one. \
-            Topics with no surviving replica must be deleted and re-created.\n"
+            "Done. The recovered partitions will be available in a few seconds. A broker that was \
+             declared lost is rejected with its old data directory: start it with an empty one. \
+             Topics with no surviving replica must be deleted and re-created.\n"
         }
         false => {
-            "Nothing was changed. If these brokers can still be started with their data, start them instead, and nothing is lost. \
-            --apply cannot be undone; brokers that are declared lost must never run again with their old data.\n"
+            "Nothing was changed. If these brokers can still be started with their data, start \
+             them instead, and nothing is lost. --apply cannot be undone; brokers that are \
+             declared lost must never run again with their old data.\n"
         }
     })
 }
 
-async fn declare_lost(client: &mut Client, args: &Args, validate_only: bool) -> Result<(), Failure> {
+async fn declare_lost(
+    client: &mut Client,
+    args: &Args,
+    validate_only: bool,
+) -> Result<(), Failure> {
+    let timeout = client.timeout();
+    let connection = client.any().await?;
+    if connection.version(ApiKey::OttlaDeclareBrokerLost).is_ok() {
+        for &broker_id in &args.lost {
+            let response = connection
+                .call(
+                    &OttlaDeclareBrokerLostRequest {
+                        broker_id,
+                        validate_only,
+                    },
+                    timeout,
+                )
+                .await?;
+            let what = format!("declaring broker {broker_id} lost");
+            ClientError::check(
+                &what,
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
+        }
+        return Ok(());
+    }
+
+    // A 0.1.0 broker takes the request as a pseudo-config.
     let resource = |broker: &i32| AlterConfigsResource {
         resource_type: BROKER_RESOURCE,
         resource_name: broker.to_string().into(),
-        configs: vec![AlterableConfig { name: DECLARE_LOST.into(), config_operation: SET, value: Some("true".into()) }],
+        configs: vec![AlterableConfig {
+            name: DECLARE_LOST.into(),
+            config_operation: SET,
+            value: Some("true".into()),
+        }],
     };
     let resources = args.lost.iter().map(resource).collect();
-    let response = client.call_controller(&IncrementalAlterConfigsRequest { resources, validate_only }).await?;
-    match response.responses.into_iter().find(|response| response.error_code.is_error()) {
+    let response = client
+        .call_controller(&IncrementalAlterConfigsRequest {
+            resources,
+            validate_only,
+        })
+        .await?;
+    match response
+        .responses
+        .into_iter()
+        .find(|response| response.error_code.is_error())
+    {
         None => Ok(()),
         Some(refused) => Err(Failure::Client(ClientError::Refused {
             what: format!("declaring broker {} lost", refused.resource_name),
@@ -136,16 +214,25 @@ fn ids(brokers: &[BrokerId]) -> String {
     if brokers.is_empty() {
         return "none".to_owned();
     }
-    brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    brokers
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return print_json(&as_json(plan, applied));
     }
-    let last = plan.last.map_or("before its first entry".to_owned(), |last| format!("at entry {} of term {}", last.index, last.term));
+    let last = plan
+        .last
+        .map_or("before its first entry".to_owned(), |last| {
+            format!("at entry {} of term {}", last.index, last.term)
+        });
     print_text(&format!(
-        "Cluster {}: recovering from broker {}, whose metadata log ends {last}.\nDeclared lost: {}. Other survivors: {}.\n\n",
+        "Cluster {}: recovering from broker {}, whose metadata log ends {last}.\nDeclared lost: \
+         {}. Other survivors: {}.\n\n",
         plan.cluster_id,
         plan.me,
         ids(&plan.lost),
@@ -153,32 +240,48 @@ fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failu
     ))?;
     print_partition_outcomes(&plan.recovered, &plan.gone)?;
     print_text(&format!(
-        "Majority intact: {}. Recovered from surviving replicas (records that only the lost brokers had are gone): {}. No surviving replica: {}.\n",
+        "Majority intact: {}. Recovered from surviving replicas (records that only the lost \
+         brokers had are gone): {}. No surviving replica: {}.\n",
         partitions(plan.whole),
         partitions(plan.recovered.len()),
         partitions(plan.gone.len())
     ))?;
     let next = match applied {
         true => {
-            "Done. Start this broker, then the other survivors. A broker that was declared lost is rejected with its old data directory: \
-            start it with an empty one. Topics with no surviving replica must be deleted and re-created.\n"
+            "Done. Start this broker, then the other survivors. A broker that was declared lost is \
+             rejected with its old data directory: start it with an empty one. Topics with no \
+             surviving replica must be deleted and re-created.\n"
         }
         false => {
-            "Nothing was changed. If a majority of brokers can still be started with their data, start them instead, and nothing is lost. \
-            --apply cannot be undone; all brokers must be stopped, and those declared lost must never run again with their old data.\n"
+            "Nothing was changed. If a majority of brokers can still be started with their data, \
+             start them instead, and nothing is lost. --apply cannot be undone; all brokers must \
+             be stopped, and those declared lost must never run again with their old data.\n"
         }
     };
     print_text(next)
 }
 
 /// Prints the recovery outcome of each partition that has lost its majority.
-fn print_partition_outcomes(refounded: &[(NamedPartition, Vec<BrokerId>)], gone: &[NamedPartition]) -> Result<(), Failure> {
+fn print_partition_outcomes(
+    refounded: &[(NamedPartition, Vec<BrokerId>)],
+    gone: &[NamedPartition],
+) -> Result<(), Failure> {
     let row = |what: &str, (topic, partition): &NamedPartition, left: &[BrokerId]| {
-        [topic.clone(), partition.to_string(), what.to_owned(), ids(left)]
+        [
+            topic.clone(),
+            partition.to_string(),
+            what.to_owned(),
+            ids(left),
+        ]
     };
-    let mut rows: Vec<_> =
-        refounded.iter().map(|(named, left)| row("recovered from the longest surviving log", named, left)).collect();
-    rows.extend(gone.iter().map(|named| row("LOST: no surviving replica", named, &[])));
+    let mut rows: Vec<_> = refounded
+        .iter()
+        .map(|(named, left)| row("recovered from the longest surviving log", named, left))
+        .collect();
+    rows.extend(
+        gone.iter()
+            .map(|named| row("LOST: no surviving replica", named, &[])),
+    );
     if rows.is_empty() {
         return Ok(());
     }
@@ -191,10 +294,15 @@ fn partitions_as_json(
     refounded: &[(NamedPartition, Vec<BrokerId>)],
     gone: &[NamedPartition],
 ) -> (Vec<serde_json::Value>, Vec<serde_json::Value>) {
-    let refounded = refounded
+    let refounded = refounded.iter().map(|((topic, partition), left)| {
+        with_deprecated_keys(
+            json!({"topic": topic, "partition": partition, "surviving_replicas": numbers(left)}),
+            &[("surviving_replicas", "left_on")],
+        )
+    });
+    let gone = gone
         .iter()
-        .map(|((topic, partition), left)| json!({"topic": topic, "partition": partition, "left_on": numbers(left)}));
-    let gone = gone.iter().map(|(topic, partition)| json!({"topic": topic, "partition": partition}));
+        .map(|(topic, partition)| json!({"topic": topic, "partition": partition}));
     (refounded.collect(), gone.collect())
 }
 
@@ -203,13 +311,25 @@ fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
 }
 
 fn partitions(count: usize) -> String {
-    if count == 1 { "1 partition".to_owned() } else { format!("{count} partitions") }
+    if count == 1 {
+        "1 partition".to_owned()
+    } else {
+        format!("{count} partitions")
+    }
 }
 
 fn as_json(plan: &RecoveryPlan, applied: bool) -> serde_json::Value {
     let (refounded, gone) = partitions_as_json(&plan.recovered, &plan.gone);
-    json!({"applied": applied, "cluster_id": plan.cluster_id, "broker": plan.me.0,
+    with_deprecated_keys(
+        json!({"applied": applied, "cluster_id": plan.cluster_id, "broker": plan.me.0,
            "last_term": plan.last.map(|last| last.term.0), "last_index": plan.last.map(|last| last.index.0),
-           "lost": numbers(&plan.lost), "left": numbers(&plan.left), "whole": plan.whole,
-           "refounded": refounded, "gone": gone})
+           "lost": numbers(&plan.lost), "survivors": numbers(&plan.left), "intact": plan.whole,
+           "recovered": refounded, "unrecoverable": gone}),
+        &[
+            ("recovered", "refounded"),
+            ("unrecoverable", "gone"),
+            ("survivors", "left"),
+            ("intact", "whole"),
+        ],
+    )
 }

@@ -1,10 +1,11 @@
 //! The arguments of `ottla consume`.
 
+use ottla_command::connect::Connect;
+use ottla_command::position::Position;
+use ottla_command::value;
+use ottla_config::lenient;
+
 use super::template::Template;
-use crate::cli::connect::Connect;
-use crate::cli::position::Position;
-use crate::cli::value;
-use crate::config::lenient;
 
 /// Consume records from a topic.
 #[derive(Debug, clap::Args)]
@@ -25,11 +26,20 @@ pub struct Args {
     /// The topic, optionally with a list of partitions (default: all partitions).
     #[arg(value_name = "TOPIC[:PARTITION,...]", value_parser = parse_topic_selection)]
     pub(super) topic: TopicSelection,
-    /// Consume as a member of this group, starting at its committed offsets. The offsets of printed records are committed however the command exits. Records written to a pipe count as printed, so prefer `--num 10` to `| head` with a group.
+    /// Consume as a member of this group, starting at its committed offsets. The offsets of printed
+    /// records are committed however the command exits. Records written to a pipe count as printed,
+    /// so prefer `--num 10` to `| head` with a group.
     #[arg(short, long, value_name = "GROUP", value_parser = value::group)]
     pub(super) group: Option<String>,
-    /// The position to start at. With --group, applies only to partitions without a committed offset.
-    #[arg(short, long, default_value = "start", allow_hyphen_values = true, value_name = "POSITION")]
+    /// The position to start at. With --group, applies only to partitions without a committed
+    /// offset.
+    #[arg(
+        short,
+        long,
+        default_value = "start",
+        allow_hyphen_values = true,
+        value_name = "POSITION"
+    )]
     pub(super) offset: Position,
     /// Stop after this many records.
     #[arg(short, long, value_name = "COUNT", value_parser = value::number(0, u64::MAX))]
@@ -37,7 +47,8 @@ pub struct Args {
     /// Stop at the end of all partitions.
     #[arg(short, long, visible_alias = "exit")]
     pub(super) exit_at_end: bool,
-    /// Skip the records of aborted transactions, and read each partition only up to its oldest open transaction.
+    /// Skip the records of aborted transactions, and read each partition only up to its oldest open
+    /// transaction.
     #[arg(long)]
     pub(super) read_committed: bool,
     /// The output format for each record: a template, or `json`.
@@ -63,8 +74,14 @@ fn parse_topic_selection(text: &str) -> Result<TopicSelection, String> {
         Some((name, partitions)) => (name, lenient::list(partitions)),
         None => (text, Vec::new()),
     };
-    let partitions = partitions.into_iter().map(value::number(0, i32::MAX)).collect::<Result<_, _>>()?;
-    Ok(TopicSelection { topic: value::topic(name)?, partitions })
+    let partitions = partitions
+        .into_iter()
+        .map(value::number(0, i32::MAX))
+        .collect::<Result<_, _>>()?;
+    Ok(TopicSelection {
+        topic: value::topic(name)?,
+        partitions,
+    })
 }
 
 #[cfg(test)]
@@ -73,11 +90,18 @@ mod tests {
 
     #[test]
     fn partitions_stand_behind_the_topic() {
-        let read = |text: &str| parse_topic_selection(text).map(|chosen| (chosen.topic, chosen.partitions));
+        let read = |text: &str| {
+            parse_topic_selection(text).map(|chosen| (chosen.topic, chosen.partitions))
+        };
         assert_eq!(read("a"), Ok(("a".to_owned(), vec![])));
         for typed in ["a:0,12", " a: 0, 12,", "'a:0 12'\r", "a:[\"0\", \"12\"]"] {
             assert_eq!(read(typed), Ok(("a".to_owned(), vec![0, 12])), "{typed:?}");
         }
-        assert!(read("a:").is_err() && read("a:x").is_err() && read("a:-1").is_err() && read("a:0,,1").is_err());
+        assert!(
+            read("a:").is_err()
+                && read("a:x").is_err()
+                && read("a:-1").is_err()
+                && read("a:0,,1").is_err()
+        );
     }
 }

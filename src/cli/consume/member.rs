@@ -1,22 +1,25 @@
-//! A member of a consumer group, for `ottla consume --group`: classic protocol, one topic, range assignor.
+//! A member of a consumer group, for `ottla consume --group`: classic protocol, one topic, range
+//! assignor.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tokio::time::{Duration, Instant};
-
-use crate::cli::client::{Client, ClientError};
-use crate::cli::connect::Failure;
-use crate::protocol::consumer_protocol::{Assignment, CONSUMER, Subscription, TopicPartitions};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::join_group::JoinGroupRequestProtocol;
-use crate::protocol::messages::leave_group::MemberIdentity;
-use crate::protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use crate::protocol::messages::sync_group::SyncGroupRequestAssignment;
-use crate::protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest, SyncGroupRequest,
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::Failure;
+use ottla_protocol::consumer_protocol::{Assignment, CONSUMER, Subscription, TopicPartitions};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::join_group::JoinGroupRequestProtocol;
+use ottla_protocol::messages::leave_group::MemberIdentity;
+use ottla_protocol::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::protocol::value::Text;
+use ottla_protocol::messages::sync_group::SyncGroupRequestAssignment;
+use ottla_protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
+    SyncGroupRequest,
+};
+use ottla_protocol::value::Text;
+use tokio::time::{Duration, Instant};
 
 /// The only assignor that this member offers. Every consumer supports it.
 const RANGE: &str = "range";
@@ -87,8 +90,11 @@ impl Member {
             }
 
             (self.id, self.generation) = (joined.member_id.clone(), joined.generation_id);
-            let assignments =
-                if joined.leader == joined.member_id { self.assign_partitions(&joined)? } else { Vec::new() };
+            let assignments = if joined.leader == joined.member_id {
+                self.assign_partitions(&joined)?
+            } else {
+                Vec::new()
+            };
             let request = SyncGroupRequest {
                 group_id: self.group.as_str().into(),
                 generation_id: self.generation,
@@ -99,7 +105,11 @@ impl Member {
                 ..SyncGroupRequest::default()
             };
             let coordinator = client.coordinator(&self.group).await?;
-            let synced = client.broker(coordinator).await?.call(&request, REBALANCE * 2).await?;
+            let synced = client
+                .broker(coordinator)
+                .await?
+                .call(&request, REBALANCE * 2)
+                .await?;
             match synced.error_code {
                 ErrorCode::NONE => {}
                 code if requires_rejoin(code) => {
@@ -116,49 +126,74 @@ impl Member {
     }
 
     async fn send_join_group(&self, client: &mut Client) -> Result<JoinGroupResponse, ClientError> {
-        let ms = |time: Duration| i32::try_from(time.as_millis()).expect("the timeout is at most a minute");
+        let ms = |time: Duration| {
+            i32::try_from(time.as_millis()).expect("the timeout is at most a minute")
+        };
         let request = JoinGroupRequest {
             group_id: self.group.as_str().into(),
             session_timeout_ms: ms(SESSION),
             rebalance_timeout_ms: ms(REBALANCE),
             member_id: self.id.clone(),
             protocol_type: CONSUMER.into(),
-            protocols: vec![JoinGroupRequestProtocol { name: RANGE.into(), metadata: subscription(&self.topic) }],
+            protocols: vec![JoinGroupRequestProtocol {
+                name: RANGE.into(),
+                metadata: subscription(&self.topic),
+            }],
             ..JoinGroupRequest::default()
         };
         let coordinator = client.coordinator(&self.group).await?;
-        client.broker(coordinator).await?.call(&request, REBALANCE * 2).await
+        client
+            .broker(coordinator)
+            .await?
+            .call(&request, REBALANCE * 2)
+            .await
     }
 
     /// Computes the range assignment as the group leader, in member id order.
     ///
-    /// Fails if a member also subscribes to another topic, because this leader only knows the partitions of its own topic.
-    fn assign_partitions(&self, joined: &JoinGroupResponse) -> Result<Vec<SyncGroupRequestAssignment>, Failure> {
+    /// Fails if a member also subscribes to another topic, because this leader only knows the
+    /// partitions of its own topic.
+    fn assign_partitions(
+        &self,
+        joined: &JoinGroupResponse,
+    ) -> Result<Vec<SyncGroupRequestAssignment>, Failure> {
         let mut readers = Vec::new();
         for member in &joined.members {
-            let says = Subscription::decode(member.metadata.clone()).map_err(|error| Failure::Data {
-                what: format!("the subscription of member {} of group {}", member.member_id, self.group),
-                problem: error.to_string(),
-            })?;
+            let says =
+                Subscription::decode(member.metadata.clone()).map_err(|error| Failure::Data {
+                    what: format!(
+                        "the subscription of member {} of group {}",
+                        member.member_id, self.group
+                    ),
+                    problem: error.to_string(),
+                })?;
             let topics = says.topics;
             if topics.iter().any(|topic| topic == self.topic.as_str()) {
                 readers.push(member.member_id.clone());
             }
             if let Some(other) = topics.iter().find(|topic| **topic != self.topic.as_str()) {
-                let message =
-                    format!("group {} also subscribes to topic {other}, which this command cannot assign", self.group);
+                let message = format!(
+                    "group {} also subscribes to topic {other}, which this command cannot assign",
+                    self.group
+                );
                 return Err(Failure::Usage(message));
             }
         }
 
         readers.sort_unstable();
-        let (each, more) = (self.partitions.len() / readers.len().max(1), self.partitions.len() % readers.len().max(1));
+        let (each, more) = (
+            self.partitions.len() / readers.len().max(1),
+            self.partitions.len() % readers.len().max(1),
+        );
         let mut left = self.partitions.as_slice();
         let mut shares = Vec::with_capacity(readers.len());
         for (at, member_id) in readers.into_iter().enumerate() {
             let (mine, rest) = left.split_at(each + usize::from(at < more));
             left = rest;
-            shares.push(SyncGroupRequestAssignment { member_id, assignment: assignment(&self.topic, mine) });
+            shares.push(SyncGroupRequestAssignment {
+                member_id,
+                assignment: assignment(&self.topic, mine),
+            });
         }
         Ok(shares)
     }
@@ -169,7 +204,10 @@ impl Member {
             what: format!("the assignment of group {}", self.group),
             problem: error.to_string(),
         })?;
-        let of_topic = share.topics.into_iter().filter(|share| share.topic == self.topic.as_str());
+        let of_topic = share
+            .topics
+            .into_iter()
+            .filter(|share| share.topic == self.topic.as_str());
         Ok(of_topic.flat_map(|share| share.partitions).collect())
     }
 
@@ -203,8 +241,14 @@ impl Member {
 
     /// Commits the given offset for each partition.
     ///
-    /// If the group has rebalanced without this member, the coordinator rejects the commit. This is not treated as an error: the new owners of the partitions consume the uncommitted records again.
-    pub(super) async fn commit(&mut self, client: &mut Client, offsets: &BTreeMap<i32, i64>) -> Result<(), Failure> {
+    /// If the group has rebalanced without this member, the coordinator rejects the commit. This is
+    /// not treated as an error: the new owners of the partitions consume the uncommitted records
+    /// again.
+    pub(super) async fn commit(
+        &mut self,
+        client: &mut Client,
+        offsets: &BTreeMap<i32, i64>,
+    ) -> Result<(), Failure> {
         if offsets.is_empty() {
             return Ok(());
         }
@@ -228,7 +272,11 @@ impl Member {
 
         let coordinator = client.coordinator(&self.group).await?;
         let response = client.call_broker(coordinator, &request).await?;
-        let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
+        let codes = response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|partition| partition.error_code);
         let failed = codes.into_iter().find(|code| code.is_error());
         self.handle_error_code("OffsetCommit", failed.unwrap_or(ErrorCode::NONE))
     }
@@ -238,9 +286,15 @@ impl Member {
         if self.id.is_empty() {
             return Ok(());
         }
-        let members = vec![MemberIdentity { member_id: self.id.clone(), ..MemberIdentity::default() }];
-        let request =
-            LeaveGroupRequest { group_id: self.group.as_str().into(), members, ..LeaveGroupRequest::default() };
+        let members = vec![MemberIdentity {
+            member_id: self.id.clone(),
+            ..MemberIdentity::default()
+        }];
+        let request = LeaveGroupRequest {
+            group_id: self.group.as_str().into(),
+            members,
+            ..LeaveGroupRequest::default()
+        };
         let coordinator = client.coordinator(&self.group).await?;
         client.call_broker(coordinator, &request).await.map(drop)
     }
@@ -266,22 +320,43 @@ impl Member {
     }
 
     fn request_error(&self, api: &str, code: ErrorCode) -> Failure {
-        ClientError::Refused { what: format!("{api} of group {}", self.group), code, message: None }.into()
+        ClientError::Refused {
+            what: format!("{api} of group {}", self.group),
+            code,
+            message: None,
+        }
+        .into()
     }
 }
 
 /// Returns whether `code` means that the member must rejoin the group.
 fn requires_rejoin(code: ErrorCode) -> bool {
-    [ErrorCode::REBALANCE_IN_PROGRESS, ErrorCode::ILLEGAL_GENERATION, ErrorCode::UNKNOWN_MEMBER_ID].contains(&code)
+    [
+        ErrorCode::REBALANCE_IN_PROGRESS,
+        ErrorCode::ILLEGAL_GENERATION,
+        ErrorCode::UNKNOWN_MEMBER_ID,
+    ]
+    .contains(&code)
 }
 
 fn subscription(topic: &str) -> Bytes {
-    Subscription { topics: vec![topic.into()], ..Subscription::default() }.encode(0)
+    Subscription {
+        topics: vec![topic.into()],
+        ..Subscription::default()
+    }
+    .encode(0)
 }
 
 fn assignment(topic: &str, partitions: &[i32]) -> Bytes {
-    let topics = vec![TopicPartitions { topic: topic.into(), partitions: partitions.to_vec() }];
-    Assignment { topics, user_data: None }.encode(0)
+    let topics = vec![TopicPartitions {
+        topic: topic.into(),
+        partitions: partitions.to_vec(),
+    }];
+    Assignment {
+        topics,
+        user_data: None,
+    }
+    .encode(0)
 }
 
 #[cfg(test)]
@@ -291,8 +366,18 @@ mod tests {
     #[test]
     fn a_share_is_what_it_says_of_the_topic() {
         let member = Member::new("g", "orders", vec![0, 1, 2]);
-        assert_eq!(member.decode_assignment(assignment("orders", &[0, 2])).unwrap(), [0, 2]);
-        assert_eq!(member.decode_assignment(assignment("others", &[0, 2])).unwrap(), [0; 0]);
+        assert_eq!(
+            member
+                .decode_assignment(assignment("orders", &[0, 2]))
+                .unwrap(),
+            [0, 2]
+        );
+        assert_eq!(
+            member
+                .decode_assignment(assignment("others", &[0, 2]))
+                .unwrap(),
+            [0; 0]
+        );
         assert!(member.decode_assignment(Bytes::from_static(b"\0")).is_err());
     }
 }

@@ -1,6 +1,8 @@
-//! Writes to standard output from a detached thread, so that a slow pager cannot delay heartbeats or signal handling.
+//! Writes to standard output from a detached thread, so that a slow pager cannot delay heartbeats
+//! or signal handling.
 //!
-//! [`Output`] tracks exactly which records have been written, so that a group member commits only their offsets.
+//! [`Output`] tracks exactly which records have been written, so that a group member commits only
+//! their offsets.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -9,10 +11,9 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::sync::{Arc, mpsc};
 
+use ottla_base::sync::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::sync::watch;
-
-use crate::sync::Mutex;
 
 /// The number of formatted bytes to buffer before passing them to the writer thread.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
@@ -26,7 +27,8 @@ struct WriteProgress {
     failed: Option<io::Error>,
 }
 
-/// Maps an output position to an offset: once `at` bytes are written, `partition` has been printed up to offset `next`.
+/// Maps an output position to an offset: once `at` bytes are written, `partition` has been printed
+/// up to offset `next`.
 #[derive(Debug)]
 struct OffsetMark {
     at: u64,
@@ -45,7 +47,8 @@ pub(super) struct Output {
     printed: BTreeMap<i32, i64>,
     chunks: mpsc::Sender<Vec<u8>>,
     taken: watch::Receiver<WriteProgress>,
-    /// Set to false to stop further writes. The writer thread holds the lock during writes that cannot block.
+    /// Set to false to stop further writes. The writer thread holds the lock during writes that
+    /// cannot block.
     may_write: Arc<Mutex<bool>>,
 }
 
@@ -62,7 +65,16 @@ impl Output {
         let (out, may_go_on) = (file.try_clone()?, Arc::clone(&goes_on));
         std::thread::spawn(move || write_all(out, &to_write, &tell, &may_go_on));
         let (waiting, marks, printed) = (Vec::new(), VecDeque::new(), BTreeMap::new());
-        Ok(Self { file, waiting, bytes: 0, marks, printed, chunks, taken, may_write: goes_on })
+        Ok(Self {
+            file,
+            waiting,
+            bytes: 0,
+            marks,
+            printed,
+            chunks,
+            taken,
+            may_write: goes_on,
+        })
     }
 
     /// Returns the buffer to format the next record into.
@@ -70,10 +82,15 @@ impl Output {
         &mut self.waiting
     }
 
-    /// Records that `partition` will have been printed up to offset `next` once all bytes formatted so far are written.
+    /// Records that `partition` will have been printed up to offset `next` once all bytes formatted
+    /// so far are written.
     pub(super) fn mark(&mut self, partition: i32, next: i64) {
         let at = self.bytes + self.waiting.len() as u64;
-        self.marks.push_back(OffsetMark { at, partition, next });
+        self.marks.push_back(OffsetMark {
+            at,
+            partition,
+            next,
+        });
     }
 
     /// Returns whether the buffer is large enough to pass to the writer thread.
@@ -93,9 +110,15 @@ impl Output {
     /// Waits until at most `but` bytes remain to be written. This method is cancel safe.
     pub(super) async fn written(&mut self, but: usize) -> io::Result<()> {
         let enough = self.bytes.saturating_sub(but as u64);
-        let taken = self.taken.wait_for(|taken| taken.failed.is_some() || taken.bytes >= enough).await;
+        let taken = self
+            .taken
+            .wait_for(|taken| taken.failed.is_some() || taken.bytes >= enough)
+            .await;
         let taken = taken.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
-        taken.failed.as_ref().map_or(Ok(()), |error| Err(error.kind().into()))
+        taken
+            .failed
+            .as_ref()
+            .map_or(Ok(()), |error| Err(error.kind().into()))
     }
 
     /// Stops all further writes, so that the offsets returned by [`Output::printed`] are final.
@@ -103,10 +126,12 @@ impl Output {
         *self.may_write.lock() = false;
     }
 
-    /// Returns whether the read end of the pipe is closed. Without this check, a closed pipe would go unnoticed until the next write, which may be much later.
+    /// Returns whether the read end of the pipe is closed. Without this check, a closed pipe would
+    /// go unnoticed until the next write, which may be much later.
     pub(super) fn is_closed(&self) -> bool {
         let mut looked = [PollFd::new(&self.file, PollFlags::empty())];
-        poll(&mut looked, Some(&Timespec::default())).is_ok() && looked[0].revents().contains(PollFlags::ERR)
+        poll(&mut looked, Some(&Timespec::default())).is_ok()
+            && looked[0].revents().contains(PollFlags::ERR)
     }
 
     /// Returns the offset up to which each partition has been printed since [`Output::begin`].
@@ -125,14 +150,20 @@ impl Output {
     }
 }
 
-fn write_all(mut out: File, chunks: &mpsc::Receiver<Vec<u8>>, tell: &watch::Sender<WriteProgress>, goes_on: &Mutex<bool>) {
+fn write_all(
+    mut out: File,
+    chunks: &mpsc::Receiver<Vec<u8>>,
+    tell: &watch::Sender<WriteProgress>,
+    goes_on: &Mutex<bool>,
+) {
     let kind = out.metadata().map(|it| it.file_type());
     let (is_pipe, is_file) = kind.map_or((false, false), |kind| (kind.is_fifo(), kind.is_file()));
     for chunk in chunks {
         let piece = if is_pipe { PIPE_BYTES } else { chunk.len() };
         for piece in chunk.chunks(piece) {
             if is_pipe {
-                // A writable pipe accepts `PIPE_BYTES` without blocking. Poll errors are ignored because the write reports them too.
+                // A writable pipe accepts `PIPE_BYTES` without blocking. Poll errors are ignored
+                // because the write reports them too.
                 let _ = poll(&mut [PollFd::new(&out, PollFlags::OUT)], None);
             }
             let goes_on = goes_on.lock();
@@ -163,7 +194,11 @@ mod tests {
         out.begin(BTreeMap::from([(0, 10), (1, 0)]));
         out.buffer().extend_from_slice(b"ten\n");
         out.mark(0, 11);
-        assert_eq!(out.printed(), &BTreeMap::from([(0, 10), (1, 0)]), "the record is formatted but not written yet");
+        assert_eq!(
+            out.printed(),
+            &BTreeMap::from([(0, 10), (1, 0)]),
+            "the record is formatted but not written yet"
+        );
         out.submit_buffer();
         out.written(0).await.unwrap();
         assert_eq!(out.printed()[&0], 11);
@@ -182,7 +217,10 @@ mod tests {
         let mut taken = vec![0; 4 + 1_024 * usize::try_from(printed - 11).unwrap()];
         reader.read_exact(&mut taken).unwrap();
         drop(reader);
-        assert_eq!(out.written(0).await.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+        assert_eq!(
+            out.written(0).await.unwrap_err().kind(),
+            io::ErrorKind::BrokenPipe
+        );
         assert!(out.is_closed());
         assert_eq!(out.printed()[&0], printed);
     }

@@ -1,31 +1,35 @@
-//! Fetches partitions from their leaders and prints the records, either standalone or as a group member.
+//! Fetches partitions from their leaders and prints the records, either standalone or as a group
+//! member.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_admin::group_offsets::committed;
+use ottla_client::aborted::AbortedBatchFilter;
+use ottla_client::{
+    Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader,
+};
+use ottla_command::connect::Failure;
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::fetch::PartitionData;
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::record::read_records;
+use ottla_protocol::value::Records;
 use tokio::time::{Duration, Instant, sleep};
 
-use super::aborted::AbortedBatchFilter;
 use super::args::Args;
 use super::member::{HEARTBEAT, Member};
 use super::output::{CHUNK_BYTES, Output};
 use super::template::RecordContext;
-use crate::cli::client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader};
-use crate::cli::connect::Failure;
-use crate::cli::group::committed;
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch::PartitionData;
-use crate::protocol::messages::metadata::MetadataResponseTopic;
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::record::read_records;
-use crate::protocol::value::Records;
 
 /// How long the broker may hold a fetch while no records are available.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// The maximum size of a fetch response. A larger batch is still returned in full.
 const FETCH_BYTES: i32 = 16 << 20;
-/// The maximum number of bytes fetched from one partition. A larger batch is still returned in full.
+/// The maximum number of bytes fetched from one partition. A larger batch is still returned in
+/// full.
 const PARTITION_BYTES: i32 = 1 << 20;
 /// The maximum decompressed size of one batch.
 const BATCH_MAX_BYTES: usize = 256 << 20;
@@ -50,10 +54,24 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// Creates a reader with no partitions assigned.
-    pub(super) fn new(args: &'a Args, client: Client, topic: MetadataResponseTopic, out: Output) -> Self {
+    pub(super) fn new(
+        args: &'a Args,
+        client: Client,
+        topic: MetadataResponseTopic,
+        out: Output,
+    ) -> Self {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
         let left = args.num.unwrap_or(u64::MAX);
-        Self { args, client, topic, name, cursors: BTreeMap::new(), left, out, member: None }
+        Self {
+            args,
+            client,
+            topic,
+            name,
+            cursors: BTreeMap::new(),
+            left,
+            out,
+            member: None,
+        }
     }
 
     /// Makes the reader consume the partitions that the group assigns to `member`.
@@ -70,10 +88,22 @@ impl<'a> Reader<'a> {
 
     fn seek(&mut self, offsets: BTreeMap<i32, i64>) {
         self.out.begin(offsets.clone());
-        self.cursors = offsets.into_iter().map(|(index, next)| (index, Cursor { next, at_end: false })).collect();
+        self.cursors = offsets
+            .into_iter()
+            .map(|(index, next)| {
+                (
+                    index,
+                    Cursor {
+                        next,
+                        at_end: false,
+                    },
+                )
+            })
+            .collect();
     }
 
-    /// Consumes until the `--num` or `--exit-at-end` condition is met. Retries retriable errors until the client's timeout expires.
+    /// Consumes until the `--num` or `--exit-at-end` condition is met. Retries retriable errors
+    /// until the client's timeout expires.
     pub(super) async fn run(&mut self) -> Result<(), Failure> {
         let outcome = self.read().await;
         let is_open = !matches!(outcome, Err(Failure::Io { .. }));
@@ -101,7 +131,8 @@ impl<'a> Reader<'a> {
                 in_trouble_since = None;
                 continue;
             };
-            if in_trouble_since.get_or_insert_with(Instant::now).elapsed() >= self.client.timeout() {
+            if in_trouble_since.get_or_insert_with(Instant::now).elapsed() >= self.client.timeout()
+            {
                 return Err(trouble.into());
             }
             sleep(RETRY_PAUSE).await;
@@ -109,13 +140,18 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Commits and sends a heartbeat if due, fetches once from each leader, and prints the records. Returns `Ok(Some(_))` for a retriable error.
+    /// Commits and sends a heartbeat if due, fetches once from each leader, and prints the records.
+    /// Returns `Ok(Some(_))` for a retriable error.
     async fn poll_once(&mut self) -> Result<Option<ClientError>, Failure> {
         if self.out.is_closed() {
             return Err(Failure::stdout(std::io::ErrorKind::BrokenPipe.into()));
         }
         self.maintain_membership().await?;
-        if self.member.as_ref().is_some_and(|member| !member.has_assignment()) {
+        if self
+            .member
+            .as_ref()
+            .is_some_and(|member| !member.has_assignment())
+        {
             self.join_group().await?;
         }
         if self.cursors.is_empty() && !self.args.exit_at_end {
@@ -132,17 +168,28 @@ impl<'a> Reader<'a> {
     async fn join_group(&mut self) -> Result<(), Failure> {
         self.out.submit_buffer();
         self.out.written(0).await.map_err(Failure::stdout)?;
-        let member = self.member.as_mut().expect("only a group member joins a group");
-        // Commit before rejoining: the member can commit offsets only while it still owns the partitions.
+        let member = self
+            .member
+            .as_mut()
+            .expect("only a group member joins a group");
+        // Commit before rejoining: the member can commit offsets only while it still owns the
+        // partitions.
         member.commit(&mut self.client, self.out.printed()).await?;
         self.out.begin(BTreeMap::new());
         self.cursors.clear();
 
         let mine = member.join(&mut self.client).await?;
         let committed = committed(&mut self.client, member.group()).await?;
-        let mut offsets = self.args.offset.resolve(&mut self.client, &self.topic, &mine).await?;
+        let mut offsets = self
+            .args
+            .offset
+            .resolve(&mut self.client, &self.topic, &mine)
+            .await?;
         for (partition, offset) in &mut offsets {
-            *offset = committed.get(&(self.name.clone(), *partition)).copied().unwrap_or(*offset);
+            *offset = committed
+                .get(&(self.name.clone(), *partition))
+                .copied()
+                .unwrap_or(*offset);
         }
         member.accept_assignment();
         self.seek(offsets);
@@ -151,14 +198,21 @@ impl<'a> Reader<'a> {
 
     async fn maintain_membership(&mut self) -> Result<(), Failure> {
         match &mut self.member {
-            Some(member) => member.commit_and_heartbeat(&mut self.client, self.out.printed()).await,
+            Some(member) => {
+                member
+                    .commit_and_heartbeat(&mut self.client, self.out.printed())
+                    .await
+            }
             None => Ok(()),
         }
     }
 
-    /// Commits the printed offsets and leaves the group. Retries retriable errors until the client's timeout expires.
+    /// Commits the printed offsets and leaves the group. Retries retriable errors until the
+    /// client's timeout expires.
     pub(super) async fn leave_group(&mut self) -> Result<(), Failure> {
-        let Some(member) = &mut self.member else { return Ok(()) };
+        let Some(member) = &mut self.member else {
+            return Ok(());
+        };
         self.out.stop();
         let until = Instant::now() + self.client.timeout();
         loop {
@@ -166,8 +220,11 @@ impl<'a> Reader<'a> {
             let committed = member.commit(&mut self.client, self.out.printed()).await;
             if had_share && !member.has_assignment() {
                 let group = member.group();
-                let group = crate::cli::value::shown(group);
-                eprintln!("ottla: group {group} rebalanced without this member: the last records printed will be consumed again");
+                let group = ottla_command::value::shown(group);
+                eprintln!(
+                    "ottla: group {group} rebalanced without this member: the last records \
+                     printed will be consumed again"
+                );
             }
             let parted = match committed {
                 Ok(()) => member.leave(&mut self.client).await.map_err(Failure::from),
@@ -182,7 +239,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes the buffer to the writer thread and waits until at most `but` bytes remain to be written, sending heartbeats while waiting.
+    /// Passes the buffer to the writer thread and waits until at most `but` bytes remain to be
+    /// written, sending heartbeats while waiting.
     async fn print(&mut self, but: usize) -> Result<(), Failure> {
         self.out.submit_buffer();
         loop {
@@ -199,7 +257,10 @@ impl<'a> Reader<'a> {
     async fn fetch_once(&mut self) -> Result<Option<ClientError>, Failure> {
         let partitions: Vec<i32> = self.cursors.keys().copied().collect();
         let leaders = group_by_leader(&self.topic, &partitions)?;
-        let requests = leaders.into_iter().map(|(leader, partitions)| (leader, self.request(&partitions))).collect();
+        let requests = leaders
+            .into_iter()
+            .map(|(leader, partitions)| (leader, self.request(&partitions)))
+            .collect();
         let patience = self.client.timeout() + MAX_WAIT;
         let mut trouble = None;
         for (leader, response) in self.client.call_each(requests, patience).await {
@@ -216,7 +277,9 @@ impl<'a> Reader<'a> {
     }
 
     fn request(&self, partitions: &[i32]) -> FetchRequest {
-        let offsets = partitions.iter().map(|index| (*index, self.cursors[index].next));
+        let offsets = partitions
+            .iter()
+            .map(|index| (*index, self.cursors[index].next));
         FetchRequest {
             max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("MAX_WAIT fits in an i32"),
             isolation_level: self.args.read_committed.into(),
@@ -227,15 +290,28 @@ impl<'a> Reader<'a> {
 
     async fn accept(&mut self, leader: i32, response: FetchResponse) -> Result<(), Failure> {
         if response.error_code.is_error() {
-            return Err(self.client.broker(leader).await?.refused("Fetch", response.error_code, None).into());
+            return Err(self
+                .client
+                .broker(leader)
+                .await?
+                .refused("Fetch", response.error_code, None)
+                .into());
         }
         let mut trouble = Ok(());
-        for mut data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+        for mut data in response
+            .responses
+            .into_iter()
+            .flat_map(|topic| topic.partitions)
+        {
             if data.error_code.is_error() {
                 trouble = Err(self.fetch_error(leader, &data).await?);
                 continue;
             }
-            let records = data.records.take().map(Records::into_bytes).unwrap_or_default();
+            let records = data
+                .records
+                .take()
+                .map(Records::into_bytes)
+                .unwrap_or_default();
             self.format(&data, records).await?;
         }
         trouble
@@ -244,26 +320,51 @@ impl<'a> Reader<'a> {
     async fn fetch_error(&mut self, leader: i32, data: &PartitionData) -> Result<Failure, Failure> {
         let index = data.partition_index;
         let offset = self.cursors.get(&index).map_or(-1, |cursor| cursor.next);
-        let what = format!("Fetch of partition {index} of topic {} at offset {offset}", self.name);
-        // Kafka clients retry CORRUPT_MESSAGE, but the corruption is on the broker's disk, so retrying would never end.
+        let what = format!(
+            "Fetch of partition {index} of topic {} at offset {offset}",
+            self.name
+        );
+        // Kafka clients retry CORRUPT_MESSAGE, but the corruption is on the broker's disk, so
+        // retrying would never end.
         if data.error_code == ErrorCode::CORRUPT_MESSAGE {
-            return Ok(Failure::Data { what, problem: "the broker's log is corrupt at this offset".to_owned() });
+            return Ok(Failure::Data {
+                what,
+                problem: "the broker's log is corrupt at this offset".to_owned(),
+            });
         }
 
         let mut bounds = None;
         if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
-            let start = self.client.list_offsets(&self.topic, &[index], OffsetSpec::Start).await?[&index].offset;
-            let end = self.client.list_offsets(&self.topic, &[index], OffsetSpec::End).await?[&index].offset;
-            bounds = Some(format!("the partition begins at offset {start} and ends before {end}"));
+            let start = self
+                .client
+                .list_offsets(&self.topic, &[index], OffsetSpec::Start)
+                .await?[&index]
+                .offset;
+            let end = self
+                .client
+                .list_offsets(&self.topic, &[index], OffsetSpec::End)
+                .await?[&index]
+                .offset;
+            bounds = Some(format!(
+                "the partition begins at offset {start} and ends before {end}"
+            ));
         }
-        Ok(self.client.broker(leader).await?.refused(&what, data.error_code, bounds.as_deref()).into())
+        Ok(self
+            .client
+            .broker(leader)
+            .await?
+            .refused(&what, data.error_code, bounds.as_deref())
+            .into())
     }
 
     async fn format(&mut self, data: &PartitionData, records: Bytes) -> Result<(), Failure> {
         let index = data.partition_index;
-        let Some(cursor) = self.cursors.get(&index) else { return Ok(()) };
+        let Some(cursor) = self.cursors.get(&index) else {
+            return Ok(());
+        };
         let mut batches = Batches::new(records, cursor.next);
-        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.clone().unwrap_or_default());
+        let mut aborted =
+            AbortedBatchFilter::new(data.aborted_transactions.clone().unwrap_or_default());
         for next in batches.by_ref() {
             let (header, batch) = next.map_err(|error| self.data_error(index, &error))?;
             if !aborted.should_skip(&header) {
@@ -276,16 +377,26 @@ impl<'a> Reader<'a> {
 
         let cursor = self.cursors.get_mut(&index).expect("looked up above");
         cursor.next = batches.next_offset();
-        let end = if self.args.read_committed { data.last_stable_offset } else { data.high_watermark };
+        let end = if self.args.read_committed {
+            data.last_stable_offset
+        } else {
+            data.high_watermark
+        };
         cursor.at_end = cursor.next >= end;
         self.out.mark(index, cursor.next);
         Ok(())
     }
 
-    async fn format_batch(&mut self, data: &PartitionData, header: &BatchHeader, batch: &Bytes) -> Result<(), Failure> {
+    async fn format_batch(
+        &mut self,
+        data: &PartitionData,
+        header: &BatchHeader,
+        batch: &Bytes,
+    ) -> Result<(), Failure> {
         let index = data.partition_index;
         let wanted = self.cursors[&index].next;
-        let records = read_records(batch, BATCH_MAX_BYTES).map_err(|error| self.data_error(index, &error))?;
+        let records =
+            read_records(batch, BATCH_MAX_BYTES).map_err(|error| self.data_error(index, &error))?;
         for record in records {
             let record = record.map_err(|error| self.data_error(index, &error))?;
             // The batch may start before the requested offset.
@@ -301,7 +412,10 @@ impl<'a> Reader<'a> {
                 last_stable: data.last_stable_offset,
                 high_watermark: data.high_watermark,
             };
-            self.args.format.print(self.out.buffer(), &printed).map_err(Failure::stdout)?;
+            self.args
+                .format
+                .print(self.out.buffer(), &printed)
+                .map_err(Failure::stdout)?;
             self.left -= 1;
             self.cursors.get_mut(&index).expect("looked up above").next = record.offset + 1;
             self.out.mark(index, record.offset + 1);
@@ -313,6 +427,9 @@ impl<'a> Reader<'a> {
     }
 
     fn data_error(&self, partition: i32, problem: &impl ToString) -> Failure {
-        Failure::Data { what: format!("partition {partition} of topic {}", self.name), problem: problem.to_string() }
+        Failure::Data {
+            what: format!("partition {partition} of topic {}", self.name),
+            problem: problem.to_string(),
+        }
     }
 }

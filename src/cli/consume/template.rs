@@ -6,12 +6,13 @@ use std::str::FromStr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_command::escape::escape;
+use ottla_config::lenient;
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::record::Record;
 
-use crate::cli::escape::escape;
-use crate::cli::record_json::{self, RecordOrigin};
-use crate::config::lenient;
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::record::Record;
+use crate::record_json;
+use crate::record_json::RecordOrigin;
 
 /// A record to print, with its batch and partition metadata.
 pub(super) struct RecordContext<'a> {
@@ -67,7 +68,10 @@ impl FromStr for Template {
                     plain.push(escape(&mut rest)?);
                     continue;
                 }
-                '%' => match rest.next().ok_or("trailing % in the template: use %% for a percent sign")? {
+                '%' => match rest
+                    .next()
+                    .ok_or("trailing % in the template: use %% for a percent sign")?
+                {
                     '%' => {
                         plain.push(b'%');
                         continue;
@@ -95,25 +99,51 @@ impl FromStr for Template {
 }
 
 fn encoding(rest: &mut std::str::Chars<'_>) -> Result<Encoding, String> {
-    let Some(inside) = rest.as_str().strip_prefix('{') else { return Ok(Encoding::Raw) };
+    let Some(inside) = rest.as_str().strip_prefix('{') else {
+        return Ok(Encoding::Raw);
+    };
     let (name, behind) = inside.split_once('}').ok_or("unclosed { in the template")?;
     let encoding = match name {
         "hex" => Encoding::Hex,
         "base64" => Encoding::Base64,
-        _ => return Err(format!("unknown encoding {{{name}}}: expected {{hex}} or {{base64}}")),
+        _ => {
+            return Err(format!(
+                "unknown encoding {{{name}}}: expected {{hex}} or {{base64}}"
+            ));
+        }
     };
     *rest = behind.chars();
     Ok(encoding)
 }
 
 impl Template {
-    pub(super) fn print(&self, out: &mut impl Write, printed: &RecordContext<'_>) -> io::Result<()> {
+    pub(super) fn print(
+        &self,
+        out: &mut impl Write,
+        printed: &RecordContext<'_>,
+    ) -> io::Result<()> {
         match self {
             Self::Json => {
-                let RecordContext { topic, partition, batch, record, .. } = *printed;
-                record_json::print(out, RecordOrigin { topic, partition, leader_epoch: batch.leader_epoch }, record)
+                let RecordContext {
+                    topic,
+                    partition,
+                    batch,
+                    record,
+                    ..
+                } = *printed;
+                record_json::print(
+                    out,
+                    RecordOrigin {
+                        topic,
+                        partition,
+                        leader_epoch: batch.leader_epoch,
+                    },
+                    record,
+                )
             }
-            Self::Pieces(pieces) => pieces.iter().try_for_each(|piece| print_piece(out, piece, printed)),
+            Self::Pieces(pieces) => pieces
+                .iter()
+                .try_for_each(|piece| print_piece(out, piece, printed)),
         }
     }
 }
@@ -130,7 +160,11 @@ fn print_piece(out: &mut impl Write, piece: &Piece, printed: &RecordContext<'_>)
 
 fn print_field(out: &mut impl Write, letter: char, printed: &RecordContext<'_>) -> io::Result<()> {
     let (record, batch) = (printed.record, printed.batch);
-    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |b| i64::try_from(b.len()).unwrap_or(i64::MAX));
+    let length = |bytes: &Option<Bytes>| {
+        bytes
+            .as_ref()
+            .map_or(-1, |b| i64::try_from(b.len()).unwrap_or(i64::MAX))
+    };
     let number = match letter {
         't' => return out.write_all(printed.topic.as_bytes()),
         'h' => return print_headers(out, record),
@@ -175,16 +209,21 @@ fn print_bytes(out: &mut impl Write, bytes: Option<&Bytes>, encoding: Encoding) 
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::compression::Compression;
+    use ottla_protocol::record::{BatchBuilder, NewRecord, read_records};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::protocol::compression::Compression;
-    use crate::protocol::record::{BatchBuilder, NewRecord, read_records};
 
     fn printed(template: &str, key: Option<&[u8]>, value: Option<&[u8]>) -> String {
         let mut builder = BatchBuilder::new(Compression::None);
         let headers: [(&str, Option<&[u8]>); 2] = [("a", Some(b"1")), ("b", None)];
-        builder.push(&NewRecord { timestamp: 7, key, value, headers: &headers });
+        builder.push(&NewRecord {
+            timestamp: 7,
+            key,
+            value,
+            headers: &headers,
+        });
         let mut records = read_records(&builder.build(), 1 << 20).unwrap();
         let record = records.next().unwrap().unwrap();
         let printed = RecordContext {
@@ -197,16 +236,32 @@ mod tests {
             high_watermark: 4,
         };
         let mut out = Vec::new();
-        template.parse::<Template>().unwrap().print(&mut out, &printed).unwrap();
+        template
+            .parse::<Template>()
+            .unwrap()
+            .print(&mut out, &printed)
+            .unwrap();
         String::from_utf8(out).unwrap()
     }
 
     #[test]
     fn each_letter_stands_for_its_field() {
-        assert_eq!(printed(r"%t %p %o %k %v\n", Some(b"k"), Some(b"v")), "t 3 0 k v\n");
-        assert_eq!(printed("%e %d %h %H %K %V %a %x %y", None, Some(b"val")), "-1 7 a=1,b= 2 -1 3 0 -1 -1");
-        assert_eq!(printed(r"%[ %| %] %% \t\\\x41", None, None), "1 2 4 % \t\\A");
-        assert_eq!(printed("%k{hex}%v{base64}", Some(b"\x01\xff"), Some(b"any")), "01ffYW55");
+        assert_eq!(
+            printed(r"%t %p %o %k %v\n", Some(b"k"), Some(b"v")),
+            "t 3 0 k v\n"
+        );
+        assert_eq!(
+            printed("%e %d %h %H %K %V %a %x %y", None, Some(b"val")),
+            "-1 7 a=1,b= 2 -1 3 0 -1 -1"
+        );
+        assert_eq!(
+            printed(r"%[ %| %] %% \t\\\x41", None, None),
+            "1 2 4 % \t\\A"
+        );
+        assert_eq!(
+            printed("%k{hex}%v{base64}", Some(b"\x01\xff"), Some(b"any")),
+            "01ffYW55"
+        );
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Starts, monitors and stops the broker processes. Dropping [`Brokers`] kills any that are still running.
+//! Starts, monitors and stops the broker processes. Dropping [`Brokers`] kills any that are still
+//! running.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -12,7 +13,8 @@ use tokio::task::JoinSet;
 use super::error::DevError;
 use super::plan::{DataRoot, Plan};
 
-/// The maximum number of queued output lines. A broker that logs faster than its lines are printed is blocked.
+/// The maximum number of queued output lines. A broker that logs faster than its lines are printed
+/// is blocked.
 const EVENTS_MAX: usize = 256;
 /// The prefix of the line that a broker prints when it is ready.
 const READY: &str = concat!("ottla ", env!("CARGO_PKG_VERSION"), " ready ");
@@ -33,7 +35,8 @@ pub(super) enum Event {
     },
 }
 
-/// A line from a broker's stderr (`Logged`) or stdout (`Said`), or the end of its output (`Nothing`).
+/// A line from a broker's stderr (`Logged`) or stdout (`Said`), or the end of its output
+/// (`Nothing`).
 enum BrokerOutput {
     Logged(String),
     Said(String),
@@ -47,7 +50,8 @@ struct Broker {
     process: Option<Child>,
 }
 
-/// The broker processes and their data. Fields are dropped in declaration order, so the processes are killed before their data is removed.
+/// The broker processes and their data. Fields are dropped in declaration order, so the processes
+/// are killed before their data is removed.
 pub(super) struct Brokers {
     all: Vec<Broker>,
     heard: mpsc::Receiver<(u16, BrokerOutput)>,
@@ -58,7 +62,8 @@ pub(super) struct Brokers {
 impl Drop for Broker {
     fn drop(&mut self) {
         if let Some(process) = &mut self.process {
-            // Errors are ignored: the process may have exited already, and `drop` cannot return them.
+            // Errors are ignored: the process may have exited already, and `drop` cannot return
+            // them.
             let _ = process.kill();
             let _ = process.wait();
         }
@@ -72,23 +77,40 @@ impl Brokers {
     /// Fails if a process cannot be started. The brokers that were already started are then killed.
     pub(super) fn start(plan: &Plan, data: DataRoot) -> Result<Self, DevError> {
         let (tell, heard) = mpsc::channel(EVENTS_MAX);
-        let mut brokers = Self { all: Vec::new(), heard, readers: JoinSet::new(), data };
+        let mut brokers = Self {
+            all: Vec::new(),
+            heard,
+            readers: JoinSet::new(),
+            data,
+        };
         for id in plan.brokers() {
             let doing = || DevError::io(format!("start broker-{id}"));
             let program = std::env::current_exe().map_err(doing())?;
             let mut command = Command::new(program);
             command.args(["serve", "--end-with", &std::process::id().to_string()]);
-            command.env("OTTLA_KAFKA_ADVERTISE", "").env("OTTLA_CLUSTER_ADVERTISE", "");
+            command
+                .env("OTTLA_KAFKA_ADVERTISE", "")
+                .env("OTTLA_CLUSTER_ADVERTISE", "");
             command.envs(plan.environment(id, &brokers.data));
-            command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-            // Use a separate process group, so that Ctrl-C reaches only this process, which then stops the brokers.
+            command
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .stderr(Stdio::piped());
+            // Use a separate process group, so that Ctrl-C reaches only this process, which then
+            // stops the brokers.
             let mut process = command.process_group(0).spawn().map_err(doing())?;
             let (stdout, stderr) = (process.stdout.take(), process.stderr.take());
-            brokers.all.push(Broker { pid: process.id(), is_ready: false, process: Some(process) });
+            brokers.all.push(Broker {
+                pid: process.id(),
+                is_ready: false,
+                process: Some(process),
+            });
             let (stdout, stderr) = stdout.zip(stderr).expect("stdout and stderr are piped");
             let stdout = Receiver::from_owned_fd(stdout.into()).map_err(doing())?;
             let stderr = Receiver::from_owned_fd(stderr.into()).map_err(doing())?;
-            brokers.readers.spawn(forward_output(id, stdout, stderr, tell.clone()));
+            brokers
+                .readers
+                .spawn(forward_output(id, stdout, stderr, tell.clone()));
         }
         Ok(brokers)
     }
@@ -103,7 +125,10 @@ impl Brokers {
     }
 
     pub(super) fn running(&self) -> usize {
-        self.all.iter().filter(|broker| broker.process.is_some()).count()
+        self.all
+            .iter()
+            .filter(|broker| broker.process.is_some())
+            .count()
     }
 
     pub(super) fn are_ready(&self) -> bool {
@@ -112,14 +137,20 @@ impl Brokers {
 
     /// Waits for the next event. At least one broker must be running. This method is cancel safe.
     pub(super) async fn event(&mut self) -> Event {
-        let (id, heard) = self.heard.recv().await.expect("a running broker always reports the end of its output");
+        let (id, heard) = self
+            .heard
+            .recv()
+            .await
+            .expect("a running broker always reports the end of its output");
         let broker = &mut self.all[usize::from(id) - 1];
         match heard {
             BrokerOutput::Said(line) if line.starts_with(READY) => {
                 broker.is_ready = true;
                 Event::Ready
             }
-            BrokerOutput::Said(line) | BrokerOutput::Logged(line) => Event::Line { broker: id, line },
+            BrokerOutput::Said(line) | BrokerOutput::Logged(line) => {
+                Event::Line { broker: id, line }
+            }
             BrokerOutput::Nothing => {
                 let process = broker.process.take();
                 // The broker has closed both pipes, so it is exiting and this wait is short.
@@ -127,14 +158,19 @@ impl Brokers {
                     Ok(status) => (status.to_string(), status.success()),
                     Err(error) => (error.to_string(), false),
                 };
-                Event::Ended { broker: id, how, is_clean }
+                Event::Ended {
+                    broker: id,
+                    how,
+                    is_clean,
+                }
             }
         }
     }
 
     pub(super) fn terminate(&self) {
         for process in self.all.iter().filter_map(|broker| broker.process.as_ref()) {
-            // The process has not been reaped, so its pid cannot have been reused. Errors are ignored because it may have just exited.
+            // The process has not been reaped, so its pid cannot have been reused. Errors are
+            // ignored because it may have just exited.
             let pid = i32::try_from(process.id()).ok().and_then(Pid::from_raw);
             let _ = kill_process(pid.expect("process ids are positive"), Signal::TERM);
         }
@@ -146,8 +182,16 @@ impl Brokers {
 }
 
 /// Forwards a broker's stdout and stderr line by line until both are closed.
-async fn forward_output(id: u16, stdout: Receiver, stderr: Receiver, tell: mpsc::Sender<(u16, BrokerOutput)>) {
-    tokio::join!(lines(id, stdout, BrokerOutput::Said, &tell), lines(id, stderr, BrokerOutput::Logged, &tell));
+async fn forward_output(
+    id: u16,
+    stdout: Receiver,
+    stderr: Receiver,
+    tell: mpsc::Sender<(u16, BrokerOutput)>,
+) {
+    tokio::join!(
+        lines(id, stdout, BrokerOutput::Said, &tell),
+        lines(id, stderr, BrokerOutput::Logged, &tell)
+    );
     // Sending fails only if the receiver has been dropped.
     let _ = tell.send((id, BrokerOutput::Nothing)).await;
 }

@@ -3,13 +3,15 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use crate::cli::exit::Exit;
+use ottla_command::exit::Exit;
 
 /// The reason why the cluster failed to start or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
     /// The brokers need ports above 65535.
-    #[error("--port {port}: {number} brokers need ports up to {last}, but the highest port is 65535")]
+    #[error(
+        "--port {port}: {number} brokers need ports up to {last}, but the highest port is 65535"
+    )]
     Ports {
         /// The first port.
         port: u16,
@@ -21,7 +23,8 @@ pub enum DevError {
     /// Some of the required ports are not available.
     #[error("{}; stop the process that is listening, or choose other ports with --port", .0.join("; "))]
     InUse(Vec<String>),
-    /// The data directory belongs to a larger cluster, which could lack a majority with fewer brokers.
+    /// The data directory belongs to a larger cluster, which could lack a majority with fewer
+    /// brokers.
     #[error("{} holds the data of {found} brokers: start them all with -n {found}", dir.display())]
     MoreBrokers {
         /// The data directory.
@@ -40,7 +43,8 @@ pub enum DevError {
     /// The certificates could not be generated.
     #[error("generating certificates: {0}")]
     Certificates(String),
-    /// The data directory belongs to a secured cluster, whose ACLs would reject all unauthenticated clients.
+    /// The data directory belongs to a secured cluster, whose ACLs would reject all unauthenticated
+    /// clients.
     #[error("{} holds the data of a secure cluster: start it with --secure", .0.display())]
     Secure(PathBuf),
     /// A broker exited before the cluster was ready.
@@ -65,9 +69,11 @@ impl DevError {
     pub(super) fn exit(&self) -> Exit {
         match self {
             Self::Ports { .. } | Self::MoreBrokers { .. } | Self::Secure(_) => Exit::Usage,
-            Self::InUse(_) | Self::Certificates(_) | Self::Io { .. } | Self::NotReady { .. } | Self::NoneLeft => {
-                Exit::Failed
-            }
+            Self::InUse(_)
+            | Self::Certificates(_)
+            | Self::Io { .. }
+            | Self::NotReady { .. }
+            | Self::NoneLeft => Exit::Failed,
         }
     }
 }

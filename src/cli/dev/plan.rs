@@ -1,15 +1,16 @@
-//! Plans a local cluster: the brokers' ports, directories and environment variables, and the welcome message.
+//! Plans a local cluster: the brokers' ports, directories and environment variables, and the
+//! welcome message.
 
-use std::fs;
-use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
+
+use ottla_command::value::shell_quote;
 
 use super::error::{DevError, print_stderr};
-use crate::cli::certificates::{DAYS, CertificateDirectory, LOCAL_HOSTS};
-use crate::cli::value::shell_quote;
+use crate::certificates::{CertificateDirectory, DAYS, LOCAL_HOSTS};
 
 /// The largest number of brokers whose port ranges do not overlap.
 pub(super) const BROKERS_MAX: u16 = 100;
@@ -34,7 +35,11 @@ impl Plan {
     pub(super) fn new(number: u16, port: u16) -> Result<Self, DevError> {
         let last = u32::from(port) + u32::from(ADMIN_PORT) + u32::from(number) - 1;
         match u16::try_from(last) {
-            Ok(_) => Ok(Self { number, port, secure: None }),
+            Ok(_) => Ok(Self {
+                number,
+                port,
+                secure: None,
+            }),
             Err(_) => Err(DevError::Ports { port, number, last }),
         }
     }
@@ -42,16 +47,28 @@ impl Plan {
     /// Generates the certificates and the `admin` profile if `is_secure` is set.
     ///
     /// # Errors
-    /// Fails if the files cannot be written, or if the data belongs to a secured cluster and `is_secure` is not set.
-    pub(super) fn configure_security(&mut self, data: &DataRoot, is_secure: bool) -> Result<(), DevError> {
+    /// Fails if the files cannot be written, or if the data belongs to a secured cluster and
+    /// `is_secure` is not set.
+    pub(super) fn configure_security(
+        &mut self,
+        data: &DataRoot,
+        is_secure: bool,
+    ) -> Result<(), DevError> {
         let path = data.path.join("certs");
         if !is_secure {
-            return if path.join("ca.key").exists() { Err(DevError::Secure(data.path.clone())) } else { Ok(()) };
+            return if path.join("ca.key").exists() {
+                Err(DevError::Secure(data.path.clone()))
+            } else {
+                Ok(())
+            };
         }
         let made = CertificateDirectory::open(&path).and_then(|directory| {
             let hosts = LOCAL_HOSTS.map(str::to_owned);
-            self.brokers().try_for_each(|broker| directory.broker(broker.into(), &hosts, DAYS))?;
-            directory.write_profile(&self.bootstrap()).map(|()| directory)
+            self.brokers()
+                .try_for_each(|broker| directory.broker(broker.into(), &hosts, DAYS))?;
+            directory
+                .write_profile(&self.bootstrap())
+                .map(|()| directory)
         });
         self.secure = Some(made.map_err(DevError::Certificates)?);
         Ok(())
@@ -64,14 +81,19 @@ impl Plan {
     /// Returns a broker's ports, each with a description of its purpose.
     fn ports(&self, broker: u16) -> [(u16, &'static str); 3] {
         let kafka = self.port + broker - 1;
-        [(kafka, "Kafka clients"), (kafka + CLUSTER_PORT, "other brokers"), (kafka + ADMIN_PORT, "metrics")]
+        [
+            (kafka, "Kafka clients"),
+            (kafka + CLUSTER_PORT, "other brokers"),
+            (kafka + ADMIN_PORT, "metrics"),
+        ]
     }
 
     fn address(port: u16) -> String {
         format!("127.0.0.1:{port}")
     }
 
-    /// Checks that the ports are free. If another process binds one of them later, the broker reports the error itself.
+    /// Checks that the ports are free. If another process binds one of them later, the broker
+    /// reports the error itself.
     ///
     /// # Errors
     /// Fails with a list of all unavailable ports.
@@ -88,16 +110,26 @@ impl Plan {
                 }
             }
         }
-        if taken.is_empty() { Ok(()) } else { Err(DevError::InUse(taken)) }
+        if taken.is_empty() {
+            Ok(())
+        } else {
+            Err(DevError::InUse(taken))
+        }
     }
 
     /// Returns the environment variables that configure the given broker.
     pub(super) fn environment(&self, broker: u16, data: &DataRoot) -> Vec<(&'static str, String)> {
         let [kafka, cluster, admin] = self.ports(broker).map(|(port, _)| Self::address(port));
-        let seeds: Vec<String> = self.brokers().map(|seed| Self::address(self.ports(seed)[1].0)).collect();
+        let seeds: Vec<String> = self
+            .brokers()
+            .map(|seed| Self::address(self.ports(seed)[1].0))
+            .collect();
         let mut all = vec![
             ("OTTLA_BROKER_ID", broker.to_string()),
-            ("OTTLA_BROKER_DATA_DIR", data.of(broker).display().to_string()),
+            (
+                "OTTLA_BROKER_DATA_DIR",
+                data.of(broker).display().to_string(),
+            ),
             ("OTTLA_KAFKA_LISTEN", kafka),
             ("OTTLA_CLUSTER_LISTEN", cluster),
             ("OTTLA_CLUSTER_SEEDS", seeds.join(",")),
@@ -106,8 +138,14 @@ impl Plan {
         if let Some(directory) = &self.secure {
             all.extend([
                 ("OTTLA_KAFKA_PROTOCOL", "SASL_SSL".to_owned()),
-                ("OTTLA_TLS_DIR", directory.broker_dir(broker.into()).display().to_string()),
-                ("OTTLA_SECURITY_ADMIN_PASSWORD", format!("file:{}", directory.password_file().display())),
+                (
+                    "OTTLA_TLS_DIR",
+                    directory.broker_dir(broker.into()).display().to_string(),
+                ),
+                (
+                    "OTTLA_SECURITY_ADMIN_PASSWORD",
+                    format!("file:{}", directory.password_file().display()),
+                ),
             ]);
         }
         all
@@ -115,53 +153,86 @@ impl Plan {
 
     /// Returns the shell command that starts a broker manually.
     pub(super) fn command(&self, broker: u16, data: &DataRoot) -> String {
-        let set = |(name, value): (&str, String)| format!("{name}='{}' ", value.replace('\'', "'\\''"));
-        let environment: String = self.environment(broker, data).into_iter().map(set).collect();
+        let set =
+            |(name, value): (&str, String)| format!("{name}='{}' ", value.replace('\'', "'\\''"));
+        let environment: String = self
+            .environment(broker, data)
+            .into_iter()
+            .map(set)
+            .collect();
         format!("{environment}ottla serve")
     }
 
     /// Returns the bootstrap addresses for Kafka clients.
     fn bootstrap(&self) -> String {
-        let addresses: Vec<String> = self.brokers().map(|broker| Self::address(self.ports(broker)[0].0)).collect();
+        let addresses: Vec<String> = self
+            .brokers()
+            .map(|broker| Self::address(self.ports(broker)[0].0))
+            .collect();
         addresses.join(",")
     }
 
-    /// Returns the message that is printed when all brokers are ready. `pid` maps a broker id to its process id.
-    pub(super) fn welcome(&self, pid: impl Fn(u16) -> u32, data: &DataRoot, after: Duration) -> String {
+    /// Returns the message that is printed when all brokers are ready. `pid` maps a broker id to
+    /// its process id.
+    pub(super) fn welcome(
+        &self,
+        pid: impl Fn(u16) -> u32,
+        data: &DataRoot,
+        after: Duration,
+    ) -> String {
         let bootstrap = self.bootstrap();
-        let count = if self.number == 1 { "1 broker is".to_owned() } else { format!("{} brokers are", self.number) };
-        let mut text = format!("\n{count} ready after {:.1} s: {bootstrap}\n\n", after.as_secs_f64());
+        let count = if self.number == 1 {
+            "1 broker is".to_owned()
+        } else {
+            format!("{} brokers are", self.number)
+        };
+        let mut text = format!(
+            "\n{count} ready after {:.1} s: {bootstrap}\n\n",
+            after.as_secs_f64()
+        );
         for broker in self.brokers() {
             let [kafka, cluster, admin] = self.ports(broker).map(|(port, _)| Self::address(port));
             let pid = pid(broker);
-            text +=
-                &format!("  broker-{broker}  pid {pid}  kafka {kafka}  cluster {cluster}  http://{admin}/metrics\n");
+            text += &format!(
+                "  broker-{broker}  pid {pid}  kafka {kafka}  cluster {cluster}  http://{admin}/metrics\n"
+            );
         }
-        let (data, kept) = (data.path.display(), if data.is_temporary { "removed" } else { "kept" });
+        let (data, kept) = (
+            data.path.display(),
+            if data.is_temporary { "removed" } else { "kept" },
+        );
         text += &format!("  data in {data}, {kept} on exit\n\n");
         text += &format!("  console: http://{}/", Self::address(self.ports(1)[2].0));
         text += &match &self.secure {
             None => "\n\n".to_owned(),
-            Some(directory) => format!(" (user admin, password in {})\n\n", directory.password_file().display()),
+            Some(directory) => format!(
+                " (user admin, password in {})\n\n",
+                directory.password_file().display()
+            ),
         };
 
         text += &match &self.secure {
             None => format!(
-                "  export OTTLA_BROKERS={bootstrap}\n  ottla topic create orders --partitions 3\n  ottla cluster status\n  \
-                 echo hello | kcat -P -b {bootstrap} -t orders\n  kcat -C -b {bootstrap} -t orders -o beginning -e\n\n"
+                "  export OTTLA_BROKERS={bootstrap}\n  ottla topic create orders --partitions \
+                     3\n  ottla cluster status\n  echo hello | kcat -P -b {bootstrap} -t orders\n  \
+                     kcat -C -b {bootstrap} -t orders -o beginning -e\n\n"
             ),
             Some(directory) => format!(
-                "  export OTTLA_PROFILE={}\n  ottla topic create orders --partitions 3\n  ottla user set ann > ann.password\n  \
-                 ottla acl allow --principal ann --producer --topic orders\n  \
-                 echo hello | ottla produce orders --user ann --password-file ann.password\n\n\
-                 Other clients need SASL_SSL, SCRAM-SHA-256, and the CA certificate in {}.\n",
+                "  export OTTLA_PROFILE={}\n  ottla topic create orders --partitions 3\n  \
+                     ottla user set ann > ann.password\n  ottla acl allow --principal ann \
+                     --producer --topic orders\n  echo hello | ottla produce orders --user ann \
+                     --password-file ann.password\n\nOther clients need SASL_SSL, SCRAM-SHA-256, \
+                     and the CA certificate in {}.\n",
                 shell_quote(&directory.profile().to_string_lossy()),
                 directory.ca_file().display(),
             ),
         };
         if self.number > 1 {
             let pid = pid(self.number);
-            text += &format!("To see the others take over from broker-{}: kill -9 {pid}. ", self.number);
+            text += &format!(
+                "To see the others take over from broker-{}: kill -9 {pid}. ",
+                self.number
+            );
         }
         text + "Ctrl-C stops everything.\n\n"
     }
@@ -177,18 +248,30 @@ impl DataRoot {
     /// Opens the given directory, or creates a temporary one.
     ///
     /// # Errors
-    /// Fails if the directory cannot be created, or if it holds the data of more than `number` brokers.
+    /// Fails if the directory cannot be created, or if it holds the data of more than `number`
+    /// brokers.
     pub(super) fn open(given: Option<&Path>, number: u16) -> Result<Self, DevError> {
         let (path, is_temporary) = match given {
             Some(path) => (path.to_owned(), false),
-            None => (std::env::temp_dir().join(format!("ottla-dev-{:08x}", rand::random::<u32>())), true),
+            None => (
+                std::env::temp_dir().join(format!("ottla-dev-{:08x}", rand::random::<u32>())),
+                true,
+            ),
         };
-        let made = fs::DirBuilder::new().recursive(!is_temporary).mode(0o700).create(&path);
+        let made = fs::DirBuilder::new()
+            .recursive(!is_temporary)
+            .mode(0o700)
+            .create(&path);
         made.map_err(DevError::io(format!("create {}", path.display())))?;
         let data = Self { path, is_temporary };
-        let more = (number + 1..=BROKERS_MAX).rev().find(|id| data.of(*id).exists());
+        let more = (number + 1..=BROKERS_MAX)
+            .rev()
+            .find(|id| data.of(*id).exists());
         match more {
-            Some(found) => Err(DevError::MoreBrokers { dir: data.path.clone(), found }),
+            Some(found) => Err(DevError::MoreBrokers {
+                dir: data.path.clone(),
+                found,
+            }),
             None => Ok(data),
         }
     }
@@ -204,7 +287,10 @@ impl Drop for DataRoot {
             return;
         }
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            print_stderr(format_args!("ottla: could not remove {}: {error}", self.path.display()));
+            print_stderr(format_args!(
+                "ottla: could not remove {}: {error}",
+                self.path.display()
+            ));
         }
     }
 }
@@ -216,17 +302,29 @@ mod tests {
     #[test]
     fn the_first_three_brokers_have_the_usual_ports_and_the_same_seeds() {
         let plan = Plan::new(3, 9092).unwrap();
-        let data = DataRoot { path: "/data".into(), is_temporary: false };
+        let data = DataRoot {
+            path: "/data".into(),
+            is_temporary: false,
+        };
         let expected = [
             ("OTTLA_BROKER_ID", "2"),
             ("OTTLA_BROKER_DATA_DIR", "/data/broker-2"),
             ("OTTLA_KAFKA_LISTEN", "127.0.0.1:9093"),
             ("OTTLA_CLUSTER_LISTEN", "127.0.0.1:9193"),
-            ("OTTLA_CLUSTER_SEEDS", "127.0.0.1:9192,127.0.0.1:9193,127.0.0.1:9194"),
+            (
+                "OTTLA_CLUSTER_SEEDS",
+                "127.0.0.1:9192,127.0.0.1:9193,127.0.0.1:9194",
+            ),
             ("OTTLA_ADMIN_LISTEN", "127.0.0.1:9645"),
         ];
-        assert_eq!(plan.environment(2, &data), expected.map(|(name, value)| (name, value.to_owned())));
-        assert_eq!(plan.bootstrap(), "127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094");
+        assert_eq!(
+            plan.environment(2, &data),
+            expected.map(|(name, value)| (name, value.to_owned()))
+        );
+        assert_eq!(
+            plan.bootstrap(),
+            "127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094"
+        );
         let seeds = |broker| plan.environment(broker, &data).swap_remove(4);
         assert_eq!(seeds(1), seeds(3));
     }
@@ -234,19 +332,37 @@ mod tests {
     #[test]
     fn as_many_brokers_as_are_allowed_have_different_ports_and_no_more_than_there_are() {
         let plan = Plan::new(BROKERS_MAX, 1).unwrap();
-        let ports: std::collections::BTreeSet<u16> =
-            plan.brokers().flat_map(|broker| plan.ports(broker)).map(|(port, _)| port).collect();
+        let ports: std::collections::BTreeSet<u16> = plan
+            .brokers()
+            .flat_map(|broker| plan.ports(broker))
+            .map(|(port, _)| port)
+            .collect();
         assert_eq!(ports.len(), 300);
         assert!(Plan::new(1, u16::MAX - ADMIN_PORT).is_ok());
-        assert!(matches!(Plan::new(2, u16::MAX - ADMIN_PORT), Err(DevError::Ports { last: 65536, .. })));
+        assert!(matches!(
+            Plan::new(2, u16::MAX - ADMIN_PORT),
+            Err(DevError::Ports { last: 65536, .. })
+        ));
     }
 
     #[test]
     fn a_port_that_another_process_has_is_named_with_what_it_is_for() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
-        let error = Plan { number: 1, port, secure: None }.check_ports().unwrap_err().to_string();
-        assert!(error.starts_with(&format!("port {port} (broker-1, for Kafka clients) is in use")), "{error}");
+        let error = Plan {
+            number: 1,
+            port,
+            secure: None,
+        }
+        .check_ports()
+        .unwrap_err()
+        .to_string();
+        assert!(
+            error.starts_with(&format!(
+                "port {port} (broker-1, for Kafka clients) is in use"
+            )),
+            "{error}"
+        );
         assert!(error.contains("--port"), "{error}");
     }
 
@@ -257,7 +373,10 @@ mod tests {
         drop(DataRoot::open(Some(&given), 3).unwrap());
         fs::create_dir(given.join("broker-3")).unwrap();
         assert!(DataRoot::open(Some(&given), 3).is_ok());
-        assert!(matches!(DataRoot::open(Some(&given), 2), Err(DevError::MoreBrokers { found: 3, .. })));
+        assert!(matches!(
+            DataRoot::open(Some(&given), 2),
+            Err(DevError::MoreBrokers { found: 3, .. })
+        ));
         let data = DataRoot::open(None, 1).unwrap();
         let path = data.path.clone();
         fs::create_dir(data.of(1)).unwrap();
@@ -268,9 +387,15 @@ mod tests {
     #[test]
     fn the_command_that_starts_a_broker_survives_a_shell() {
         let plan = Plan::new(1, 9092).unwrap();
-        let data = DataRoot { path: "/it's here".into(), is_temporary: false };
+        let data = DataRoot {
+            path: "/it's here".into(),
+            is_temporary: false,
+        };
         let command = plan.command(1, &data);
-        assert!(command.contains(r"OTTLA_BROKER_DATA_DIR='/it'\''s here/broker-1' "), "{command}");
+        assert!(
+            command.contains(r"OTTLA_BROKER_DATA_DIR='/it'\''s here/broker-1' "),
+            "{command}"
+        );
         assert!(command.ends_with("ottla serve"), "{command}");
     }
 }

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin::cluster_version::fetch_cluster_versions;
+use ottla_client::{Client, ClientError};
+use ottla_command::host::units::now_ms;
+use ottla_protocol::extension::ENFORCE;
+use ottla_protocol::messages::DescribeConfigsRequest;
+use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
+
 use super::finding::Observation;
-use crate::cli::client::{Client, ClientError};
-use crate::cli::cluster::status::fetch_health;
-use crate::cli::cluster::{BROKER_RESOURCE, fetch_cluster_versions};
-use crate::cli::host::{NoContact, now_ms};
-use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs::DescribeConfigsResource;
-use crate::server::handlers::enforce::ENFORCE;
+use crate::host::NoContact;
 
 pub(super) struct Cluster {
     pub(super) id: Option<String>,
@@ -35,7 +37,8 @@ pub(super) struct Peer {
 
 pub(super) struct PeerReport {
     pub(super) version: String,
-    /// A lower bound on how far the broker's clock is ahead of the local clock. Negative if it is behind.
+    /// A lower bound on how far the broker's clock is ahead of the local clock. Negative if it is
+    /// behind.
     pub(super) ahead_ms: i64,
 }
 
@@ -47,50 +50,97 @@ impl Cluster {
 
 pub(super) async fn gather(client: &mut Result<Client, NoContact>) -> Observation<Cluster> {
     let client = client.as_mut().map_err(|_| "no broker could be queried")?;
-    let metadata = client.metadata(None, false).await.map_err(|error| error.to_string())?;
+    let metadata = client
+        .metadata(None, false)
+        .await
+        .map_err(|error| error.to_string())?;
     let (mut topics, mut replicas) = (BTreeMap::new(), BTreeMap::new());
     for topic in &metadata.topics {
-        let fewest = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
+        let fewest = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.replica_nodes.len())
+            .min();
         topics.extend(topic.name.as_deref().map(str::to_owned).zip(fewest));
-        topic.partitions.iter().flat_map(|it| &it.replica_nodes).for_each(|id| *replicas.entry(*id).or_default() += 1);
+        topic
+            .partitions
+            .iter()
+            .flat_map(|it| &it.replica_nodes)
+            .for_each(|id| *replicas.entry(*id).or_default() += 1);
     }
 
     let mut peers = Vec::new();
     for id in metadata.brokers.iter().map(|broker| broker.node_id) {
-        peers.push(Peer { id, told: fetch_peer_report(client, id).await.map_err(|error| error.to_string()) });
+        peers.push(Peer {
+            id,
+            told: fetch_peer_report(client, id)
+                .await
+                .map_err(|error| error.to_string()),
+        });
     }
 
-    let health = fetch_health(client).await.map_err(|error| error.to_string());
+    let health = fetch_health(client)
+        .await
+        .map_err(|error| error.to_string());
     Ok(Cluster {
         id: metadata.cluster_id.as_deref().map(str::to_owned),
-        brokers: health.as_ref().map_or(peers.len(), |health| health.brokers.len()),
+        brokers: health
+            .as_ref()
+            .map_or(peers.len(), |health| health.brokers.len()),
         peers,
         problems: health.map(|health| health.problems()),
-        levels: fetch_cluster_versions(client).await.map(|it| it.map(|it| (it.now, it.newest))).map_err(|error| error.to_string()),
+        levels: fetch_cluster_versions(client)
+            .await
+            .map(|it| it.map(|it| (it.now, it.newest)))
+            .map_err(|error| error.to_string()),
         topics,
-        enforces_acls: enforces_acls(client).await.map_err(|error| error.to_string()),
+        enforces_acls: enforces_acls(client)
+            .await
+            .map_err(|error| error.to_string()),
         replicas,
     })
 }
 
-async fn fetch_peer_report(client: &mut Client, id: i32) -> Result<Option<PeerReport>, ClientError> {
+async fn fetch_peer_report(
+    client: &mut Client,
+    id: i32,
+) -> Result<Option<PeerReport>, ClientError> {
     // Connect first, so that authentication does not add to the round trip measured below.
     client.broker(id).await?;
     let asked_ms = now_ms();
-    let Some(report) = client.report(id).await? else { return Ok(None) };
-    // A broker whose clock matches the local clock reports a time between the request and the response.
+    let Some(report) = client.report(id).await? else {
+        return Ok(None);
+    };
+    // A broker whose clock matches the local clock reports a time between the request and the
+    // response.
     let nearest_ms = report.time_ms.clamp(asked_ms, now_ms().max(asked_ms));
-    Ok(Some(PeerReport { ahead_ms: report.time_ms.saturating_sub(nearest_ms), version: report.version }))
+    Ok(Some(PeerReport {
+        ahead_ms: report.time_ms.saturating_sub(nearest_ms),
+        version: report.version,
+    }))
 }
 
 async fn enforces_acls(client: &mut Client) -> Result<bool, ClientError> {
-    let all_brokers =
-        DescribeConfigsResource { resource_type: BROKER_RESOURCE, resource_name: "".into(), configuration_keys: None };
-    let request = DescribeConfigsRequest { resources: vec![all_brokers], ..Default::default() };
+    let all_brokers = DescribeConfigsResource {
+        resource_type: BROKER_RESOURCE,
+        resource_name: "".into(),
+        configuration_keys: None,
+    };
+    let request = DescribeConfigsRequest {
+        resources: vec![all_brokers],
+        ..Default::default()
+    };
     let mut is_on = false;
     for result in client.call_any(&request).await?.results {
-        ClientError::check("the configs of all brokers", result.error_code, result.error_message.as_deref())?;
-        is_on |= result.configs.iter().any(|it| &*it.name == ENFORCE && it.value.as_deref() == Some("true"));
+        ClientError::check(
+            "the configs of all brokers",
+            result.error_code,
+            result.error_message.as_deref(),
+        )?;
+        is_on |= result
+            .configs
+            .iter()
+            .any(|it| &*it.name == ENFORCE && it.value.as_deref() == Some("true"));
     }
     Ok(is_on)
 }

@@ -1,23 +1,26 @@
 //! The arguments of `ottla doctor`, and its exit code.
 
 use clap::ValueEnum as _;
+use ottla_command::connect;
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::exit::Exit;
 
 use super::examine::examine;
 use super::finding::{Check, Finding, Severity};
 use super::output;
-use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_text};
-use crate::cli::exit::Exit;
-use crate::cli::host::{NoContact, BrokerSelector, contact};
+use crate::host::{BrokerSelector, NoContact, contact};
 
 /// Diagnose the host, configuration and cluster.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Run this command on the broker's host, as root or as the broker's user, before the first start or while \
-    the broker is running. It suggests a fix for each finding and changes nothing. Without --brokers it queries the local \
-    broker, and authenticates as admin if the configuration specifies an admin password.\n\n\
-Examples:\n  sudo ottla doctor\n  ottla doctor --config broker-1.toml --format json\n  \
-ottla doctor --strict --skip disk-speed,sync-latency\n\n\
-Exit codes: 0 no problems, 1 a problem was found, 2 invalid arguments or configuration, 3 no broker responded."
+    after_help = "Run this command on the broker's host, as root or as the broker's user, before \
+                  the first start or while the broker is running. It suggests a fix for each \
+                  finding and changes nothing. Without --brokers it queries the local broker, and \
+                  authenticates as admin if the configuration specifies an admin \
+                  password.\n\nExamples:\n  sudo ottla doctor\n  ottla doctor --config \
+                  broker-1.toml --format json\n  ottla doctor --strict --skip \
+                  disk-speed,sync-latency\n\nExit codes: 0 no problems, 1 a problem was found, 2 \
+                  invalid arguments or configuration, 3 no broker responded."
 )]
 pub struct Args {
     #[command(flatten)]
@@ -36,10 +39,24 @@ pub struct Args {
 }
 
 fn check(text: &str) -> Result<Check, String> {
-    let letters = |text: &str| text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_ascii_lowercase();
+    let letters = |text: &str| {
+        text.replace(|c: char| !c.is_ascii_alphanumeric(), "")
+            .to_ascii_lowercase()
+    };
     let all = Check::value_variants();
-    let found = all.iter().copied().find(|check| letters(&check.name()) == letters(text));
-    found.ok_or_else(|| format!("expected one of {}", all.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ")))
+    let found = all
+        .iter()
+        .copied()
+        .find(|check| letters(&check.name()) == letters(text));
+    found.ok_or_else(|| {
+        format!(
+            "expected one of {}",
+            all.iter()
+                .map(|it| it.name())
+                .collect::<Vec<_>>()
+                .join(", ")
+        )
+    })
 }
 
 /// Runs `ottla doctor`.
@@ -48,8 +65,15 @@ pub fn run(args: &Args) -> Exit {
     let ended = connect::run(async {
         let broker = args.which.find()?;
         let mut client = Box::pin(contact(&broker, &args.connect)).await?;
-        let findings = Box::pin(examine(&broker, &mut client, &args.skip, args.connect.timeout)).await;
-        let is_unreachable = matches!(&client, Err(NoContact::Failed(Failure::Client(it))) if it.is_unreachable());
+        let findings = Box::pin(examine(
+            &broker,
+            &mut client,
+            &args.skip,
+            args.connect.timeout,
+        ))
+        .await;
+        let is_unreachable =
+            matches!(&client, Err(NoContact::Failed(Failure::Client(it))) if it.is_unreachable());
         verdict = exit(&findings, is_unreachable, args.strict);
         match args.format {
             Format::Table => print_text(&output::text(&broker, &findings)),
@@ -60,8 +84,16 @@ pub fn run(args: &Args) -> Exit {
 }
 
 fn exit(findings: &[Finding], is_unreachable: bool, is_strict: bool) -> Exit {
-    let failing = if is_strict { Severity::Warning } else { Severity::Problem };
-    let failed: Vec<Check> = findings.iter().filter(|it| it.severity >= failing).map(|it| it.check).collect();
+    let failing = if is_strict {
+        Severity::Warning
+    } else {
+        Severity::Problem
+    };
+    let failed: Vec<Check> = findings
+        .iter()
+        .filter(|it| it.severity >= failing)
+        .map(|it| it.check)
+        .collect();
     match failed[..] {
         [] => Exit::Done,
         [Check::Config, ..] => Exit::Usage,

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use clap::ValueEnum as _;
+use ottla_client::Client;
 
 use super::finding::{Check, Finding};
-use super::{clock, cluster, directory, disk, limits, network, peers, secrets, settings, strangers};
-use crate::cli::client::Client;
-use crate::cli::host::{LocalBroker, NoContact};
+use super::{clock, cluster, directory, disk, exposure, limits, network, peers, secrets, settings};
+use crate::host::{LocalBroker, NoContact};
 
 /// Runs all checks and returns at least one finding for each, in check order.
-pub(in crate::cli) async fn examine(
+pub(crate) async fn examine(
     broker: &LocalBroker,
     client: &mut Result<Client, NoContact>,
     skip: &[Check],
@@ -20,7 +20,11 @@ pub(in crate::cli) async fn examine(
     let cluster = Box::pin(cluster::gather(client)).await;
     let mut found = settings::evaluate(&broker.config);
     found.push(clock::evaluate(&clock::gather()));
-    found.extend(limits::evaluate(&limits::gather(broker), config, cluster.as_ref().ok()));
+    found.extend(limits::evaluate(
+        &limits::gather(broker),
+        config,
+        cluster.as_ref().ok(),
+    ));
     let mut cluster_id = None;
     if let Some(data_dir) = &broker.data_dir {
         let facts = directory::gather(broker, data_dir);
@@ -28,12 +32,16 @@ pub(in crate::cli) async fn examine(
         found.extend(disk::evaluate(&disk::gather(data_dir, skip), config));
         cluster_id = facts.cluster_id();
     }
-    found.push(peers::check_reachability(client.as_ref().err(), &cluster, cluster_id.as_deref()));
+    found.push(peers::check_reachability(
+        client.as_ref().err(),
+        &cluster,
+        cluster_id.as_deref(),
+    ));
     found.extend(peers::evaluate(&cluster, config));
     if let Some(config) = config {
         let network = Box::pin(network::gather(broker, config, timeout)).await;
         found.extend(network::evaluate(&network, config));
-        found.extend(strangers::evaluate(config, &network, &cluster));
+        found.extend(exposure::evaluate(config, &network, &cluster));
         found.extend(secrets::evaluate(&secrets::gather(broker, config)));
     }
 

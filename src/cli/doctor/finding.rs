@@ -2,9 +2,10 @@
 
 use clap::ValueEnum;
 
-/// The checks, in the order in which they are printed. Scripts rely on their names; `docs/guides/diagnostics.md` explains each.
+/// The checks, in the order in which they are printed. Scripts rely on their names;
+/// `docs/guides/diagnostics.md` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(in crate::cli) enum Check {
+pub(crate) enum Check {
     Config,
     OpenFiles,
     MapCount,
@@ -71,11 +72,11 @@ impl Severity {
 
 /// One result of a check. A check may have several.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Finding {
-    pub(in crate::cli) check: Check,
+pub(crate) struct Finding {
+    pub(crate) check: Check,
     pub(super) severity: Severity,
     /// A description of what the check observed, or why it was skipped.
-    pub(in crate::cli) seen: String,
+    pub(crate) seen: String,
     /// The command or configuration change that fixes the finding.
     pub(super) mend: Option<String>,
 }
@@ -85,19 +86,41 @@ pub(super) type Observation<T> = Result<T, String>;
 
 impl Check {
     pub(super) fn name(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+        self.to_possible_value()
+            .map(|value| value.get_name().to_owned())
+            .unwrap_or_default()
     }
 
     pub(super) fn ok(self, seen: impl Into<String>) -> Finding {
-        Finding { check: self, severity: Severity::Ok, seen: seen.into(), mend: None }
+        Finding {
+            check: self,
+            severity: Severity::Ok,
+            seen: seen.into(),
+            mend: None,
+        }
     }
 
     pub(super) fn skipped(self, why: impl Into<String>) -> Finding {
-        Finding { check: self, severity: Severity::Skipped, seen: why.into(), mend: None }
+        Finding {
+            check: self,
+            severity: Severity::Skipped,
+            seen: why.into(),
+            mend: None,
+        }
     }
 
-    pub(super) fn finding(self, severity: Severity, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
-        Finding { check: self, severity, seen: seen.into(), mend: Some(mend.into()) }
+    pub(super) fn finding(
+        self,
+        severity: Severity,
+        seen: impl Into<String>,
+        mend: impl Into<String>,
+    ) -> Finding {
+        Finding {
+            check: self,
+            severity,
+            seen: seen.into(),
+            mend: Some(mend.into()),
+        }
     }
 
     pub(super) fn warning(self, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
@@ -108,20 +131,34 @@ impl Check {
         self.finding(Severity::Problem, seen, mend)
     }
 
-    /// Evaluates a collected value with `judge`. If the value could not be collected, the check is reported as skipped, never as passed.
+    /// Evaluates a collected value with `judge`. If the value could not be collected, the check is
+    /// reported as skipped, never as passed.
     pub(super) fn of<T>(self, seen: &Observation<T>, judge: impl FnOnce(&T) -> Finding) -> Finding {
         seen.as_ref().map_or_else(|why| self.skipped(why), judge)
     }
 
     /// Returns `found`, or a single passing finding with the text `seen` if `found` is empty.
     pub(super) fn or_ok(self, found: Vec<Finding>, seen: impl Into<String>) -> Vec<Finding> {
-        if found.is_empty() { vec![self.ok(seen)] } else { found }
+        if found.is_empty() {
+            vec![self.ok(seen)]
+        } else {
+            found
+        }
     }
 }
 
 /// Joins the first few names and appends the number of omitted names.
 pub(super) fn abbreviated_list(names: &[impl AsRef<str>]) -> String {
     const NAMED_MAX: usize = 5;
-    let named = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
-    if names.len() > NAMED_MAX { format!("{named} and {} more", names.len() - NAMED_MAX) } else { named }
+    let named = names
+        .iter()
+        .take(NAMED_MAX)
+        .map(AsRef::as_ref)
+        .collect::<Vec<_>>()
+        .join(", ");
+    if names.len() > NAMED_MAX {
+        format!("{named} and {} more", names.len() - NAMED_MAX)
+    } else {
+        named
+    }
 }

@@ -3,19 +3,21 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ottla_command::host::units::in_units;
+use ottla_config::Config;
 use rustix::process::{Resource, getrlimit};
 
 use super::cluster::Cluster;
 use super::finding::{Check, Finding, Observation, Severity};
-use crate::cli::host::{LocalBroker, Process, in_units};
-use crate::cli::serve::connections_with;
-use crate::config::Config;
+use crate::host::{LocalBroker, Process};
+use crate::serve::connections_with;
 
 /// The open file limit that `docs/guides/operations.md` recommends.
 const OPEN_FILES_ADVISED: u64 = 65_536;
 /// The kernel's default of `vm.max_map_count`.
 const MAPS_ADVISED: u64 = 65_530;
-/// Enough memory mappings for the log files that a broker keeps mapped, plus some for its own memory.
+/// Enough memory mappings for the log files that a broker keeps mapped, plus some for its own
+/// memory.
 const MAPS_NEEDED: u64 = 20_000;
 /// The memory use of an empty broker. See `docs/reference/performance.md`.
 const BROKER_BYTES: u64 = 32 << 20;
@@ -38,30 +40,52 @@ struct Files {
 
 pub(super) fn gather(broker: &LocalBroker) -> Limits {
     // A broker raises its soft limit to the hard one.
-    let own = || Files { limit: getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX), process: None, open: None };
-    let groups = broker.process.as_ref().map_or_else(|| "/proc/self/cgroup".into(), |process| process.file("cgroup"));
-    let of_machine = number(Path::new("/proc/meminfo"), "MemTotal:").map(|kib| (kib << 10, "the machine"));
+    let own = || Files {
+        limit: getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX),
+        process: None,
+        open: None,
+    };
+    let groups = broker.process.as_ref().map_or_else(
+        || "/proc/self/cgroup".into(),
+        |process| process.file("cgroup"),
+    );
+    let of_machine =
+        number(Path::new("/proc/meminfo"), "MemTotal:").map(|kib| (kib << 10, "the machine"));
     let of_group = group_limit(&groups).map(|bytes| (bytes, "the control group"));
     Limits {
         files: broker.process.as_ref().map_or_else(|| Ok(own()), files_of),
         maps: number(Path::new("/proc/sys/vm/max_map_count"), ""),
-        memory: of_machine.map(|of_machine| of_group.map_or(of_machine, |of_group| of_group.min(of_machine))),
+        memory: of_machine
+            .map(|of_machine| of_group.map_or(of_machine, |of_group| of_group.min(of_machine))),
     }
 }
 
 /// Finds a line of `file` that starts with `words`, and parses the number that follows.
 fn number(file: &Path, words: &str) -> Observation<u64> {
     let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-    let found = text.lines().find_map(|line| line.strip_prefix(words)?.split_whitespace().next()?.parse().ok());
+    let found = text.lines().find_map(|line| {
+        line.strip_prefix(words)?
+            .split_whitespace()
+            .next()?
+            .parse()
+            .ok()
+    });
     found.ok_or_else(|| format!("{} does not contain the expected value", file.display()))
 }
 
 fn files_of(process: &Process) -> Observation<Files> {
-    let open = fs::read_dir(process.file("fd")).ok().map(|all| all.count() as u64);
-    Ok(Files { limit: number(&process.file("limits"), "Max open files")?, process: Some(process.id), open })
+    let open = fs::read_dir(process.file("fd"))
+        .ok()
+        .map(|all| all.count() as u64);
+    Ok(Files {
+        limit: number(&process.file("limits"), "Max open files")?,
+        process: Some(process.id),
+        open,
+    })
 }
 
-/// Returns the lowest memory limit of a process's cgroup and its ancestors. Supports cgroup v1 and v2.
+/// Returns the lowest memory limit of a process's cgroup and its ancestors. Supports cgroup v1 and
+/// v2.
 fn group_limit(groups: &Path) -> Option<u64> {
     let files = |line: &str| -> Vec<PathBuf> {
         let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
@@ -69,36 +93,66 @@ fn group_limit(groups: &Path) -> Option<u64> {
             [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
             _ => return Vec::new(),
         };
-        Path::new(group).ancestors().map(|group| format!("{root}{}/{file}", group.display()).into()).collect()
+        Path::new(group)
+            .ancestors()
+            .map(|group| format!("{root}{}/{file}", group.display()).into())
+            .collect()
     };
-    fs::read_to_string(groups).ok()?.lines().flat_map(files).flat_map(|file| number(&file, "")).min()
+    fs::read_to_string(groups)
+        .ok()?
+        .lines()
+        .flat_map(files)
+        .flat_map(|file| number(&file, ""))
+        .min()
 }
 
-pub(super) fn evaluate(limits: &Limits, config: Option<&Config>, cluster: Option<&Cluster>) -> Vec<Finding> {
+pub(super) fn evaluate(
+    limits: &Limits,
+    config: Option<&Config>,
+    cluster: Option<&Cluster>,
+) -> Vec<Finding> {
     let mut found = vec![Check::MapCount.of(&limits.maps, |limit| maps(*limit))];
     if let Some(config) = config {
         let replicas = cluster.map_or(0, |cluster| cluster.replicas_on(config.broker.id.0));
-        found.push(Check::OpenFiles.of(&limits.files, |files| open_files(files, config.limits.connections)));
+        found.push(Check::OpenFiles.of(&limits.files, |files| {
+            open_files(files, config.limits.connections)
+        }));
         found.push(Check::Memory.of(&limits.memory, |limit| memory(*limit, config, replicas)));
     }
     found
 }
 
 fn open_files(files: &Files, configured: u32) -> Finding {
-    let Files { limit, process, open } = *files;
-    let whose = process.map_or("a broker started from this shell".to_owned(), |id| format!("process {id}"));
+    let Files {
+        limit,
+        process,
+        open,
+    } = *files;
+    let whose = process.map_or("a broker started from this shell".to_owned(), |id| {
+        format!("process {id}")
+    });
     let mend = |above: u64| {
         let mut enough = (0..20).map(|doubled| OPEN_FILES_ADVISED << doubled);
-        let enough = enough.find(|it| *it > above && connections_with(*it) >= configured).unwrap_or(u64::MAX);
-        format!("set LimitNOFILE={enough} under [Service] with `sudo systemctl edit ottla`, or run `ulimit -n {enough}`; then restart the broker")
+        let enough = enough
+            .find(|it| *it > above && connections_with(*it) >= configured)
+            .unwrap_or(u64::MAX);
+        format!(
+            "set LimitNOFILE={enough} under [Service] with `sudo systemctl edit ottla`, or run \
+             `ulimit -n {enough}`; then restart the broker"
+        )
     };
-    let (seen, fitting) = (format!("{whose} may open {limit} files"), connections_with(limit));
+    let (seen, fitting) = (
+        format!("{whose} may open {limit} files"),
+        connections_with(limit),
+    );
     match open {
         Some(open) if open >= limit - limit / 10 => {
             Check::OpenFiles.problem(format!("{seen}, and has {open} open"), mend(limit))
         }
         _ if fitting < configured => Check::OpenFiles.warning(
-            format!("{seen}: enough for {fitting} connections, but limits.connections is {configured}"),
+            format!(
+                "{seen}: enough for {fitting} connections, but limits.connections is {configured}"
+            ),
             mend(0),
         ),
         _ => Check::OpenFiles.ok(format!("{seen}: enough for {configured} connections")),
@@ -113,25 +167,50 @@ fn maps(limit: u64) -> Finding {
     };
     Check::MapCount.finding(
         severity,
-        format!("vm.max_map_count is {limit}: a broker keeps up to 16000 log file mappings, and needs more for responses"),
-        format!("sudo sysctl -w vm.max_map_count={MAPS_ADVISED}, and persist the setting in /etc/sysctl.d"),
+        format!(
+            "vm.max_map_count is {limit}: a broker keeps up to 16000 log file mappings, and needs \
+             more for responses"
+        ),
+        format!(
+            "sudo sysctl -w vm.max_map_count={MAPS_ADVISED}, and persist the setting in \
+             /etc/sysctl.d"
+        ),
     )
 }
 
 fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Finding {
-    let (in_flight, cleaner) = (config.limits.in_flight_bytes, config.compaction.memory_bytes);
+    let (in_flight, cleaner) = (
+        config.limits.in_flight_bytes,
+        config.compaction.memory_bytes,
+    );
     let own = BROKER_BYTES + replicas * REPLICA_BYTES;
     let needed = own + in_flight + cleaner;
-    let seen = format!("{whose} has {}, and the broker may use {}", in_units(limit), in_units(needed));
+    let seen = format!(
+        "{whose} has {}, and the broker may use {}",
+        in_units(limit),
+        in_units(needed)
+    );
     let (severity, harm) = match needed {
-        _ if needed > limit => (Severity::Problem, "the kernel will kill the broker under load"),
-        _ if needed > limit / 2 => (Severity::Warning, "less than half is left for the page cache"),
+        _ if needed > limit => (
+            Severity::Problem,
+            "the kernel will kill the broker under load",
+        ),
+        _ if needed > limit / 2 => (
+            Severity::Warning,
+            "less than half is left for the page cache",
+        ),
         _ => return Check::Memory.ok(seen),
     };
     let [in_flight, cleaner, own, twice] = [in_flight, cleaner, own, 2 * needed].map(in_units);
     Check::Memory.finding(
         severity,
-        format!("{seen} ({in_flight} for requests, {cleaner} for the log cleaner, {own} base usage): {harm}"),
-        format!("provide {twice} of memory, or lower limits.in_flight_bytes and compaction.memory_bytes"),
+        format!(
+            "{seen} ({in_flight} for requests, {cleaner} for the log cleaner, {own} base usage): \
+             {harm}"
+        ),
+        format!(
+            "provide {twice} of memory, or lower limits.in_flight_bytes and \
+             compaction.memory_bytes"
+        ),
     )
 }

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
+use ottla_config::{Config, HostPort};
+use ottla_net::{Network as _, TokioNetwork};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use super::finding::{Check, Finding, abbreviated_list};
-use crate::cli::host::{LocalBroker, listening_on};
-use crate::config::{Config, HostPort};
-use crate::net::{Network as _, TokioNetwork};
+use crate::host::{LocalBroker, listening_on};
 
 /// The maximum time to wait for a DNS lookup or a connection.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3);
@@ -49,7 +49,9 @@ struct ProbedAddress {
 
 impl ProbedAddress {
     fn is_loopback(&self) -> bool {
-        self.resolved.as_ref().is_ok_and(|all| all.iter().all(|it| it.ip().to_canonical().is_loopback()))
+        self.resolved
+            .as_ref()
+            .is_ok_and(|all| all.iter().all(|it| it.ip().to_canonical().is_loopback()))
     }
 
     fn is_public(&self) -> bool {
@@ -58,17 +60,27 @@ impl ProbedAddress {
 }
 
 impl Network {
-    /// Returns whether the listen address is reachable from other hosts, that is, not a loopback address.
+    /// Returns whether the listen address is reachable from other hosts, that is, not a loopback
+    /// address.
     pub(super) fn is_public(&self, listen: &HostPort) -> bool {
-        self.ports.iter().any(|port| port.place.address == *listen && port.place.is_public())
+        self.ports
+            .iter()
+            .any(|port| port.place.address == *listen && port.place.is_public())
     }
 }
 
 pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Duration) -> Network {
-    let (patience, process) = (patience.min(TIMEOUT_MAX), broker.process.as_ref().map(|process| process.id));
+    let (patience, process) = (
+        patience.min(TIMEOUT_MAX),
+        broker.process.as_ref().map(|process| process.id),
+    );
     let (mut listen, mut told) = (Vec::new(), Vec::new());
     for (at, listener) in config.kafka.all_listeners().into_iter().enumerate() {
-        let keys = if at == 0 { ["kafka.listen", "kafka.advertise"] } else { ["kafka.listener"; 2] };
+        let keys = if at == 0 {
+            ["kafka.listen", "kafka.advertise"]
+        } else {
+            ["kafka.listener"; 2]
+        };
         told.push((keys[1], listener.advertised(listener.listen.port)));
         listen.push((keys[0], listener.listen));
     }
@@ -77,56 +89,123 @@ pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Dura
         listen.push(("cluster.listen", config.cluster.listen.clone()));
         told.push(("cluster.advertise", own.clone()));
     }
-    listen.extend(config.admin.listen.clone().map(|address| ("admin.listen", address)));
+    listen.extend(
+        config
+            .admin
+            .listen
+            .clone()
+            .map(|address| ("admin.listen", address)),
+    );
 
     let is_running = process.is_some();
-    let seed = |seed: &HostPort| probe_address("cluster.seeds", seed.clone(), is_running || *seed != own, patience);
+    let seed = |seed: &HostPort| {
+        probe_address(
+            "cluster.seeds",
+            seed.clone(),
+            is_running || *seed != own,
+            patience,
+        )
+    };
     let (ports, advertised, seeds) = tokio::join!(
-        join_all(listen.into_iter().map(|(key, address)| port(key, address, process, patience))),
-        join_all(told.into_iter().map(|(key, address)| probe_address(key, address, is_running, patience))),
+        join_all(
+            listen
+                .into_iter()
+                .map(|(key, address)| port(key, address, process, patience))
+        ),
+        join_all(
+            told.into_iter()
+                .map(|(key, address)| probe_address(key, address, is_running, patience))
+        ),
         join_all(config.cluster.seeds.iter().map(seed)),
     );
-    Network { is_running, ports, advertised, seeds }
+    Network {
+        is_running,
+        ports,
+        advertised,
+        seeds,
+    }
 }
 
 async fn within<T>(patience: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(patience, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    timeout(patience, work)
+        .await
+        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn probe_address(key: &'static str, address: HostPort, is_called: bool, patience: Duration) -> ProbedAddress {
-    let resolved = within(patience, lookup_host(address.to_string())).await.map(Vec::from_iter);
+async fn probe_address(
+    key: &'static str,
+    address: HostPort,
+    is_called: bool,
+    patience: Duration,
+) -> ProbedAddress {
+    let resolved = within(patience, lookup_host(address.to_string()))
+        .await
+        .map(Vec::from_iter);
     let answer = match &resolved {
-        Ok(all) if is_called && address.port != 0 => {
-            Some(within(patience, TcpStream::connect(&all[..])).await.map(drop))
-        }
+        Ok(all) if is_called && address.port != 0 => Some(
+            within(patience, TcpStream::connect(&all[..]))
+                .await
+                .map(drop),
+        ),
         _ => None,
     };
-    ProbedAddress { key, address, resolved, answer }
+    ProbedAddress {
+        key,
+        address,
+        resolved,
+        answer,
+    }
 }
 
-async fn port(key: &'static str, address: HostPort, broker: Option<u32>, patience: Duration) -> Port {
-    // Bind without listening, so that the check does not block a broker that is starting at the same time.
-    let state = match within(patience, TokioNetwork.bind(&address.to_string())).await.map(drop) {
+async fn port(
+    key: &'static str,
+    address: HostPort,
+    broker: Option<u32>,
+    patience: Duration,
+) -> Port {
+    // Bind without listening, so that the check does not block a broker that is starting at the
+    // same time.
+    let state = match within(patience, TokioNetwork.bind(&address.to_string()))
+        .await
+        .map(drop)
+    {
         Ok(()) => State::Free,
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => match listening_on(address.port, broker) {
-            Some((id, _)) if Some(id) == broker => State::Own,
-            None if broker.is_some() => State::Own,
-            holder => State::Taken(holder),
-        },
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+            match listening_on(address.port, broker) {
+                Some((id, _)) if Some(id) == broker => State::Own,
+                None if broker.is_some() => State::Own,
+                holder => State::Taken(holder),
+            }
+        }
         // The service may be permitted to bind privileged ports even though this command is not.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && broker.is_some() => State::Own,
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && broker.is_some() => {
+            State::Own
+        }
         Err(error) => State::Unusable(error),
     };
-    Port { place: probe_address(key, address, false, patience).await, state }
+    Port {
+        place: probe_address(key, address, false, patience).await,
+        state,
+    }
 }
 
 pub(super) fn evaluate(network: &Network, config: &Config) -> Vec<Finding> {
     let list = |places: &mut dyn Iterator<Item = &ProbedAddress>| {
-        abbreviated_list(&places.map(|place| place.address.to_string()).collect::<Vec<_>>())
+        abbreviated_list(
+            &places
+                .map(|place| place.address.to_string())
+                .collect::<Vec<_>>(),
+        )
     };
-    let (ports, told) = (list(&mut network.ports.iter().map(|it| &it.place)), list(&mut network.advertised.iter()));
+    let (ports, told) = (
+        list(&mut network.ports.iter().map(|it| &it.place)),
+        list(&mut network.advertised.iter()),
+    );
     let [ports, told] = match network.is_running {
-        true => [format!("the broker listens on {ports}"), format!("reachable: {told}")],
+        true => [
+            format!("the broker listens on {ports}"),
+            format!("reachable: {told}"),
+        ],
         false => [format!("available: {ports}"), format!("resolvable: {told}")],
     };
     let seeds = match config.cluster.seeds[..] {
@@ -135,9 +214,22 @@ pub(super) fn evaluate(network: &Network, config: &Config) -> Vec<Finding> {
     };
 
     [
-        Check::Ports.or_ok(network.ports.iter().filter_map(|it| listens(it, network.is_running)).collect(), ports),
-        Check::Advertised.or_ok(network.advertised.iter().filter_map(advertised).collect(), told),
-        Check::Loopback.or_ok(loopback(network), "no loopback address is advertised to other hosts"),
+        Check::Ports.or_ok(
+            network
+                .ports
+                .iter()
+                .filter_map(|it| listens(it, network.is_running))
+                .collect(),
+            ports,
+        ),
+        Check::Advertised.or_ok(
+            network.advertised.iter().filter_map(advertised).collect(),
+            told,
+        ),
+        Check::Loopback.or_ok(
+            loopback(network),
+            "no loopback address is advertised to other hosts",
+        ),
         Check::Seeds.or_ok(network.seeds.iter().filter_map(seed).collect(), seeds),
     ]
     .concat()
@@ -147,8 +239,12 @@ fn listens(port: &Port, is_running: bool) -> Option<Finding> {
     let ProbedAddress { key, address, .. } = &port.place;
     Some(match &port.state {
         State::Free if is_running && address.port != 0 => Check::Ports.warning(
-            format!("the broker is running but not listening on {address} ({key}): it is not ready, or was started with an older configuration"),
-            "check the broker's log with journalctl -u ottla; after a configuration change, run sudo systemctl restart ottla",
+            format!(
+                "the broker is running but not listening on {address} ({key}): it is not ready, \
+                 or was started with an older configuration"
+            ),
+            "check the broker's log with journalctl -u ottla; after a configuration change, run \
+             sudo systemctl restart ottla",
         ),
         State::Free | State::Own => return None,
         State::Taken(Some((id, name))) => Check::Ports.problem(
@@ -158,7 +254,8 @@ fn listens(port: &Port, is_running: bool) -> Option<Finding> {
         State::Taken(None) => Check::Ports.problem(
             format!("{address} ({key}) is in use by another program"),
             format!(
-                "set {key} to another port, or stop the program that `sudo ss -tanp sport = :{}` shows",
+                "set {key} to another port, or stop the program that `sudo ss -tanp sport = :{}` \
+                 shows",
                 address.port
             ),
         ),
@@ -170,39 +267,88 @@ fn listens(port: &Port, is_running: bool) -> Option<Finding> {
 }
 
 fn unresolved(check: Check, place: &ProbedAddress) -> Option<Finding> {
-    let ProbedAddress { key, address, resolved, .. } = place;
-    let seen = format!("{address} ({key}) does not resolve on this host: {}", resolved.as_ref().err()?);
-    Some(check.problem(seen, format!("correct {key}, or add {} to DNS or /etc/hosts", address.host)))
+    let ProbedAddress {
+        key,
+        address,
+        resolved,
+        ..
+    } = place;
+    let seen = format!(
+        "{address} ({key}) does not resolve on this host: {}",
+        resolved.as_ref().err()?
+    );
+    Some(check.problem(
+        seen,
+        format!(
+            "correct {key}, or add {} to DNS or /etc/hosts",
+            address.host
+        ),
+    ))
 }
 
 fn advertised(place: &ProbedAddress) -> Option<Finding> {
-    let ProbedAddress { key, address, answer, .. } = place;
-    let Some(Err(error)) = answer else { return unresolved(Check::Advertised, place) };
+    let ProbedAddress {
+        key,
+        address,
+        answer,
+        ..
+    } = place;
+    let Some(Err(error)) = answer else {
+        return unresolved(Check::Advertised, place);
+    };
     Some(Check::Advertised.warning(
         format!("the advertised address {address} ({key}) is unreachable from this host: {error}"),
-        format!("set {key} to an address of this broker, or open port {} in the firewall", address.port),
+        format!(
+            "set {key} to an address of this broker, or open port {} in the firewall",
+            address.port
+        ),
     ))
 }
 
 fn seed(place: &ProbedAddress) -> Option<Finding> {
-    let Some(Err(error)) = &place.answer else { return unresolved(Check::Seeds, place) };
+    let Some(Err(error)) = &place.answer else {
+        return unresolved(Check::Seeds, place);
+    };
     Some(Check::Seeds.warning(
-        format!("the seed {} is unreachable: {error}. A new cluster waits for all seeds", place.address),
-        format!("start that broker, open port {} in its firewall, or correct cluster.seeds", place.address.port),
+        format!(
+            "the seed {} is unreachable: {error}. A new cluster waits for all seeds",
+            place.address
+        ),
+        format!(
+            "start that broker, open port {} in its firewall, or correct cluster.seeds",
+            place.address.port
+        ),
     ))
 }
 
 fn loopback(network: &Network) -> Vec<Finding> {
-    let Some(other) = network.seeds.iter().find(|seed| seed.is_public()) else { return Vec::new() };
+    let Some(other) = network.seeds.iter().find(|seed| seed.is_public()) else {
+        return Vec::new();
+    };
     let finding = |ProbedAddress { key, address, .. }: &ProbedAddress| {
-        let seen = format!("the seed {} is not a loopback address, but {key} is {address}", other.address);
-        let mend = format!("listen on 0.0.0.0, and set {key} to \"THIS-MACHINE:{}\"", address.port);
+        let seen = format!(
+            "the seed {} is not a loopback address, but {key} is {address}",
+            other.address
+        );
+        let mend = format!(
+            "listen on 0.0.0.0, and set {key} to \"THIS-MACHINE:{}\"",
+            address.port
+        );
         match *key {
-            "cluster.advertise" => {
-                Check::Loopback.problem(format!("{seen}: other brokers would connect to their own host"), mend)
-            }
-            _ => Check::Loopback.warning(format!("{seen}: remote clients would connect to their own host"), mend),
+            "cluster.advertise" => Check::Loopback.problem(
+                format!("{seen}: other brokers would connect to their own host"),
+                mend,
+            ),
+            _ => Check::Loopback.warning(
+                format!("{seen}: remote clients would connect to their own host"),
+                mend,
+            ),
         }
     };
-    network.advertised.iter().filter(|place| place.is_loopback()).map(finding).collect()
+    network
+        .advertised
+        .iter()
+        .filter(|place| place.is_loopback())
+        .map(finding)
+        .collect()
 }

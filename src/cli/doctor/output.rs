@@ -2,48 +2,85 @@
 
 use std::fmt::Write as _;
 
+use ottla_command::json::with_deprecated_keys;
+use ottla_command::value::shown;
 use serde_json::{Value, json};
 
 use super::finding::{Finding, Severity};
-use crate::cli::host::LocalBroker;
-use crate::cli::value::shown;
+use crate::host::LocalBroker;
 
 fn count(findings: &[Finding], severity: Severity) -> usize {
-    findings.iter().filter(|finding| finding.severity == severity).count()
+    findings
+        .iter()
+        .filter(|finding| finding.severity == severity)
+        .count()
 }
 
-/// Formats the findings as text. The most severe findings come last, so that they stay visible in a terminal.
-pub(in crate::cli) fn text(broker: &LocalBroker, findings: &[Finding]) -> String {
-    let file = broker.file.as_ref().map_or("no file (using defaults)".to_owned(), |file| file.display().to_string());
-    let data_dir = broker.data_dir.as_ref().map_or("unknown".to_owned(), |dir| dir.display().to_string());
-    let process = broker.process.as_ref().map_or("no running broker found".to_owned(), |it| format!("process {}", it.id));
-    let mut text = format!("Configuration   {file}\nData directory  {data_dir}\nBroker          {process}\n\n");
+/// Formats the findings as text. The most severe findings come last, so that they stay visible in a
+/// terminal.
+pub(crate) fn text(broker: &LocalBroker, findings: &[Finding]) -> String {
+    let file = broker
+        .file
+        .as_ref()
+        .map_or("no file (using defaults)".to_owned(), |file| {
+            file.display().to_string()
+        });
+    let data_dir = broker
+        .data_dir
+        .as_ref()
+        .map_or("unknown".to_owned(), |dir| dir.display().to_string());
+    let process = broker
+        .process
+        .as_ref()
+        .map_or("no running broker found".to_owned(), |it| {
+            format!("process {}", it.id)
+        });
+    let mut text = format!(
+        "Configuration   {file}\nData directory  {data_dir}\nBroker          {process}\n\n"
+    );
 
     let mut sorted: Vec<&Finding> = findings.iter().collect();
     sorted.sort_by_key(|finding| finding.severity);
-    for Finding { check, severity, seen, mend } in sorted {
+    for Finding {
+        check,
+        severity,
+        seen,
+        mend,
+    } in sorted
+    {
         let (gap, name) = match severity {
             Severity::Ok | Severity::Skipped => ("", severity.name().to_owned()),
             _ => ("\n", severity.name().to_uppercase()),
         };
         // Writing to a string does not fail.
         let _ = writeln!(text, "{gap}{name:<9}{:<19}{}", check.name(), shown(seen));
-        let _ = mend.iter().try_for_each(|mend| writeln!(text, "{:<9}{:<19}{}", "", "to fix:", shown(mend)));
+        let _ = mend
+            .iter()
+            .try_for_each(|mend| writeln!(text, "{:<9}{:<19}{}", "", "to fix:", shown(mend)));
     }
 
     let counted = |severity: Severity| match count(findings, severity) {
         1 => format!("1 {}", severity.name()),
         number => format!("{number} {}s", severity.name()),
     };
-    let [problems, warnings, notes] = [Severity::Problem, Severity::Warning, Severity::Note].map(counted);
+    let [problems, warnings, notes] =
+        [Severity::Problem, Severity::Warning, Severity::Note].map(counted);
     let [ok, skipped] = [Severity::Ok, Severity::Skipped].map(|severity| count(findings, severity));
     text + &format!("\n{problems}, {warnings}, {notes}; {ok} ok, {skipped} skipped\n")
 }
 
-pub(in crate::cli) fn json(broker: &LocalBroker, findings: &[Finding]) -> Value {
+pub(crate) fn json(broker: &LocalBroker, findings: &[Finding]) -> Value {
     let finding = |it: &Finding| {
-        let Finding { check, severity, seen, mend } = it;
-        json!({"check": check.name(), "severity": severity.name(), "seen": seen, "mend": mend})
+        let Finding {
+            check,
+            severity,
+            seen,
+            mend,
+        } = it;
+        with_deprecated_keys(
+            json!({"check": check.name(), "severity": severity.name(), "message": seen, "fix": mend}),
+            &[("message", "seen"), ("fix", "mend")],
+        )
     };
     json!({"config": broker.file.as_ref().map(|file| file.to_string_lossy()),
            "data_dir": broker.data_dir.as_ref().map(|dir| dir.to_string_lossy()),

@@ -2,57 +2,101 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::Config;
+
 use super::cluster::{Cluster, Peer, PeerReport};
 use super::finding::{Check, Finding, Observation, Severity, abbreviated_list};
-use crate::cli::host::NoContact;
-use crate::config::Config;
+use crate::host::NoContact;
 
 const SKEW_MS_WARNING: u64 = 1_000;
 /// Twice the clock skew that token validation tolerates by default.
 const SKEW_MS_PROBLEM: u64 = 60_000;
 
-/// Checks that a broker responds and belongs to the right cluster. `own_id` is the cluster id stored in the data directory.
-pub(super) fn check_reachability(no_contact: Option<&NoContact>, cluster: &Observation<Cluster>, own_id: Option<&str>) -> Finding {
-    const FIX: &str =
-        "check the broker's log with journalctl -u ottla; or specify another broker with --brokers and credentials";
+/// Checks that a broker responds and belongs to the right cluster. `own_id` is the cluster id
+/// stored in the data directory.
+pub(super) fn check_reachability(
+    no_contact: Option<&NoContact>,
+    cluster: &Observation<Cluster>,
+    own_id: Option<&str>,
+) -> Finding {
+    const FIX: &str = "check the broker's log with journalctl -u ottla; or specify another broker \
+                       with --brokers and credentials";
     let cluster = match (no_contact, cluster) {
         (Some(NoContact::NotTried(why)), _) => return Check::BrokerAnswers.skipped(*why),
-        (Some(NoContact::Failed(failure)), _) => return Check::BrokerAnswers.problem(failure.to_string(), FIX),
+        (Some(NoContact::Failed(failure)), _) => {
+            return Check::BrokerAnswers.problem(failure.to_string(), FIX);
+        }
         (None, Err(why)) => return Check::BrokerAnswers.problem(why, FIX),
         (None, Ok(cluster)) => cluster,
     };
     match (cluster.id.as_deref(), own_id) {
         (Some(id), Some(own)) if id != own => Check::BrokerAnswers.problem(
-            format!("the responding broker belongs to the cluster {id}, but the data directory belongs to {own}"),
-            "specify a broker of this cluster with --brokers, and check OTTLA_BROKERS and OTTLA_PROFILE",
+            format!(
+                "the responding broker belongs to the cluster {id}, but the data directory \
+                 belongs to {own}"
+            ),
+            "specify a broker of this cluster with --brokers, and check OTTLA_BROKERS and \
+             OTTLA_PROFILE",
         ),
-        (id, _) => Check::BrokerAnswers.ok(format!("a broker of the cluster {} is responding", id.unwrap_or("-"))),
+        (id, _) => Check::BrokerAnswers.ok(format!(
+            "a broker of the cluster {} is responding",
+            id.unwrap_or("-")
+        )),
     }
 }
 
 pub(super) fn evaluate(cluster: &Observation<Cluster>, config: Option<&Config>) -> Vec<Finding> {
     let mut found = vec![
-        Check::Health.of(cluster, |cluster| Check::Health.of(&cluster.problems, |problems| health(problems))),
-        Check::Level.of(cluster, |cluster| Check::Level.of(&cluster.levels, |levels| check_cluster_version(*levels))),
+        Check::Health.of(cluster, |cluster| {
+            Check::Health.of(&cluster.problems, |problems| health(problems))
+        }),
+        Check::Level.of(cluster, |cluster| {
+            Check::Level.of(&cluster.levels, |levels| check_cluster_version(*levels))
+        }),
     ];
     match cluster {
         Ok(cluster) => found.extend([skew(&cluster.peers), versions(&cluster.peers)].concat()),
         Err(why) => found.extend([Check::ClockSkew.skipped(why), Check::Versions.skipped(why)]),
     }
 
-    // A single seed does not indicate the cluster size, because a broker that joins an existing cluster needs only one.
-    let by_seeds = config.map(|config| config.cluster.seeds.len()).filter(|seeds| *seeds != 1).map(|it| it.max(1));
-    let brokers = cluster.as_ref().map(|cluster| cluster.brokers).or_else(|why| by_seeds.ok_or_else(|| why.clone()));
+    // A single seed does not indicate the cluster size, because a broker that joins an existing
+    // cluster needs only one.
+    let by_seeds = config
+        .map(|config| config.cluster.seeds.len())
+        .filter(|seeds| *seeds != 1)
+        .map(|it| it.max(1));
+    let brokers = cluster
+        .as_ref()
+        .map(|cluster| cluster.brokers)
+        .or_else(|why| by_seeds.ok_or_else(|| why.clone()));
     found.push(Check::BrokerCount.of(&brokers, |brokers| broker_count(*brokers)));
-    let mut of_replicas: Vec<Finding> = config.and_then(|it| factor(it, brokers.ok())).into_iter().collect();
-    of_replicas.extend(cluster.as_ref().map_or_else(|why| vec![Check::Replicas.skipped(why)], replicas));
-    found.extend(Check::Replicas.or_ok(of_replicas, "no topic has two replicas, or one where it could have three"));
+    let mut of_replicas: Vec<Finding> = config
+        .and_then(|it| factor(it, brokers.ok()))
+        .into_iter()
+        .collect();
+    of_replicas.extend(
+        cluster
+            .as_ref()
+            .map_or_else(|why| vec![Check::Replicas.skipped(why)], replicas),
+    );
+    found.extend(Check::Replicas.or_ok(
+        of_replicas,
+        "no topic has two replicas, or one where it could have three",
+    ));
 
     // A user without permissions sees no topics, so the topic checks would pass incorrectly.
-    if let Ok(Cluster { enforces_acls: Err(why), .. }) = cluster {
-        let of_topics = found.iter_mut().filter(|it| matches!(it.check, Check::Health | Check::Replicas));
+    if let Ok(Cluster {
+        enforces_acls: Err(why),
+        ..
+    }) = cluster
+    {
+        let of_topics = found
+            .iter_mut()
+            .filter(|it| matches!(it.check, Check::Health | Check::Replicas));
         for finding in of_topics.filter(|it| it.severity == Severity::Ok) {
-            *finding = finding.check.skipped(format!("this user is not authorized to see the whole cluster: {why}"));
+            *finding = finding.check.skipped(format!(
+                "this user is not authorized to see the whole cluster: {why}"
+            ));
         }
     }
     found
@@ -60,9 +104,12 @@ pub(super) fn evaluate(cluster: &Observation<Cluster>, config: Option<&Config>) 
 
 fn health(problems: &[String]) -> Finding {
     match problems {
-        [] => Check::Health.ok("all brokers are online, and no partition is leaderless or under-replicated"),
-        _ => Check::Health
-            .problem(problems.join("; "), "run `ottla cluster status` for details, and start any offline brokers"),
+        [] => Check::Health
+            .ok("all brokers are online, and no partition is leaderless or under-replicated"),
+        _ => Check::Health.problem(
+            problems.join("; "),
+            "run `ottla cluster status` for details, and start any offline brokers",
+        ),
     }
 }
 
@@ -72,9 +119,12 @@ fn check_cluster_version(levels: Option<(i16, i16)>) -> Finding {
         Some((now, newest)) if now < newest => Check::Level.finding(
             Severity::Note,
             format!("the cluster version is {now}, but this release supports version {newest}"),
-            "once all brokers run this release and you will not roll back: ottla cluster upgrade --apply",
+            "once all brokers run this release and you will not roll back: ottla cluster upgrade \
+             --apply",
         ),
-        Some((now, _)) => Check::Level.ok(format!("the cluster version is {now}, the newest supported")),
+        Some((now, _)) => Check::Level.ok(format!(
+            "the cluster version is {now}, the newest supported"
+        )),
     }
 }
 
@@ -82,7 +132,11 @@ fn skew(peers: &[Peer]) -> Vec<Finding> {
     let finding = |Peer { id, told }: &Peer| {
         let ahead_ms = match told {
             Ok(Some(PeerReport { ahead_ms, .. })) => *ahead_ms,
-            Ok(None) => return Some(Check::ClockSkew.skipped(format!("broker {id} runs a release that does not report its time"))),
+            Ok(None) => {
+                return Some(Check::ClockSkew.skipped(format!(
+                    "broker {id} runs a release that does not report its time"
+                )));
+            }
             Err(why) => return Some(Check::ClockSkew.skipped(format!("broker {id}: {why}"))),
         };
         let severity = match ahead_ms.unsigned_abs() {
@@ -90,11 +144,21 @@ fn skew(peers: &[Peer]) -> Vec<Finding> {
             SKEW_MS_WARNING.. => Severity::Warning,
             _ => return None,
         };
-        let (seconds, side) = (ahead_ms.unsigned_abs() as f64 / 1e3, if ahead_ms > 0 { "ahead of" } else { "behind" });
+        let (seconds, side) = (
+            ahead_ms.unsigned_abs() as f64 / 1e3,
+            if ahead_ms > 0 { "ahead of" } else { "behind" },
+        );
         let seen = format!("the clock of broker {id} is {seconds:.1} s {side} the local clock");
-        Some(Check::ClockSkew.finding(severity, seen, "on both machines: sudo timedatectl set-ntp true"))
+        Some(Check::ClockSkew.finding(
+            severity,
+            seen,
+            "on both machines: sudo timedatectl set-ntp true",
+        ))
     };
-    Check::ClockSkew.or_ok(peers.iter().filter_map(finding).collect(), "all broker clocks are within one second of the local clock")
+    Check::ClockSkew.or_ok(
+        peers.iter().filter_map(finding).collect(),
+        "all broker clocks are within one second of the local clock",
+    )
 }
 
 fn versions(peers: &[Peer]) -> Vec<Finding> {
@@ -102,20 +166,32 @@ fn versions(peers: &[Peer]) -> Vec<Finding> {
     let (mut brokers, mut found) = (BTreeMap::<&str, Vec<String>>::new(), Vec::new());
     for Peer { id, told } in peers {
         match told {
-            Ok(told) => brokers.entry(told.as_ref().map_or(UNKNOWN_VERSION, |it| &it.version)).or_default().push(id.to_string()),
+            Ok(told) => brokers
+                .entry(told.as_ref().map_or(UNKNOWN_VERSION, |it| &it.version))
+                .or_default()
+                .push(id.to_string()),
             Err(why) => found.push(Check::Versions.skipped(format!("broker {id}: {why}"))),
         }
     }
 
-    let each: Vec<String> =
-        brokers.iter().map(|(version, ids)| format!("{version} on broker {}", abbreviated_list(ids))).collect();
+    let each: Vec<String> = brokers
+        .iter()
+        .map(|(version, ids)| format!("{version} on broker {}", abbreviated_list(ids)))
+        .collect();
     match each[..] {
-        [] => found.extend(peers.is_empty().then(|| Check::Versions.skipped("the cluster lists no broker"))),
-        [_] if brokers.contains_key(UNKNOWN_VERSION) => found.push(Check::Versions.skipped(each.concat())),
+        [] => found.extend(
+            peers
+                .is_empty()
+                .then(|| Check::Versions.skipped("the cluster lists no broker")),
+        ),
+        [_] if brokers.contains_key(UNKNOWN_VERSION) => {
+            found.push(Check::Versions.skipped(each.concat()))
+        }
         [_] => found.push(Check::Versions.ok(each.concat())),
         _ => found.push(Check::Versions.warning(
             format!("the brokers run different versions: {}", each.join("; ")),
-            "upgrade the older brokers one at a time, running `ottla cluster status --watch --exit-when-healthy` before each",
+            "upgrade the older brokers one at a time, running `ottla cluster status --watch \
+             --exit-when-healthy` before each",
         )),
     }
     found
@@ -136,28 +212,44 @@ fn factor(config: &Config, brokers: Option<usize>) -> Option<Finding> {
     let factor = usize::try_from(config.topics.replication_factor?).ok()?;
     let harm = match brokers {
         Some(brokers) if factor > brokers => format!("more than the number of brokers ({brokers})"),
-        _ if factor == 2 => "new topics are unavailable while either of their brokers is offline".to_owned(),
+        _ if factor == 2 => {
+            "new topics are unavailable while either of their brokers is offline".to_owned()
+        }
         Some(3..) if factor == 1 => "a single disk failure loses the data of new topics".to_owned(),
         _ => return None,
     };
     let seen = format!("topics.replication_factor is {factor}: {harm}");
-    Some(
-        Check::Replicas
-            .warning(seen, "in [topics]: replication_factor = 0, which selects three replicas if there are enough brokers"),
-    )
+    Some(Check::Replicas.warning(
+        seen,
+        "in [topics]: replication_factor = 0, which selects three replicas if there are enough \
+         brokers",
+    ))
 }
 
 fn replicas(cluster: &Cluster) -> Vec<Finding> {
     let finding = |(replicas, harm): (usize, &str)| {
-        let topics: Vec<&String> =
-            cluster.topics.iter().filter(|(_, it)| **it == replicas).map(|(name, _)| name).collect();
-        let mend = "increase their replication factor to three: kafka-reassign-partitions.sh --execute";
-        (!topics.is_empty()).then(|| Check::Replicas.warning(format!("{harm}: {}", abbreviated_list(&topics)), mend))
+        let topics: Vec<&String> = cluster
+            .topics
+            .iter()
+            .filter(|(_, it)| **it == replicas)
+            .map(|(name, _)| name)
+            .collect();
+        let mend =
+            "increase their replication factor to three: kafka-reassign-partitions.sh --execute";
+        (!topics.is_empty()).then(|| {
+            Check::Replicas.warning(format!("{harm}: {}", abbreviated_list(&topics)), mend)
+        })
     };
-    let one = (cluster.brokers >= 3).then_some((1, "topics with one replica lose data if a single disk fails"));
-    [(2, "topics with two replicas are unavailable while either broker is offline")]
-        .into_iter()
-        .chain(one)
-        .filter_map(finding)
-        .collect()
+    let one = (cluster.brokers >= 3).then_some((
+        1,
+        "topics with one replica lose data if a single disk fails",
+    ));
+    [(
+        2,
+        "topics with two replicas are unavailable while either broker is offline",
+    )]
+    .into_iter()
+    .chain(one)
+    .filter_map(finding)
+    .collect()
 }

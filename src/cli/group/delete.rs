@@ -1,16 +1,18 @@
 //! `ottla group delete`.
 
+use ottla_admin::outcome::{Outcome, check};
+use ottla_command::connect::{Connect, Failure, Format, print_json};
+use ottla_command::value;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use serde_json::json;
-
-use crate::cli::connect::{Connect, Failure, Format, print_json};
-use crate::cli::topic::outcome::{Outcome, check};
-use crate::cli::value;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 /// Delete empty groups and their committed offsets.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla group delete billing\n  ottla group delete billing audit --if-exists")]
+#[command(
+    after_help = "Examples:\n  ottla group delete billing\n  ottla group delete billing audit \
+                  --if-exists"
+)]
 pub struct Args {
     /// The groups.
     #[arg(required = true, value_name = "GROUP", value_parser = value::group)]
@@ -30,16 +32,24 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let (mut outcomes, mut values) = (Vec::new(), Vec::new());
     for name in &args.groups {
         let mut coordinator = client.coordinator(name).await?;
-        let request = DeleteGroupsRequest { groups_names: vec![name.as_str().into()] };
+        let request = DeleteGroupsRequest {
+            groups_names: vec![name.as_str().into()],
+        };
         let code_of = |response: &DeleteGroupsResponse| Some(response.results.first()?.error_code);
-        let response = client.call_coordinator(name, &mut coordinator, &request, code_of).await?;
+        let response = client
+            .call_coordinator(name, &mut coordinator, &request, code_of)
+            .await?;
         let code = code_of(&response).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
         values.push(json!({"group": name, "deleted": !code.is_error(), "error": code.is_error().then(|| code.name())}));
         let is_fine = args.if_exists && code == ErrorCode::GROUP_ID_NOT_FOUND;
         if code == ErrorCode::GROUP_ID_NOT_FOUND && !is_fine && args.groups.len() == 1 {
             return Err(Failure::NoGroup(name.clone()));
         }
-        outcomes.push(Outcome::new(name, if is_fine { ErrorCode::NONE } else { code }, None));
+        outcomes.push(Outcome::new(
+            name,
+            if is_fine { ErrorCode::NONE } else { code },
+            None,
+        ));
     }
     if args.format == Format::Json {
         print_json(&json!({ "groups": values }))?;

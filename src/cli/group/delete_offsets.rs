@@ -1,17 +1,16 @@
 //! `ottla group delete-offsets`.
 
-use serde_json::json;
-
-use super::offsets::committed;
-use crate::cli::client::ClientError;
-use crate::cli::connect::{Connect, Failure, Format, print_json};
-use crate::cli::topic::outcome::{Outcome, check};
-use crate::cli::value;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::OffsetDeleteRequest;
-use crate::protocol::messages::offset_delete::{
+use ottla_admin::group_offsets::committed;
+use ottla_admin::outcome::{Outcome, check};
+use ottla_client::ClientError;
+use ottla_command::connect::{Connect, Failure, Format, print_json};
+use ottla_command::value;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::OffsetDeleteRequest;
+use ottla_protocol::messages::offset_delete::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetDeleteResponsePartition,
 };
+use serde_json::json;
 
 /// Delete a group's committed offsets for topics that it no longer consumes.
 #[derive(Debug, clap::Args)]
@@ -43,34 +42,63 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let offsets = committed(&mut client, &args.group).await?;
     let topic = |name: &String| {
         let of_topic = offsets.keys().filter(|(topic, _)| topic == name);
-        let partitions = of_topic.map(|(_, partition)| OffsetDeleteRequestPartition { partition_index: *partition });
-        OffsetDeleteRequestTopic { name: name.as_str().into(), partitions: partitions.collect() }
+        let partitions = of_topic.map(|(_, partition)| OffsetDeleteRequestPartition {
+            partition_index: *partition,
+        });
+        OffsetDeleteRequestTopic {
+            name: name.as_str().into(),
+            partitions: partitions.collect(),
+        }
     };
     let topics = args.topics.iter().map(topic).collect();
 
     let mut coordinator = client.coordinator(&args.group).await?;
-    let request = OffsetDeleteRequest { group_id: args.group.as_str().into(), topics };
-    let response = client.call_coordinator(&args.group, &mut coordinator, &request, |it| Some(it.error_code)).await?;
+    let request = OffsetDeleteRequest {
+        group_id: args.group.as_str().into(),
+        topics,
+    };
+    let response = client
+        .call_coordinator(&args.group, &mut coordinator, &request, |it| {
+            Some(it.error_code)
+        })
+        .await?;
     match response.error_code {
         ErrorCode::GROUP_ID_NOT_FOUND => return Err(Failure::NoGroup(args.group.clone())),
         code if code.is_error() => {
             let what = format!("deleting offsets of group {}", args.group);
-            return Err(ClientError::Refused { what, code, message: None }.into());
+            return Err(ClientError::Refused {
+                what,
+                code,
+                message: None,
+            }
+            .into());
         }
         _ => {}
     }
 
-    let answers = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it)));
+    let answers = response
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it)));
     let answers: Vec<(&str, &OffsetDeleteResponsePartition)> = answers.collect();
     if args.format == Format::Json {
         let value = |(topic, it): &(&str, &OffsetDeleteResponsePartition)| {
             let error = it.error_code.is_error().then(|| it.error_code.name());
             json!({"topic": topic, "partition": it.partition_index, "deleted": error.is_none(), "error": error})
         };
-        print_json(&json!({"group": args.group, "offsets": answers.iter().map(value).collect::<Vec<_>>()}))?;
+        print_json(
+            &json!({"group": args.group, "offsets": answers.iter().map(value).collect::<Vec<_>>()}),
+        )?;
     }
     let outcome = |(topic, it): &(&str, &OffsetDeleteResponsePartition)| {
-        Outcome::new(&format!("{topic} partition {}", it.partition_index), it.error_code, None)
+        Outcome::new(
+            &format!("{topic} partition {}", it.partition_index),
+            it.error_code,
+            None,
+        )
     };
-    check("deleting the offset of", &answers.iter().map(outcome).collect::<Vec<_>>())
+    check(
+        "deleting the offset of",
+        &answers.iter().map(outcome).collect::<Vec<_>>(),
+    )
 }

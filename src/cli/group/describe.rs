@@ -2,20 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::group_description::{Group, describe_group};
+use ottla_admin::group_offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::value;
+use ottla_protocol::consumer_protocol::CONSUMER;
 use serde_json::{Value, json};
 
-use super::description::{Group, describe_group};
 use super::members;
-use super::offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
-use crate::cli::value;
-use crate::protocol::consumer_protocol::CONSUMER;
 
 type GroupProgress = BTreeMap<Partition, PartitionProgress>;
 
 /// Show the type, state, members, offsets and lag of groups.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla group describe billing\n  ottla group describe billing audit --format json")]
+#[command(
+    after_help = "Examples:\n  ottla group describe billing\n  ottla group describe billing audit \
+                  --format json"
+)]
 pub struct Args {
     /// The groups.
     #[arg(required = true, value_name = "GROUP", value_parser = value::group)]
@@ -42,16 +45,26 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         }
         print(name, &group, &standings)?;
     }
-    if args.format == Format::Json { print_json(&json!({ "groups": values })) } else { Ok(()) }
+    if args.format == Format::Json {
+        print_json(&json!({ "groups": values }))
+    } else {
+        Ok(())
+    }
 }
 
 fn lag(standings: &GroupProgress) -> i64 {
-    standings.values().filter_map(|standing| standing.lag()).sum()
+    standings
+        .values()
+        .filter_map(|standing| standing.lag())
+        .sum()
 }
 
-/// Returns a group as JSON. Classic and consumer groups have the same keys; a key that does not apply to the group's type is null.
-pub(in crate::cli) fn json(name: &str, group: &Group, standings: &GroupProgress) -> Value {
-    let offsets = standings.iter().map(|(partition, standing)| standing.json(partition));
+/// Returns a group as JSON. Classic and consumer groups have the same keys; a key that does not
+/// apply to the group's type is null.
+pub(crate) fn json(name: &str, group: &Group, standings: &GroupProgress) -> Value {
+    let offsets = standings
+        .iter()
+        .map(|(partition, standing)| standing.json(partition));
     json!({"group": name, "state": group.state, "type": group.kind.name(), "protocol_type": group.protocol_type,
            "protocol": group.protocol, "assignor": group.assignor(), "coordinator": group.coordinator,
            "epoch": group.epochs.map(|(epoch, _)| epoch), "assignment_epoch": group.epochs.map(|(_, assigned)| assigned),
@@ -60,19 +73,33 @@ pub(in crate::cli) fn json(name: &str, group: &Group, standings: &GroupProgress)
 }
 
 fn print(name: &str, group: &Group, standings: &GroupProgress) -> Result<(), Failure> {
-    let or_none = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
-    let mut lines =
-        vec![("Group", name.to_owned()), ("Type", group.kind.name().to_owned()), ("State", or_none(&group.state))];
-    lines.push(match group.assignor() {
-        None if group.protocol_type != CONSUMER && !group.protocol_type.is_empty() => {
-            ("Protocol", format!("{} of {}", or_none(&group.protocol), group.protocol_type))
+    let or_none = |text: &str| {
+        if text.is_empty() {
+            "-".to_owned()
+        } else {
+            text.to_owned()
         }
+    };
+    let mut lines = vec![
+        ("Group", name.to_owned()),
+        ("Type", group.kind.name().to_owned()),
+        ("State", or_none(&group.state)),
+    ];
+    lines.push(match group.assignor() {
+        None if group.protocol_type != CONSUMER && !group.protocol_type.is_empty() => (
+            "Protocol",
+            format!("{} of {}", or_none(&group.protocol), group.protocol_type),
+        ),
         assignor => ("Assignor", or_none(assignor.unwrap_or_default())),
     });
-    lines.extend(group.epochs.map(|(epoch, assigned)| match epoch == assigned {
-        true => ("Epoch", epoch.to_string()),
-        false => ("Epoch", format!("{epoch} (assignment: {assigned})")),
-    }));
+    lines.extend(
+        group
+            .epochs
+            .map(|(epoch, assigned)| match epoch == assigned {
+                true => ("Epoch", epoch.to_string()),
+                false => ("Epoch", format!("{epoch} (assignment: {assigned})")),
+            }),
+    );
     lines.push(("Coordinator", group.coordinator.to_string()));
     lines.push(("Members", group.members.len().to_string()));
     lines.push(("Lag", lag(standings).to_string()));
@@ -80,7 +107,7 @@ fn print(name: &str, group: &Group, standings: &GroupProgress) -> Result<(), Fai
     print_text(
         &lines
             .iter()
-            .map(|(key, value)| format!("{key:<11}  {}\n", crate::cli::value::shown(value)))
+            .map(|(key, value)| format!("{key:<11}  {}\n", ottla_command::value::shown(value)))
             .collect::<String>(),
     )?;
     if !group.members.is_empty() {
@@ -89,7 +116,10 @@ fn print(name: &str, group: &Group, standings: &GroupProgress) -> Result<(), Fai
     }
     if !standings.is_empty() {
         print_text("\n")?;
-        let rows: Vec<_> = standings.iter().map(|(partition, standing)| standing.row(partition)).collect();
+        let rows: Vec<_> = standings
+            .iter()
+            .map(|(partition, standing)| standing.row(partition))
+            .collect();
         print_table(COLUMNS, &rows)?;
     }
     Ok(())

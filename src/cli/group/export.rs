@@ -1,11 +1,10 @@
 //! `ottla group export`.
 
+use ottla_admin::group_description::describe_group;
+use ottla_admin::group_offsets::committed;
+use ottla_command::connect::{Connect, Failure, print_json};
+use ottla_command::value;
 use serde_json::json;
-
-use super::description::describe_group;
-use super::offsets::committed;
-use crate::cli::connect::{Connect, Failure, print_json};
-use crate::cli::value;
 
 /// Print a group's committed offsets as JSON, for `ottla group import`.
 #[derive(Debug, clap::Args)]
@@ -23,5 +22,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     describe_group(&mut client, &args.group).await?;
     let offsets = committed(&mut client, &args.group).await?;
     let offset = |((topic, partition), offset): (&(String, i32), &i64)| json!({"topic": topic, "partition": partition, "offset": offset});
-    print_json(&json!({"group": args.group, "offsets": offsets.iter().map(offset).collect::<Vec<_>>()}))
+    print_json(
+        &json!({"group": args.group, "offsets": offsets.iter().map(offset).collect::<Vec<_>>()}),
+    )
 }

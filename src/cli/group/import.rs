@@ -3,25 +3,27 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use ottla_admin::group_offsets::{Partition, committed};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::value;
+use ottla_config::lenient;
 use serde::Deserialize;
 
-use super::offsets::{Partition, committed};
 use super::reset::apply_or_show;
-use crate::cli::connect::{Connect, Failure, Format};
-use crate::cli::value;
-use crate::config::lenient;
 
 /// Commit offsets from a file written by `ottla group export`.
 ///
 /// Without --apply, only shows what would change.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  ottla group import billing.json\n  ottla group import billing.json --group billing-2 --apply"
+    after_help = "Examples:\n  ottla group import billing.json\n  ottla group import billing.json \
+                  --group billing-2 --apply"
 )]
 pub struct Args {
     /// The file to import.
     file: PathBuf,
-    /// The group to commit the offsets for (default: the group named in the file). It must have no active members.
+    /// The group to commit the offsets for (default: the group named in the file). It must have no
+    /// active members.
     #[arg(short, long, value_parser = value::group)]
     group: Option<String>,
     /// Commit the offsets instead of only showing them.
@@ -50,29 +52,52 @@ struct ExportedOffset {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let bad = |problem: String| Failure::Data { what: args.file.display().to_string(), problem };
+    let bad = |problem: String| Failure::Data {
+        what: args.file.display().to_string(),
+        problem,
+    };
     let bytes = std::fs::read(&args.file).map_err(|error| bad(error.to_string()))?;
     let text = lenient::decode(&bytes).map_err(|error| bad(error.to_string()))?;
-    let exported: Exported = serde_json::from_str(&text).map_err(|error| bad(describe_json_error(&text, &error)))?;
+    let exported: Exported =
+        serde_json::from_str(&text).map_err(|error| bad(describe_json_error(&text, &error)))?;
 
     let group = args.group.clone().unwrap_or(exported.group);
     let mut after: BTreeMap<Partition, i64> = BTreeMap::new();
-    for ExportedOffset { topic, partition, offset } in exported.offsets {
+    for ExportedOffset {
+        topic,
+        partition,
+        offset,
+    } in exported.offsets
+    {
         if partition < 0 || offset < 0 {
-            return Err(bad(format!("{topic} partition {partition}, offset {offset}: negative values are not allowed")));
+            return Err(bad(format!(
+                "{topic} partition {partition}, offset {offset}: negative values are not allowed"
+            )));
         }
         after.insert((topic, partition), offset);
     }
 
     let mut client = args.connect.client().await?;
     let before = committed(&mut client, &group).await?;
-    apply_or_show(&mut client, args.format, &group, args.apply, (&before, &after)).await
+    apply_or_show(
+        &mut client,
+        args.format,
+        &group,
+        args.apply,
+        (&before, &after),
+    )
+    .await
 }
 
-/// Formats a JSON parse error, and points out a look-alike character such as a typographic quote if the line contains one.
+/// Formats a JSON parse error, and points out a look-alike character such as a typographic quote if
+/// the line contains one.
 fn describe_json_error(text: &str, error: &serde_json::Error) -> String {
-    let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
-    lenient::describe_confusable(line).map_or_else(|| error.to_string(), |cause| format!("{error} ({cause})"))
+    let line = text
+        .lines()
+        .nth(error.line().saturating_sub(1))
+        .unwrap_or_default();
+    lenient::describe_confusable(line)
+        .map_or_else(|| error.to_string(), |cause| format!("{error} ({cause})"))
 }
 
 #[cfg(test)]
@@ -84,6 +109,9 @@ mod tests {
         let text = "{\"group\": \"a\",\n \u{201c}offsets\u{201d}: []}";
         let error = serde_json::from_str::<Exported>(text).unwrap_err();
         let told = describe_json_error(text, &error);
-        assert!(told.contains("line 2") && told.contains("column 2 is a typographic quote"), "{told}");
+        assert!(
+            told.contains("line 2") && told.contains("column 2 is a typographic quote"),
+            "{told}"
+        );
     }
 }

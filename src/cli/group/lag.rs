@@ -1,17 +1,18 @@
 //! `ottla group lag`.
 
+use ottla_admin::group_description::describe_group;
+use ottla_admin::group_offsets::{COLUMNS, fetch_progress};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::value;
 use serde_json::json;
-
-use super::description::describe_group;
-use super::offsets::{COLUMNS, fetch_progress};
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
-use crate::cli::value;
 
 /// Show a group's committed offset and lag for each partition.
 ///
 /// Partitions without a committed offset show "-".
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla group lag billing\n  ottla group lag billing --format json")]
+#[command(
+    after_help = "Examples:\n  ottla group lag billing\n  ottla group lag billing --format json"
+)]
 pub struct Args {
     /// The group.
     #[arg(value_parser = value::group)]
@@ -28,10 +29,19 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let group = describe_group(&mut client, &args.group).await?;
     let standings = fetch_progress(&mut client, &args.group, &group).await?;
     if args.format == Format::Json {
-        let lag: i64 = standings.values().filter_map(|standing| standing.lag()).sum();
-        let offsets: Vec<_> = standings.iter().map(|(partition, standing)| standing.json(partition)).collect();
+        let lag: i64 = standings
+            .values()
+            .filter_map(|standing| standing.lag())
+            .sum();
+        let offsets: Vec<_> = standings
+            .iter()
+            .map(|(partition, standing)| standing.json(partition))
+            .collect();
         return print_json(&json!({"group": args.group, "lag": lag, "offsets": offsets}));
     }
-    let rows: Vec<_> = standings.iter().map(|(partition, standing)| standing.row(partition)).collect();
+    let rows: Vec<_> = standings
+        .iter()
+        .map(|(partition, standing)| standing.row(partition))
+        .collect();
     print_table(COLUMNS, &rows)
 }

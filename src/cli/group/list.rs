@@ -1,24 +1,35 @@
 //! `ottla group list`.
 
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::value;
+use ottla_protocol::messages::ListGroupsRequest;
+use ottla_protocol::messages::list_groups::ListedGroup;
+use ottla_protocol::value::Text;
 use serde_json::json;
 
-use crate::cli::client::{Client, ClientError};
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
-use crate::cli::value;
-use crate::protocol::messages::ListGroupsRequest;
-use crate::protocol::messages::list_groups::ListedGroup;
-use crate::protocol::value::Text;
-
 /// Kafka's names for the states of all group types.
-const STATES: [&str; 8] =
-    ["Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "Stable", "NotReady", "Dead"];
+const STATES: [&str; 8] = [
+    "Empty",
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Assigning",
+    "Reconciling",
+    "Stable",
+    "NotReady",
+    "Dead",
+];
 const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
 /// List consumer groups.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla group list\n  ottla group list --state Empty --type consumer --format json")]
+#[command(
+    after_help = "Examples:\n  ottla group list\n  ottla group list --state Empty --type consumer \
+                  --format json"
+)]
 pub struct Args {
-    /// List only groups in these states: Empty, PreparingRebalance, CompletingRebalance, Assigning, Reconciling, Stable.
+    /// List only groups in these states: Empty, PreparingRebalance, CompletingRebalance, Assigning,
+    /// Reconciling, Stable.
     #[arg(short, long, value_delimiter = ',', value_name = "STATE,...", value_parser = value::one_of(&STATES))]
     state: Vec<String>,
     /// List only groups of these types: classic, consumer.
@@ -32,12 +43,18 @@ pub struct Args {
 }
 
 /// Queries every broker and returns all groups that the client is authorized to see.
-pub(in crate::cli) async fn all_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
+pub(crate) async fn all_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
     let brokers: Vec<i32> = client.brokers().keys().copied().collect();
     let mut groups = Vec::new();
     for broker in brokers {
-        let response = client.call_broker(broker, &ListGroupsRequest::default()).await?;
-        ClientError::check(&format!("ListGroups of broker {broker}"), response.error_code, None)?;
+        let response = client
+            .call_broker(broker, &ListGroupsRequest::default())
+            .await?;
+        ClientError::check(
+            &format!("ListGroups of broker {broker}"),
+            response.error_code,
+            None,
+        )?;
         groups.extend(response.groups);
     }
     Ok(groups)
@@ -45,9 +62,12 @@ pub(in crate::cli) async fn all_groups(client: &mut Client) -> Result<Vec<Listed
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut groups = all_groups(&mut args.connect.client().await?).await?;
-    let is_wanted =
-        |of: &[String], value: &str| of.is_empty() || of.iter().any(|wanted| wanted.eq_ignore_ascii_case(value));
-    groups.retain(|group| is_wanted(&args.state, &group.group_state) && is_wanted(&args.types, &group.group_type));
+    let is_wanted = |of: &[String], value: &str| {
+        of.is_empty() || of.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
+    };
+    groups.retain(|group| {
+        is_wanted(&args.state, &group.group_state) && is_wanted(&args.types, &group.group_type)
+    });
     groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
 
     if args.format == Format::Json {
@@ -59,7 +79,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
 
     let row = |group: &ListedGroup| {
-        let or_none = |text: &Text| if text.is_empty() { "-".to_owned() } else { text.to_string() };
+        let or_none = |text: &Text| {
+            if text.is_empty() {
+                "-".to_owned()
+            } else {
+                text.to_string()
+            }
+        };
         [
             group.group_id.to_string(),
             or_none(&group.group_state),
@@ -67,5 +93,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             or_none(&group.protocol_type),
         ]
     };
-    print_table(["GROUP", "STATE", "TYPE", "PROTOCOL-TYPE"], &groups.iter().map(row).collect::<Vec<_>>())
+    print_table(
+        ["GROUP", "STATE", "TYPE", "PROTOCOL-TYPE"],
+        &groups.iter().map(row).collect::<Vec<_>>(),
+    )
 }

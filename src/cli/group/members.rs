@@ -1,14 +1,16 @@
 //! `ottla group members`.
 
+use ottla_admin::group_description::{Assignment, Kind, Member, describe_group};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::value;
 use serde_json::{Value, json};
-
-use super::description::{Assignment, Kind, Member, describe_group};
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
-use crate::cli::value;
 
 /// Show a group's members with their current and target assignments.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla group members billing\n  ottla group members billing --format json")]
+#[command(
+    after_help = "Examples:\n  ottla group members billing\n  ottla group members billing \
+                  --format json"
+)]
 pub struct Args {
     /// The group.
     #[arg(value_parser = value::group)]
@@ -21,29 +23,60 @@ pub struct Args {
 }
 
 /// The columns of the member table.
-const COLUMNS: [&str; 6] = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOCH", "PARTITIONS"];
+const COLUMNS: [&str; 6] = [
+    "MEMBER",
+    "INSTANCE",
+    "CLIENT",
+    "HOST",
+    "EPOCH",
+    "PARTITIONS",
+];
 /// The columns of the member table while partitions are moving between members.
-const MOVING_COLUMNS: [&str; 7] = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOCH", "PARTITIONS", "TARGET"];
+const MOVING_COLUMNS: [&str; 7] = [
+    "MEMBER",
+    "INSTANCE",
+    "CLIENT",
+    "HOST",
+    "EPOCH",
+    "PARTITIONS",
+    "TARGET",
+];
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let group = describe_group(&mut client, &args.group).await?;
     if args.format == Format::Json {
         let members: Vec<_> = group.members.iter().map(json).collect();
-        return print_json(&json!({"group": args.group, "type": group.kind.name(), "members": members}));
+        return print_json(
+            &json!({"group": args.group, "type": group.kind.name(), "members": members}),
+        );
     }
     print(&group.members)
 }
 
 pub(super) fn print(members: &[Member]) -> Result<(), Failure> {
-    if members.iter().all(|member| member.pending_target().is_none()) {
+    if members
+        .iter()
+        .all(|member| member.pending_target().is_none())
+    {
         return print_table(COLUMNS, &members.iter().map(row).collect::<Vec<_>>());
     }
     let moving = |member: &Member| {
         let [id, instance, client, host, epoch, partitions] = row(member);
-        [id, instance, client, host, epoch, partitions, format_assignment(&member.target)]
+        [
+            id,
+            instance,
+            client,
+            host,
+            epoch,
+            partitions,
+            format_assignment(&member.target),
+        ]
     };
-    print_table(MOVING_COLUMNS, &members.iter().map(moving).collect::<Vec<_>>())
+    print_table(
+        MOVING_COLUMNS,
+        &members.iter().map(moving).collect::<Vec<_>>(),
+    )
 }
 
 fn row(member: &Member) -> [String; 6] {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::group_offsets::{Partition, active_members, commit, committed, non_empty_group};
+use ottla_admin::offset_reset::{Target, target_offsets};
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::position::Position;
+use ottla_command::value;
 use serde_json::json;
-
-use super::offsets::{Partition, active_members, commit, committed, non_empty_group};
-use crate::cli::client::Client;
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
-use crate::cli::position::Position;
-use crate::cli::value;
 
 /// Reset a group's committed offsets.
 ///
@@ -29,7 +29,12 @@ pub struct Args {
     #[arg(short, long = "topics", visible_alias = "topic", value_delimiter = ',', value_name = "TOPIC,...", value_parser = value::topic)]
     topics: Vec<String>,
     /// The position to reset the offsets to.
-    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, required_unless_present = "shift")]
+    #[arg(
+        long,
+        value_name = "POSITION",
+        allow_hyphen_values = true,
+        required_unless_present = "shift"
+    )]
     to: Option<Position>,
     /// Shift the committed offsets by this many records. A negative value rewinds.
     #[arg(long, value_name = "RECORDS", allow_hyphen_values = true, conflicts_with = "to", value_parser = value::number(i64::MIN, i64::MAX))]
@@ -47,13 +52,25 @@ pub struct Args {
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let before = committed(&mut client, &args.group).await?;
-    let target = args.to.map_or_else(|| Target::Shift(args.shift.unwrap_or(0)), Target::To);
+    let target = args
+        .to
+        .map_or_else(|| Target::Shift(args.shift.unwrap_or(0)), Target::To);
     let after = target_offsets(&mut client, &args.topics, target, &before).await?;
     if after.is_empty() {
-        let message = format!("group {} has no committed offsets to reset; specify the topics with --topics", args.group);
+        let message = format!(
+            "group {} has no committed offsets to reset; specify the topics with --topics",
+            args.group
+        );
         return Err(Failure::Usage(message));
     }
-    apply_or_show(&mut client, args.format, &args.group, args.apply, (&before, &after)).await
+    apply_or_show(
+        &mut client,
+        args.format,
+        &args.group,
+        args.apply,
+        (&before, &after),
+    )
+    .await
 }
 
 /// Commits the new offsets if `applied` is set, and prints the offsets before and after.
@@ -79,61 +96,26 @@ pub(super) async fn apply_or_show(
     }
 
     let row = |(partition, after): (&Partition, &i64)| {
-        let before = before.get(partition).map_or_else(|| "-".to_owned(), ToString::to_string);
-        [partition.0.clone(), partition.1.to_string(), before, after.to_string()]
+        let before = before
+            .get(partition)
+            .map_or_else(|| "-".to_owned(), ToString::to_string);
+        [
+            partition.0.clone(),
+            partition.1.to_string(),
+            before,
+            after.to_string(),
+        ]
     };
-    print_table(["TOPIC", "PARTITION", "BEFORE", "AFTER"], &after.iter().map(row).collect::<Vec<_>>())?;
+    print_table(
+        ["TOPIC", "PARTITION", "BEFORE", "AFTER"],
+        &after.iter().map(row).collect::<Vec<_>>(),
+    )?;
     match in_the_way {
         _ if applied => Ok(()),
         None => print_text("Nothing was changed; pass --apply to commit these offsets.\n"),
-        Some(members) => print_text(&format!("Nothing was changed; to commit these offsets for the group, stop {members} and pass --apply.\n")),
+        Some(members) => print_text(&format!(
+            "Nothing was changed; to commit these offsets for the group, stop {members} and pass \
+             --apply.\n"
+        )),
     }
-}
-
-/// The position to reset a group's offsets to.
-#[derive(Clone, Copy)]
-pub(in crate::cli) enum Target {
-    To(Position),
-    /// A number of records relative to the committed offset.
-    Shift(i64),
-}
-
-/// Computes the new offsets for the topics in `named`, or, if it is empty, for all topics with committed offsets.
-pub(in crate::cli) async fn target_offsets(
-    client: &mut Client,
-    named: &[String],
-    target: Target,
-    before: &BTreeMap<Partition, i64>,
-) -> Result<BTreeMap<Partition, i64>, Failure> {
-    let mut topics: Vec<&str> = match named.is_empty() {
-        true => before.keys().map(|(topic, _)| topic.as_str()).collect(),
-        false => named.iter().map(String::as_str).collect(),
-    };
-    topics.dedup();
-
-    let mut after = BTreeMap::new();
-    for name in topics {
-        let topic = client.topic(name, false).await?;
-        let is_known = |partition: &i32| before.contains_key(&(name.to_owned(), *partition));
-        let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
-        let of_group = !named.is_empty() && matches!(target, Target::To(_));
-        let partitions: Vec<i32> = partitions.into_iter().filter(|partition| of_group || is_known(partition)).collect();
-
-        let start = Position::Start.resolve(client, &topic, &partitions).await?;
-        let end = Position::End.resolve(client, &topic, &partitions).await?;
-        let to = match target {
-            Target::To(position) => position.resolve(client, &topic, &partitions).await?,
-            Target::Shift(_) => BTreeMap::new(),
-        };
-        for partition in partitions {
-            let key = (name.to_owned(), partition);
-            let offset = match target {
-                Target::Shift(records) => before[&key].saturating_add(records),
-                Target::To(_) => to[&partition],
-            };
-            // Clamp to the log's range. With an out-of-range offset, each consumer would fall back to its own `auto.offset.reset`.
-            after.insert(key, offset.clamp(start[&partition], end[&partition]));
-        }
-    }
-    Ok(after)
 }

@@ -1,14 +1,16 @@
-//! Connects to the cluster from a broker's host, using the command-line flags or, failing that, the broker's configuration.
+//! Connects to the cluster from a broker's host, using the command-line flags or, failing that, the
+//! broker's configuration.
+
+use ottla_client::{Client, Credentials, Login};
+use ottla_command::connect::{Connect, Failure};
+use ottla_config::{ClientCertificates, Config, Listener, Mechanism};
+use ottla_security::ADMIN;
+use ottla_security::tls::local_config;
 
 use super::broker::LocalBroker;
-use crate::cli::client::{Client, Credentials, Login};
-use crate::cli::connect::{Connect, Failure};
-use crate::config::{ClientCertificates, Config, Listener, Mechanism};
-use crate::security::ADMIN;
-use crate::security::tls::local_config;
 
 /// The reason why no client is connected.
-pub(in crate::cli) enum NoContact {
+pub(crate) enum NoContact {
     /// No connection was attempted, for the given reason.
     NotTried(&'static str),
     Failed(Failure),
@@ -23,11 +25,13 @@ impl std::fmt::Display for NoContact {
     }
 }
 
-/// Connects to the brokers given by the flags or the profile. If there are none, connects to the local broker if it is running.
+/// Connects to the brokers given by the flags or the profile. If there are none, connects to the
+/// local broker if it is running.
 ///
 /// # Errors
-/// Returns the outer error if the flags or the profile are invalid, and the inner error if no broker could be reached.
-pub(in crate::cli) async fn contact(
+/// Returns the outer error if the flags or the profile are invalid, and the inner error if no
+/// broker could be reached.
+pub(crate) async fn contact(
     broker: &LocalBroker,
     connect: &Connect,
 ) -> Result<Result<Client, NoContact>, Failure> {
@@ -38,23 +42,41 @@ pub(in crate::cli) async fn contact(
             client => Ok(client.map_err(NoContact::Failed)),
         };
     }
-    let given = connect.login.credentials(&profile, None).map_err(Failure::Usage)?;
+    let given = connect
+        .login
+        .credentials(&profile, None)
+        .map_err(Failure::Usage)?;
     Ok(connect_local(broker, given, connect).await)
 }
 
-async fn connect_local(broker: &LocalBroker, given: Credentials, connect: &Connect) -> Result<Client, NoContact> {
+async fn connect_local(
+    broker: &LocalBroker,
+    given: Credentials,
+    connect: &Connect,
+) -> Result<Client, NoContact> {
     let (Ok(config), Some(_)) = (&broker.config, &broker.process) else {
-        return Err(NoContact::NotTried("no running broker was found for this data directory; specify one with --brokers"));
+        return Err(NoContact::NotTried(
+            "no running broker was found for this data directory; specify one with --brokers",
+        ));
     };
 
     let login = given.login.or_else(|| admin(broker, config));
     let mut listeners = config.kafka.all_listeners();
     listeners.retain(|listener| listener.advertised(listener.listen.port).port != 0);
-    let rank = |it: &&Listener| (it.protocol.has_sasl() != login.is_some(), it.authenticates() && login.is_none());
+    let rank = |it: &&Listener| {
+        (
+            it.protocol.has_sasl() != login.is_some(),
+            it.authenticates() && login.is_none(),
+        )
+    };
     let listener = listeners.iter().min_by_key(rank);
-    let listener = listener.ok_or(NoContact::NotTried("the broker listens on an ephemeral port; specify it with --brokers"))?;
+    let listener = listener.ok_or(NoContact::NotTried(
+        "the broker listens on an ephemeral port; specify it with --brokers",
+    ))?;
     if listener.protocol.has_sasl() && login.is_none() {
-        return Err(NoContact::NotTried("the broker requires authentication: pass --user and --password-file, or --profile"));
+        return Err(NoContact::NotTried(
+            "the broker requires authentication: pass --user and --password-file, or --profile",
+        ));
     }
 
     let tls = match given.tls {
@@ -67,19 +89,35 @@ async fn connect_local(broker: &LocalBroker, given: Credentials, connect: &Conne
                 listener.client_certificates == ClientCertificates::Required,
             )
             .map_err(|problem| {
-                NoContact::Failed(Failure::Data { what: "the broker's certificates".to_owned(), problem })
+                NoContact::Failed(Failure::Data {
+                    what: "the broker's certificates".to_owned(),
+                    problem,
+                })
             })?,
         ),
     };
-    let credentials = Credentials { tls, login: login.filter(|_| listener.protocol.has_sasl()) };
+    let credentials = Credentials {
+        tls,
+        login: login.filter(|_| listener.protocol.has_sasl()),
+    };
     let address = [listener.advertised(listener.listen.port).to_string()];
-    Client::connect(&address, credentials, connect.timeout).await.map_err(|error| NoContact::Failed(error.into()))
+    Client::connect(&address, credentials, connect.timeout)
+        .await
+        .map_err(|error| NoContact::Failed(error.into()))
 }
 
-/// Returns the credentials of the `admin` user. Uses only SCRAM, which does not reveal the password to the server.
+/// Returns the credentials of the `admin` user. Uses only SCRAM, which does not reveal the password
+/// to the server.
 fn admin(broker: &LocalBroker, config: &Config) -> Option<Login> {
-    let secret = broker.secret(config.security.admin_password.as_ref()?).ok()?;
+    let secret = broker
+        .secret(config.security.admin_password.as_ref()?)
+        .ok()?;
     let is_scram = |it: &Mechanism| matches!(it, Mechanism::ScramSha256 | Mechanism::ScramSha512);
     let mechanism = config.security.mechanisms.iter().copied().find(is_scram)?;
-    Some(Login { mechanism, user: ADMIN.to_owned(), secret, token_file: None })
+    Some(Login {
+        mechanism,
+        user: ADMIN.to_owned(),
+        secret,
+        token_file: None,
+    })
 }

@@ -3,6 +3,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::partitioner::Partitioner;
+use ottla_client::sender::Sender;
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, seconds, setting};
+use ottla_command::escape::unescape;
+use ottla_command::exit::Exit;
+use ottla_command::host::units::now_ms;
+use ottla_command::value::acks;
+use ottla_command::{connect, value};
+use ottla_config::lenient;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::record::{Header, Record};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -10,24 +23,12 @@ use tokio::time::timeout;
 use super::batcher::Batcher;
 use super::input::{self, Input};
 use super::lines::Lines;
-use super::partitioner::Partitioner;
-use super::sender::Sender;
 use super::shape::InputFormat;
 use super::text::LineNormalizer;
 use super::times::TimestampWarnings;
-use crate::cli::client::{Client, ClientError};
-use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_table, seconds, setting};
-use crate::cli::escape::unescape;
-use crate::cli::exit::Exit;
-use crate::cli::host::now_ms;
-use crate::cli::progress::Progress;
-use crate::cli::record_json::ParsedRecord;
-use crate::cli::stop::StopSignals;
-use crate::cli::value;
-use crate::config::lenient;
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::record::{Header, Record};
+use crate::progress::Progress;
+use crate::record_json::ParsedRecord;
+use crate::stop::StopSignals;
 
 /// After this long without input, the records read so far are sent.
 const LINGER: Duration = Duration::from_millis(5);
@@ -36,17 +37,20 @@ const LINGER: Duration = Duration::from_millis(5);
 ///
 /// Each line, JSON value or CSV row becomes one record.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  echo hello | ottla produce greetings\n  \
-ottla produce orders --key-separator : --compression zstd < orders.txt\n  \
-ottla produce orders -K '\\t' < orders.tsv\n  \
-echo | ottla produce orders --key 4711 --tombstone\n  \
-ottla produce orders --transactional-id import < orders.txt\n  \
-ottla produce orders --header source=import --partition 3 < orders.txt\n  \
-ottla consume orders --exit-at-end --format json | ottla produce orders-copy --json --keep-partitions\n  \
-ottla produce customers --json-values --key-field id < customers.json\n  \
-ottla produce customers --csv --key-field id --encoding windows-1252 < customers.csv\n\n\
-Records without a key are distributed round-robin, one batch per partition. Keyed records are partitioned like in the Java client.\n\
-Exit codes: 0 all acknowledged, 1 rejected or malformed input, 2 invalid arguments, 3 no broker responded, 4 no such topic or partition.")]
+#[command(
+    after_help = "Examples:\n  echo hello | ottla produce greetings\n  ottla produce orders \
+                  --key-separator : --compression zstd < orders.txt\n  ottla produce orders -K \
+                  '\\t' < orders.tsv\n  echo | ottla produce orders --key 4711 --tombstone\n  \
+                  ottla produce orders --transactional-id import < orders.txt\n  ottla produce \
+                  orders --header source=import --partition 3 < orders.txt\n  ottla consume \
+                  orders --exit-at-end --format json | ottla produce orders-copy --json \
+                  --keep-partitions\n  ottla produce customers --json-values --key-field id < \
+                  customers.json\n  ottla produce customers --csv --key-field id --encoding \
+                  windows-1252 < customers.csv\n\nRecords without a key are distributed \
+                  round-robin, one batch per partition. Keyed records are partitioned like in the \
+                  Java client.\nExit codes: 0 all acknowledged, 1 rejected or malformed input, 2 \
+                  invalid arguments, 3 no broker responded, 4 no such topic or partition."
+)]
 // In this command --key sets the record key, so remove it as an alias of --tls-key.
 #[command(mut_arg("tls_key", |argument| argument.alias(None)))]
 pub struct Args {
@@ -56,7 +60,8 @@ pub struct Args {
     /// Write to this partition only.
     #[arg(short, long, value_parser = value::number(0, i32::MAX))]
     partition: Option<i32>,
-    /// The separator between key and value in each line. Supports the escapes \t \n \r \0 \\ \xHH. A line without the separator has no key, but at least one line must contain it.
+    /// The separator between key and value in each line. Supports the escapes \t \n \r \0 \\ \xHH.
+    /// A line without the separator has no key, but at least one line must contain it.
     #[arg(short = 'K', long, value_name = "SEPARATOR", conflicts_with = "key")]
     key_separator: Option<String>,
     /// The key of every record.
@@ -74,19 +79,22 @@ pub struct Args {
     /// The compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', long, default_value = "none", value_parser = codec)]
     compression: Compression,
-    /// The required acknowledgments: all, 1 (leader only) or 0 (none, so delivery is not confirmed).
+    /// The required acknowledgments: all, 1 (leader only) or 0 (none, so delivery is not
+    /// confirmed).
     #[arg(short = 'X', long, default_value = "all", value_parser = acks)]
     acks: i16,
     /// Disable idempotence. A retried request may then write duplicates.
     #[arg(long)]
     no_idempotence: bool,
-    /// Write all records in one transaction, which commits at the end of the input and aborts on an error, Ctrl-C or SIGTERM. Fences any other producer with this id.
+    /// Write all records in one transaction, which commits at the end of the input and aborts on an
+    /// error, Ctrl-C or SIGTERM. Fences any other producer with this id.
     #[arg(long, value_name = "ID", value_parser = value::transactional_id, conflicts_with = "no_idempotence")]
     transactional_id: Option<String>,
     /// The broker aborts the transaction this many seconds after its first record.
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds, requires = "transactional_id")]
     transaction_timeout: Duration,
-    /// The target batch size in bytes, before compression. Batches are smaller if the topic's max.message.bytes requires it.
+    /// The target batch size in bytes, before compression. Batches are smaller if the topic's
+    /// max.message.bytes requires it.
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = value::number(1, 64_u32 << 20))]
     batch_bytes: u32,
     /// The output format.
@@ -106,7 +114,9 @@ pub fn run(args: &Args) -> Exit {
 pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     let separator = args.key_separator.as_deref().map(separator).transpose()?;
     if args.transactional_id.is_some() && args.acks != -1 {
-        return Err(Failure::Usage("--transactional-id needs --acks all".to_owned()));
+        return Err(Failure::Usage(
+            "--transactional-id needs --acks all".to_owned(),
+        ));
     }
     args.shape.check()?;
     if args.shape.dry_run {
@@ -115,24 +125,42 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
 
     let input = Input::new()?;
     let mut client = args.connect.client().await?;
-    let highest = if args.shape.is_structured() { input.check(&args.shape)? } else { None };
+    let highest = if args.shape.is_structured() {
+        input.check(&args.shape)?
+    } else {
+        None
+    };
     let topic = client.topic(&args.topic, true).await?;
     let has_times = args.shape.json && !args.shape.new_timestamps;
-    let times = if has_times { TimestampWarnings::of(&mut client, &args.topic).await } else { TimestampWarnings::default() };
+    let times = if has_times {
+        TimestampWarnings::of(&mut client, &args.topic).await
+    } else {
+        TimestampWarnings::default()
+    };
     let partitioner = Partitioner::new(&topic, args.partition)?;
-    highest.map_or(Ok(()), |partition| partitioner.check(&args.topic, partition))?;
+    highest.map_or(Ok(()), |partition| {
+        partitioner.check(&args.topic, partition)
+    })?;
 
     let limit_bytes = batch_limit(&mut client, &args.topic).await;
     let mut sender = Sender::new(client, topic, args.acks);
     if let Some(id) = &args.transactional_id {
-        sender.become_transactional(id, args.transaction_timeout, true).await?;
+        sender
+            .become_transactional(id, args.transaction_timeout, true)
+            .await?;
     } else if args.acks == -1 && !args.no_idempotence {
         sender.become_idempotent().await?;
     }
 
-    let keys = separator.map(|separator| KeySplitter { separator, records: 0, with_key: 0 });
-    let header =
-        |(name, value): &(String, String)| Header { key: name.clone().into(), value: Some(value.clone().into()) };
+    let keys = separator.map(|separator| KeySplitter {
+        separator,
+        records: 0,
+        with_key: 0,
+    });
+    let header = |(name, value): &(String, String)| Header {
+        key: name.clone().into(),
+        value: Some(value.clone().into()),
+    };
     let mut load = RecordLoader {
         args,
         keys,
@@ -154,11 +182,17 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     result.and(report)
 }
 
-/// Returns the largest batch size that the topic accepts, or no limit if the configs cannot be read. A client may have Write permission without DescribeConfigs.
+/// Returns the largest batch size that the topic accepts, or no limit if the configs cannot be
+/// read. A client may have Write permission without DescribeConfigs.
 async fn batch_limit(client: &mut Client, topic: &str) -> usize {
     let configs = client.topic_configs(None, topic).await.unwrap_or_default();
-    let limits = configs.iter().filter(|config| ["max.message.bytes", "segment.bytes"].contains(&&*config.name));
-    limits.filter_map(|config| config.value.as_deref()?.parse().ok()).min().unwrap_or(usize::MAX)
+    let limits = configs
+        .iter()
+        .filter(|config| ["max.message.bytes", "segment.bytes"].contains(&&*config.name));
+    limits
+        .filter_map(|config| config.value.as_deref()?.parse().ok())
+        .min()
+        .unwrap_or(usize::MAX)
 }
 
 /// Splits lines at `--key-separator`, and counts the lines that have a key.
@@ -176,13 +210,21 @@ impl KeySplitter {
         (key, value)
     }
 
-    /// Returns an error if no line contained the separator, so that the user notices the missing keys immediately.
+    /// Returns an error if no line contained the separator, so that the user notices the missing
+    /// keys immediately.
     fn missing_separator_error(&self, written: i64) -> Option<Failure> {
         let without = self.records > 0 && self.with_key == 0;
-        let written = if written > 0 { "all records were written without a key" } else { "nothing was written" };
+        let written = if written > 0 {
+            "all records were written without a key"
+        } else {
+            "nothing was written"
+        };
         let separator = self.separator.escape_ascii();
-        without
-            .then(|| Failure::Usage(format!("no line has the separator `{separator}` of --key-separator: {written}")))
+        without.then(|| {
+            Failure::Usage(format!(
+                "no line has the separator `{separator}` of --key-separator: {written}"
+            ))
+        })
     }
 }
 
@@ -200,7 +242,8 @@ struct RecordLoader<'a> {
 }
 
 impl RecordLoader<'_> {
-    /// Writes all input in one transaction. If the transaction does not commit, prints its outcome to stderr.
+    /// Writes all input in one transaction. If the transaction does not commit, prints its outcome
+    /// to stderr.
     async fn transact(&mut self) -> Result<(), Failure> {
         let mut stop = StopSignals::new()?;
         let mut outcome = tokio::select! {
@@ -209,21 +252,31 @@ impl RecordLoader<'_> {
             written = self.read_all() => written,
         };
         self.progress.erase();
-        // Ctrl-C also stops the upstream program in a pipeline, so EOF may arrive just before the signal. Wait briefly for the signal.
+        // Ctrl-C also stops the upstream program in a pipeline, so EOF may arrive just before the
+        // signal. Wait briefly for the signal.
         if outcome.is_ok() && timeout(LINGER, stop.requested()).await.is_ok() {
             outcome = Err(Failure::Stopped);
         }
 
         let sender = &mut self.batcher.sender;
-        let ended = if outcome.is_ok() { sender.commit().await } else { sender.abort().await };
+        let ended = if outcome.is_ok() {
+            sender.commit().await
+        } else {
+            sender.abort().await
+        };
         match (&outcome, &ended) {
             (Ok(()), Ok(())) => {}
             (Err(_), Ok(())) => eprintln!("ottla: the transaction is aborted"),
             (Err(_), Err(_)) => {
-                eprintln!("ottla: the transaction is not committed: the broker will abort it, or already has")
+                eprintln!(
+                    "ottla: the transaction is not committed: the broker will abort it, or \
+                     already has"
+                )
             }
             // Even an error response may belong to a retry of a commit that succeeded.
-            (Ok(()), Err(_)) => eprintln!("ottla: the commit is not confirmed: either all records are committed, or none"),
+            (Ok(()), Err(_)) => eprintln!(
+                "ottla: the commit is not confirmed: either all records are committed, or none"
+            ),
         }
         if ended.is_ok() {
             sender.wait_for_markers().await;
@@ -232,10 +285,15 @@ impl RecordLoader<'_> {
     }
 
     async fn read_all(&mut self) -> Result<(), Failure> {
-        if self.args.shape.is_structured() { self.read_records().await } else { self.read_lines().await }
+        if self.args.shape.is_structured() {
+            self.read_records().await
+        } else {
+            self.read_lines().await
+        }
     }
 
-    /// Returns the next input item. If none arrives within `LINGER`, flushes the buffered records before waiting further.
+    /// Returns the next input item. If none arrives within `LINGER`, flushes the buffered records
+    /// before waiting further.
     async fn receive<T>(&mut self, input: &mut mpsc::Receiver<T>) -> Result<Option<T>, Failure> {
         if let Ok(ready) = input.try_recv() {
             return Ok(Some(ready));
@@ -251,14 +309,19 @@ impl RecordLoader<'_> {
         let mut input = input::records(self.args.shape.clone(), self.progress.clone());
         while let Some(read) = self.receive(&mut input).await? {
             let checked = read.and_then(|(line, given)| {
-                given.partition.map_or(Ok(()), |partition| self.partitioner.check(&self.args.topic, partition))?;
+                given.partition.map_or(Ok(()), |partition| {
+                    self.partitioner.check(&self.args.topic, partition)
+                })?;
                 Ok((line, given))
             });
             let (line, given) = match checked {
                 Ok(read) => read,
                 Err(failure) => return self.flush_and_fail(failure).await,
             };
-            if let Some(warning) = given.timestamp.and_then(|time| self.times.warning(line, time, now_ms())) {
+            if let Some(warning) = given
+                .timestamp
+                .and_then(|time| self.times.warning(line, time, now_ms()))
+            {
                 self.progress.note(&warning);
             }
             self.add(given).await?;
@@ -266,12 +329,15 @@ impl RecordLoader<'_> {
         self.flush().await
     }
 
-    /// Flushes the records that precede an input error, so that the user knows where to resume, and returns the error.
+    /// Flushes the records that precede an input error, so that the user knows where to resume, and
+    /// returns the error.
     async fn flush_and_fail(&mut self, failure: Failure) -> Result<(), Failure> {
         if self.args.transactional_id.is_none() {
             self.flush().await?;
             let written = self.batcher.sender.records();
-            self.progress.note(&format!("records written before the error: {written}; none were written after it"));
+            self.progress.note(&format!(
+                "records written before the error: {written}; none were written after it"
+            ));
         }
         Err(failure)
     }
@@ -296,8 +362,15 @@ impl RecordLoader<'_> {
         }
 
         // A missing separator aborts the transaction, so none of its records count as written.
-        let written = if self.args.transactional_id.is_some() { 0 } else { self.batcher.sender.records() };
-        let missed = self.keys.as_ref().and_then(|keys| keys.missing_separator_error(written));
+        let written = if self.args.transactional_id.is_some() {
+            0
+        } else {
+            self.batcher.sender.records()
+        };
+        let missed = self
+            .keys
+            .as_ref()
+            .and_then(|keys| keys.missing_separator_error(written));
         if missed.is_none() || written > 0 {
             self.flush().await?;
         }
@@ -305,18 +378,43 @@ impl RecordLoader<'_> {
     }
 
     async fn add_line(&mut self, line: &Bytes) -> Result<(), Failure> {
-        let (key, value) = self.keys.as_mut().map_or((None, &line[..]), |keys| keys.split(line));
+        let (key, value) = self
+            .keys
+            .as_mut()
+            .map_or((None, &line[..]), |keys| keys.split(line));
         let value = Some(value).filter(|value| !(self.args.tombstone && value.is_empty()));
         let [key, value] = [key, value].map(|part| part.map(|part| line.slice_ref(part)));
-        self.add(ParsedRecord { key, value, ..ParsedRecord::default() }).await
+        self.add(ParsedRecord {
+            key,
+            value,
+            ..ParsedRecord::default()
+        })
+        .await
     }
 
     async fn add(&mut self, given: ParsedRecord) -> Result<(), Failure> {
-        let ParsedRecord { partition, timestamp, key, value, mut headers, .. } = given;
+        let ParsedRecord {
+            partition,
+            timestamp,
+            key,
+            value,
+            mut headers,
+            ..
+        } = given;
         headers.extend_from_slice(&self.headers);
-        let (timestamp, key) = (timestamp.unwrap_or_else(now_ms), key.or_else(|| self.key.clone()));
-        let record = Record { offset: 0, timestamp, key, value, headers };
-        let partition = partition.unwrap_or_else(|| self.partitioner.partition(record.key.as_deref()));
+        let (timestamp, key) = (
+            timestamp.unwrap_or_else(now_ms),
+            key.or_else(|| self.key.clone()),
+        );
+        let record = Record {
+            offset: 0,
+            timestamp,
+            key,
+            value,
+            headers,
+        };
+        let partition =
+            partition.unwrap_or_else(|| self.partitioner.partition(record.key.as_deref()));
         if !self.batcher.fits(partition, self.args.compression, &record) {
             self.flush().await?;
         }
@@ -332,10 +430,16 @@ impl RecordLoader<'_> {
         }
         self.partitioner.advance();
         self.batcher.flush().await.map_err(|mut error| {
-            if let ClientError::Refused { code: ErrorCode::MESSAGE_TOO_LARGE, message, .. } = &mut error {
-                message
-                    .get_or_insert_default()
-                    .push_str(" Raise the topic's max.message.bytes, or try --compression or a lower --batch-bytes.");
+            if let ClientError::Refused {
+                code: ErrorCode::MESSAGE_TOO_LARGE,
+                message,
+                ..
+            } = &mut error
+            {
+                message.get_or_insert_default().push_str(
+                    " Raise the topic's max.message.bytes, or try --compression or a lower \
+                     --batch-bytes.",
+                );
             }
             error.into()
         })
@@ -352,16 +456,26 @@ fn report(args: &Args, sender: &Sender) -> Result<(), Failure> {
                        "last_offset": written.last_offset})
             })
             .collect();
-        return print_json(&json!({"topic": args.topic, "records": records, "partitions": partitions}));
+        return print_json(
+            &json!({"topic": args.topic, "records": records, "partitions": partitions}),
+        );
     }
     let offset = |offset: Option<i64>| offset.map_or("-".to_owned(), |offset| offset.to_string());
     let rows: Vec<_> = rows
         .map(|(partition, written)| {
             let (first, last) = (offset(written.first_offset), offset(written.last_offset));
-            [partition.to_string(), written.records.to_string(), first, last]
+            [
+                partition.to_string(),
+                written.records.to_string(),
+                first,
+                last,
+            ]
         })
         .collect();
-    print_table(["PARTITION", "RECORDS", "FIRST-OFFSET", "LAST-OFFSET"], &rows)
+    print_table(
+        ["PARTITION", "RECORDS", "FIRST-OFFSET", "LAST-OFFSET"],
+        &rows,
+    )
 }
 
 fn separator(text: &str) -> Result<Vec<u8>, Failure> {
@@ -375,23 +489,17 @@ fn separator(text: &str) -> Result<Vec<u8>, Failure> {
 }
 
 fn split<'a>(line: &'a [u8], separator: &[u8]) -> (Option<&'a [u8]>, &'a [u8]) {
-    let at = line.windows(separator.len()).position(|window| window == separator);
-    at.map_or((None, line), |at| (Some(&line[..at]), &line[at + separator.len()..]))
+    let at = line
+        .windows(separator.len())
+        .position(|window| window == separator);
+    at.map_or((None, line), |at| {
+        (Some(&line[..at]), &line[at + separator.len()..])
+    })
 }
 
-pub(in crate::cli) fn codec(text: &str) -> Result<Compression, String> {
+pub(crate) fn codec(text: &str) -> Result<Compression, String> {
     Compression::from_name(&lenient::unquoted(text).to_lowercase())
         .ok_or_else(|| "expected one of none, gzip, snappy, lz4, zstd".to_owned())
-}
-
-/// Parses the `acks` setting.
-pub(in crate::cli) fn acks(text: &str) -> Result<i16, String> {
-    match &*lenient::normalize_dashes(text).to_lowercase() {
-        "all" | "-1" => Ok(-1),
-        "1" => Ok(1),
-        "0" => Ok(0),
-        _ => Err("expected one of all, 1, 0".to_owned()),
-    }
 }
 
 #[cfg(test)]

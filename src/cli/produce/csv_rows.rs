@@ -1,13 +1,15 @@
 //! Splits text into rows and cells according to RFC 4180, with any line endings.
 //!
-//! The `csv` crate is not used because it accepts any input: an unclosed quote silently consumes all following rows, without a size limit.
+//! The `csv` crate is not used because it accepts any input: an unclosed quote silently consumes
+//! all following rows, without a size limit.
 
 use std::io::Read;
 
 use super::lines::LINE_MAX_BYTES;
-use crate::cli::decoded::{DecodingReader, strip_line_ending};
+use crate::decoded::{DecodingReader, strip_line_ending};
 
-/// The maximum number of cells per row, far above spreadsheet and database limits. It bounds memory use, because even empty cells take memory.
+/// The maximum number of cells per row, far above spreadsheet and database limits. It bounds memory
+/// use, because even empty cells take memory.
 const CELLS_MAX: usize = 100_000;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -40,12 +42,18 @@ pub(super) struct Rows<R> {
 
 impl<R: Read> Rows<R> {
     pub(super) fn new(text: DecodingReader<R>, trims: bool) -> Self {
-        Self { text, trims, lines: Vec::new(), line: 0 }
+        Self {
+            text,
+            trims,
+            lines: Vec::new(),
+            line: 0,
+        }
     }
 
     /// Consumes one line without parsing it. Returns the line, or `None` at the end of the input.
     pub(super) fn skip_line(&mut self) -> Result<Option<Vec<u8>>, String> {
-        let is_there = !self.lines.is_empty() || self.text.read_line(&mut self.lines, LINE_MAX_BYTES)?;
+        let is_there =
+            !self.lines.is_empty() || self.text.read_line(&mut self.lines, LINE_MAX_BYTES)?;
         Ok(is_there.then(|| strip_line_ending(&std::mem::take(&mut self.lines)).to_vec()))
     }
 
@@ -57,7 +65,8 @@ impl<R: Read> Rows<R> {
             if !self.text.read_line(&mut self.lines, LINE_MAX_BYTES)? {
                 return Ok(None);
             }
-            // Concatenated files may have a byte-order mark mid-stream, which would hide the opening quote of the first cell.
+            // Concatenated files may have a byte-order mark mid-stream, which would hide the
+            // opening quote of the first cell.
             if self.lines.starts_with(BYTE_ORDER_MARK) {
                 self.lines.drain(..BYTE_ORDER_MARK.len());
             }
@@ -70,7 +79,10 @@ impl<R: Read> Rows<R> {
         if self.peek_line()?.is_none() {
             return Ok(None);
         }
-        let mut row = Row { line: self.line, ..Row::default() };
+        let mut row = Row {
+            line: self.line,
+            ..Row::default()
+        };
         let (mut cell, mut state, mut at, mut line) = (Vec::new(), State::Plain, 0, self.line);
         loop {
             let byte = self.lines.get(at).copied();
@@ -99,7 +111,9 @@ impl<R: Read> Rows<R> {
                 (State::Plain, Some(b'"')) if cell.iter().rev().all(|byte| *byte == b' ') => {
                     if !cell.is_empty() && !self.trims {
                         let number = row.cells.len() + 1;
-                        return Err(format!("line {line}: cell {number} has a space before its quote: pass --trim"));
+                        return Err(format!(
+                            "line {line}: cell {number} has a space before its quote: pass --trim"
+                        ));
                     }
                     cell.clear();
                     state = State::Quoted(line);
@@ -117,27 +131,42 @@ impl<R: Read> Rows<R> {
         match self.text.read_line(&mut self.lines, LINE_MAX_BYTES) {
             Ok(true) => Ok(()),
             Ok(false) => Err(format!("line {opened}: a quote is opened and never closed")),
-            Err(problem) => Err(format!("{problem} (inside a quote opened on line {opened})")),
+            Err(problem) => Err(format!(
+                "{problem} (inside a quote opened on line {opened})"
+            )),
         }
     }
 
     fn add(&self, row: &mut Row, cell: Vec<u8>, state: State) -> Result<(), String> {
         if row.cells.len() == CELLS_MAX {
-            return Err(format!("line {}: a row has more than {CELLS_MAX} cells", row.line));
+            return Err(format!(
+                "line {}: a row has more than {CELLS_MAX} cells",
+                row.line
+            ));
         }
         let cell = String::from_utf8(cell).expect("UTF-8 split at ASCII bytes stays valid");
-        row.cells.push(if self.trims && state == State::Plain { cell.trim().to_owned() } else { cell });
+        row.cells.push(if self.trims && state == State::Plain {
+            cell.trim().to_owned()
+        } else {
+            cell
+        });
         Ok(())
     }
 }
 
 fn after_quote(row: &Row, line: u64, byte: u8) -> String {
     let advice = match byte {
-        b' ' => "a quote inside a quoted cell must be doubled; use --trim to drop spaces around cells",
+        b' ' => {
+            "a quote inside a quoted cell must be doubled; use --trim to drop spaces around cells"
+        }
         b',' | b';' | b'\t' | b'|' => "that character is not the separator of this input",
         _ => "a quote inside a quoted cell must be doubled",
     };
-    let begun = if line == row.line { String::new() } else { format!(" of the row that starts on line {}", row.line) };
+    let begun = if line == row.line {
+        String::new()
+    } else {
+        format!(" of the row that starts on line {}", row.line)
+    };
     let (byte, number) = (byte.escape_ascii(), row.cells.len() + 1);
     format!("line {line}: `{byte}` follows the closing quote of cell {number}{begun}: {advice}")
 }

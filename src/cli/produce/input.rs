@@ -3,22 +3,23 @@
 use std::io::{self, BufWriter, IsTerminal, Read, Write};
 
 use bytes::Bytes;
+use ottla_command::connect::Failure;
 use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::shape::InputFormat;
 use super::structured;
-use crate::cli::connect::Failure;
-use crate::cli::input_file::{InputFile, stdin};
-use crate::cli::progress::Progress;
-use crate::cli::record_json::ParsedRecord;
+use crate::input_file::{InputFile, stdin};
+use crate::progress::Progress;
+use crate::record_json::ParsedRecord;
 
 /// The number of bytes read from standard input at a time.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The maximum number of queued chunks.
 const CHUNKS_WAITING: usize = 8;
-/// The maximum number of queued records. A record larger than a chunk is queued only when the queue is empty.
+/// The maximum number of queued records. A record larger than a chunk is queued only when the queue
+/// is empty.
 const RECORDS_WAITING: usize = 256;
 
 pub(super) struct Input {
@@ -28,10 +29,15 @@ pub(super) struct Input {
 
 impl Input {
     pub(super) fn new() -> Result<Self, Failure> {
-        Ok(Self { file: stdin().and_then(|file| InputFile::of(&file)).map_err(unreadable)? })
+        Ok(Self {
+            file: stdin()
+                .and_then(|file| InputFile::of(&file))
+                .map_err(unreadable)?,
+        })
     }
 
-    /// Returns a progress indicator for the bytes read from standard input. It is hidden if the input is a terminal.
+    /// Returns a progress indicator for the bytes read from standard input. It is hidden if the
+    /// input is a terminal.
     pub(super) fn progress(&self, what: &str) -> Progress {
         match io::stdin().is_terminal() {
             true => Progress::hidden(),
@@ -39,11 +45,16 @@ impl Input {
         }
     }
 
-    /// Validates the whole input before any record is written, and returns the highest partition that a record specifies. Does nothing for a pipe, which cannot be read twice.
+    /// Validates the whole input before any record is written, and returns the highest partition
+    /// that a record specifies. Does nothing for a pipe, which cannot be read twice.
     pub(super) fn check(&self, shape: &InputFormat) -> Result<Option<i32>, Failure> {
-        let Some(file) = &self.file else { return Ok(None) };
+        let Some(file) = &self.file else {
+            return Ok(None);
+        };
         let mut highest = None;
-        let input = self.progress("checking").reading(file.rewound().map_err(unreadable)?);
+        let input = self
+            .progress("checking")
+            .reading(file.rewound().map_err(unreadable)?);
         structured::read(input, shape, |_, record| {
             highest = highest.max(record.partition);
             Ok(())
@@ -54,7 +65,10 @@ impl Input {
 }
 
 fn unreadable(source: io::Error) -> Failure {
-    Failure::Io { what: "standard input", source }
+    Failure::Io {
+        what: "standard input",
+        source,
+    }
 }
 
 /// Returns a channel that streams standard input in chunks.
@@ -79,8 +93,12 @@ pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
     receiver
 }
 
-/// Returns a channel that streams the records parsed from JSON or CSV input, each with its line number.
-pub(super) fn records(shape: InputFormat, progress: Progress) -> mpsc::Receiver<Result<(u64, ParsedRecord), Failure>> {
+/// Returns a channel that streams the records parsed from JSON or CSV input, each with its line
+/// number.
+pub(super) fn records(
+    shape: InputFormat,
+    progress: Progress,
+) -> mpsc::Receiver<Result<(u64, ParsedRecord), Failure>> {
     let (sender, receiver) = mpsc::channel(RECORDS_WAITING);
     let runtime = Handle::current();
     std::thread::spawn(move || {
@@ -88,7 +106,9 @@ pub(super) fn records(shape: InputFormat, progress: Progress) -> mpsc::Receiver<
             if bytes_of(&record) > CHUNK_BYTES {
                 drop(runtime.block_on(sender.reserve_many(RECORDS_WAITING)));
             }
-            sender.blocking_send(Ok((line, record))).map_err(|_| Failure::Stopped)
+            sender
+                .blocking_send(Ok((line, record)))
+                .map_err(|_| Failure::Stopped)
         };
         match structured::read(progress.reading(io::stdin().lock()), &shape, send) {
             Ok(notes) => notes.iter().for_each(|note| progress.note(note)),
@@ -101,16 +121,26 @@ pub(super) fn records(shape: InputFormat, progress: Progress) -> mpsc::Receiver<
 
 fn bytes_of(record: &ParsedRecord) -> usize {
     let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    let headers = record.headers.iter().map(|header| size_of_val(header) + header.key.len() + of(&header.value));
+    let headers = record
+        .headers
+        .iter()
+        .map(|header| size_of_val(header) + header.key.len() + of(&header.value));
     of(&record.key) + of(&record.value) + headers.sum::<usize>()
 }
 
-/// Prints the key and value of each record, for `--dry-run`. `key` is the default for records without a key.
+/// Prints the key and value of each record, for `--dry-run`. `key` is the default for records
+/// without a key.
 pub(super) fn preview(shape: &InputFormat, key: Option<&str>) -> Result<(), Failure> {
     let mut out = BufWriter::new(io::stdout().lock());
     let notes = structured::read(io::stdin().lock(), shape, |_, record| {
-        let [own, value] = [&record.key, &record.value].map(|bytes| bytes.as_deref().map(String::from_utf8_lossy));
-        writeln!(out, "{}", json!({"key": own.as_deref().or(key), "value": value})).map_err(Failure::stdout)
+        let [own, value] =
+            [&record.key, &record.value].map(|bytes| bytes.as_deref().map(String::from_utf8_lossy));
+        writeln!(
+            out,
+            "{}",
+            json!({"key": own.as_deref().or(key), "value": value})
+        )
+        .map_err(Failure::stdout)
     });
     out.flush().map_err(Failure::stdout)?;
     notes?.iter().for_each(|note| eprintln!("ottla: {note}"));

@@ -1,15 +1,16 @@
-//! Splits JSON text into values: the elements of a single array, or a sequence of top-level values. Only one value is held in memory at a time.
+//! Splits JSON text into values: the elements of a single array, or a sequence of top-level values.
+//! Only one value is held in memory at a time.
 
 use std::io::{self, Read};
 
+use ottla_command::value::shown;
+use ottla_config::lenient;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::lines::LINE_MAX_BYTES;
-use crate::cli::decoded::DecodingReader;
-use crate::cli::record_json::problem;
-use crate::cli::value::shown;
-use crate::config::lenient;
+use crate::decoded::DecodingReader;
+use crate::record_json::problem;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -25,7 +26,10 @@ pub(super) struct JsonValues<R> {
 
 impl<R: Read> JsonValues<R> {
     pub(super) fn new(text: DecodingReader<R>) -> Self {
-        Self { text, state: State::Start }
+        Self {
+            text,
+            state: State::Start,
+        }
     }
 
     pub(super) fn is_array(&self) -> bool {
@@ -53,7 +57,11 @@ impl<R: Read> JsonValues<R> {
         let first = self.skip_space()?;
         let line = self.text.line();
         let value = match first {
-            None => return Err(format!("line {line}: the input is truncated: it ends before the array's `]`")),
+            None => {
+                return Err(format!(
+                    "line {line}: the input is truncated: it ends before the array's `]`"
+                ));
+            }
             Some(b'{' | b'[' | b'"') => self.enclosed()?,
             Some(b']') if self.is_array() => return Err(self.before_next("trailing comma")),
             Some(_) => self.word()?,
@@ -61,13 +69,15 @@ impl<R: Read> JsonValues<R> {
         Ok(Some((line, value)))
     }
 
-    /// Consumes the closing bracket and rejects any further input. Otherwise, input with one array per line would silently be split into elements.
+    /// Consumes the closing bracket and rejects any further input. Otherwise, input with one array
+    /// per line would silently be split into elements.
     fn close(&mut self) -> Result<Option<(u64, Vec<u8>)>, String> {
         self.text.consume(1);
         match self.skip_space()? {
             None => Ok(None),
             Some(_) => Err(self.before_next(
-                "unexpected input after the array: use `jq -c '.[]'` to merge arrays, or omit the JSON flag to produce each line unchanged",
+                "unexpected input after the array: use `jq -c '.[]'` to merge arrays, or omit the \
+                 JSON flag to produce each line unchanged",
             )),
         }
     }
@@ -81,24 +91,42 @@ impl<R: Read> JsonValues<R> {
         }
     }
 
-    /// Reads an object, an array or a string. The parser does not read past the value, and stops at the first invalid byte.
+    /// Reads an object, an array or a string. The parser does not read past the value, and stops at
+    /// the first invalid byte.
     fn enclosed(&mut self) -> Result<Vec<u8>, String> {
         let line = self.text.line();
-        let mut copying = CopyingReader { text: &mut self.text, copy: Vec::new(), line, last: (line, 0) };
-        let parsed = IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut copying));
-        let CopyingReader { mut copy, last: (last_line, column), .. } = copying;
+        let mut copying = CopyingReader {
+            text: &mut self.text,
+            copy: Vec::new(),
+            line,
+            last: (line, 0),
+        };
+        let parsed =
+            IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut copying));
+        let CopyingReader {
+            mut copy,
+            last: (last_line, column),
+            ..
+        } = copying;
         let error = match parsed {
             Ok(_) => return Ok(copy),
             Err(error) if error.is_io() => return Err(io::Error::from(error).to_string()),
             Err(error) if error.is_eof() => {
-                return Err(format!("line {line}: the input is truncated: it ends inside the value that starts here"));
+                return Err(format!(
+                    "line {line}: the input is truncated: it ends inside the value that starts \
+                     here"
+                ));
             }
             Err(error) => error,
         };
 
-        let begun =
-            if last_line == line { String::new() } else { format!(", in the value that starts on line {line}") };
-        // The invalid byte is the last one copied, and may be the first byte of a multi-byte character.
+        let begun = if last_line == line {
+            String::new()
+        } else {
+            format!(", in the value that starts on line {line}")
+        };
+        // The invalid byte is the last one copied, and may be the first byte of a multi-byte
+        // character.
         let mut wrong = copy.split_off(copy.len().saturating_sub(1));
         let follows_comma = copy.iter().rfind(|byte| !is_space(**byte)) == Some(&b',');
         // serde_json does not report a trailing comma as such when it is only skipping a value.
@@ -108,14 +136,21 @@ impl<R: Read> JsonValues<R> {
             problem(&error)
         };
         wrong.extend(self.text.fill().unwrap_or_default().iter().take(3));
-        Err(format!("line {last_line}, column {column}: {why}{begun}{}", lookalike(&wrong)))
+        Err(format!(
+            "line {last_line}, column {column}: {why}{begun}{}",
+            lookalike(&wrong)
+        ))
     }
 
     /// Reads a number, `true`, `false` or `null`.
     fn word(&mut self) -> Result<Vec<u8>, String> {
         let (line, column) = (self.text.line(), self.text.column() + 1);
         let mut word = Vec::new();
-        while let Some(byte) = self.text.peek()?.filter(|byte| !is_space(*byte) && !b",]".contains(byte)) {
+        while let Some(byte) = self
+            .text
+            .peek()?
+            .filter(|byte| !is_space(*byte) && !b",]".contains(byte))
+        {
             if word.len() == LINE_MAX_BYTES {
                 return Err(too_long(line));
             }
@@ -125,15 +160,26 @@ impl<R: Read> JsonValues<R> {
         match serde_json::from_slice::<IgnoredAny>(&word) {
             Ok(_) => Ok(word),
             Err(_) => {
-                let word = if word.is_empty() { self.text.peek()?.into_iter().collect() } else { word };
+                let word = if word.is_empty() {
+                    self.text.peek()?.into_iter().collect()
+                } else {
+                    word
+                };
                 let found = shown(&String::from_utf8_lossy(&word[..word.len().min(20)]));
-                Err(format!("line {line}, column {column}: expected a JSON value, found `{found}`{}", lookalike(&word)))
+                Err(format!(
+                    "line {line}, column {column}: expected a JSON value, found `{found}`{}",
+                    lookalike(&word)
+                ))
             }
         }
     }
 
     fn before_next(&self, problem: &str) -> String {
-        format!("line {}, column {}: {problem}", self.text.line(), self.text.column() + 1)
+        format!(
+            "line {}, column {}: {problem}",
+            self.text.line(),
+            self.text.column() + 1
+        )
     }
 }
 
@@ -149,7 +195,9 @@ struct CopyingReader<'a, R> {
 
 impl<R: Read> Read for CopyingReader<'_, R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let (Some(byte), Some(place)) = (self.text.peek().map_err(io::Error::other)?, out.first_mut()) else {
+        let (Some(byte), Some(place)) =
+            (self.text.peek().map_err(io::Error::other)?, out.first_mut())
+        else {
             return Ok(0);
         };
         if self.copy.len() == LINE_MAX_BYTES {
@@ -167,18 +215,25 @@ fn too_long(line: u64) -> String {
     format!("line {line}: the value that starts here is longer than {LINE_MAX_BYTES} bytes")
 }
 
-/// Returns a hint if the first character of `text` is a look-alike of a JSON character, such as a typographic quote.
+/// Returns a hint if the first character of `text` is a look-alike of a JSON character, such as a
+/// typographic quote.
 fn lookalike(text: &[u8]) -> String {
-    let first: String = String::from_utf8_lossy(&text[..text.len().min(4)]).chars().take(1).collect();
+    let first: String = String::from_utf8_lossy(&text[..text.len().min(4)])
+        .chars()
+        .take(1)
+        .collect();
     let cause = lenient::describe_confusable(&first);
-    cause.map(|cause| format!(" ({})", cause.replacen("column 1", "this", 1))).unwrap_or_default()
+    cause
+        .map(|cause| format!(" ({})", cause.replacen("column 1", "this", 1)))
+        .unwrap_or_default()
 }
 
 fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
 }
 
-/// Removes the whitespace between the tokens of valid JSON. Numbers, escapes and field order are preserved.
+/// Removes the whitespace between the tokens of valid JSON. Numbers, escapes and field order are
+/// preserved.
 pub(super) fn compact(json: &mut Vec<u8>) {
     let (mut is_in_string, mut is_escaped) = (false, false);
     json.retain(|byte| {

@@ -1,8 +1,7 @@
 //! Splits a byte stream into lines of bounded length.
 
 use bytes::{Buf, Bytes, BytesMut};
-
-use crate::cli::connect::Failure;
+use ottla_command::connect::Failure;
 
 /// The maximum line length, far above the record size that brokers accept.
 pub(super) const LINE_MAX_BYTES: usize = 128 << 20;
@@ -21,7 +20,9 @@ impl Lines {
     pub(super) fn push(&mut self, chunk: &[u8]) -> Result<(), Failure> {
         if self.buffer.len() + chunk.len() > LINE_MAX_BYTES {
             let line = self.taken + 1;
-            return Err(Failure::Usage(format!("line {line} is longer than {LINE_MAX_BYTES} bytes")));
+            return Err(Failure::Usage(format!(
+                "line {line} is longer than {LINE_MAX_BYTES} bytes"
+            )));
         }
         self.buffer.extend_from_slice(chunk);
         Ok(())
@@ -29,7 +30,10 @@ impl Lines {
 
     /// Returns the next complete line, without its line feed.
     pub(super) fn next_line(&mut self) -> Option<Bytes> {
-        let Some(more) = self.buffer[self.searched..].iter().position(|byte| *byte == b'\n') else {
+        let Some(more) = self.buffer[self.searched..]
+            .iter()
+            .position(|byte| *byte == b'\n')
+        else {
             self.searched = self.buffer.len();
             return None;
         };

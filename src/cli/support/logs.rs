@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::cli::host::program;
+use crate::host::program;
 
 /// The number of leading bytes that are inspected to decide whether a file is text.
 const HEAD_BYTES: u64 = 4096;
@@ -14,10 +14,21 @@ const LINE_BYTES_MIN: usize = 100;
 
 /// Returns the last bytes of a service's journal.
 pub(super) fn journal(unit: &str, bytes_max: usize, patience: Duration) -> Result<String, String> {
-    let (unit, lines) = (format!("--unit={unit}"), format!("--lines={}", bytes_max / LINE_BYTES_MIN));
-    let arguments = [&unit, &lines, "--output=short-iso-precise", "--no-pager", "--quiet"];
+    let (unit, lines) = (
+        format!("--unit={unit}"),
+        format!("--lines={}", bytes_max / LINE_BYTES_MIN),
+    );
+    let arguments = [
+        &unit,
+        &lines,
+        "--output=short-iso-precise",
+        "--no-pager",
+        "--quiet",
+    ];
     let bytes = program::output("journalctl", &arguments, patience, bytes_max);
-    let bytes = bytes.map_err(|why| format!("{why}; use --log FILE to add a log file, or --unit to select another service"))?;
+    let bytes = bytes.map_err(|why| {
+        format!("{why}; use --log FILE to add a log file, or --unit to select another service")
+    })?;
     Ok(whole_lines(&bytes, bytes.len() == bytes_max))
 }
 
@@ -28,7 +39,9 @@ pub(super) fn file(path: &Path, bytes_max: usize) -> Result<String, String> {
         file.by_ref().take(HEAD_BYTES).read_to_end(&mut bytes)?;
         // Reject binary files: partition segments also end in `.log`, and they contain records.
         if bytes.contains(&0) {
-            return Err(io::Error::other("not a text file; decompress a compressed log first"));
+            return Err(io::Error::other(
+                "not a text file; decompress a compressed log first",
+            ));
         }
         let start = file.metadata()?.len().saturating_sub(bytes_max as u64);
         file.seek(SeekFrom::Start(start))?;
@@ -39,11 +52,15 @@ pub(super) fn file(path: &Path, bytes_max: usize) -> Result<String, String> {
     read().map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Drops the first line if it was truncated, because the redactor would not recognize a partial secret in it.
+/// Drops the first line if it was truncated, because the redactor would not recognize a partial
+/// secret in it.
 fn whole_lines(bytes: &[u8], is_cut: bool) -> String {
     let text = String::from_utf8_lossy(bytes);
     match is_cut {
-        true => format!("(earlier lines omitted)\n{}", text.split_once('\n').unwrap_or_default().1),
+        true => format!(
+            "(earlier lines omitted)\n{}",
+            text.split_once('\n').unwrap_or_default().1
+        ),
         false => text.into_owned(),
     }
 }

@@ -5,10 +5,12 @@ use serde_json::Value;
 
 /// The placeholder for redacted text.
 pub(super) const REDACTED: &str = "(redacted)";
-/// Shorter secrets are not redacted: they would match ordinary text, and the pattern of redactions would reveal them.
+/// Shorter secrets are not redacted: they would match ordinary text, and the pattern of redactions
+/// would reveal them.
 const SECRET_BYTES_MIN: usize = 4;
 
-const PRIVATE_KEY: &str = r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)";
+const PRIVATE_KEY: &str =
+    r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)";
 const URL: &str = r#"(?i-u:https?)://[^\s"\\]+"#;
 /// Matches configuration errors logged at startup, which may quote a misplaced password.
 const CONFIG_ERROR: &str = concat!(
@@ -16,8 +18,7 @@ const CONFIG_ERROR: &str = concat!(
     r"|(:[0-9]+: ).*: unknown (?:key|section).*"
 );
 /// Matches `password=...` and similar patterns that other programs log.
-const NAMED: &str =
-    r#"(?i-u:((?:password|passwd|secret|token)(?: *= *|" *: *)|bearer +|authorization: +basic +))(?:"[^"\n]*"|\S+)"#;
+const NAMED: &str = r#"(?i-u:((?:password|passwd|secret|token)(?: *= *|" *: *)|bearer +|authorization: +basic +))(?:"[^"\n]*"|\S+)"#;
 
 pub(super) struct Redactor {
     /// The known secrets, longest first, because one secret may contain another.
@@ -33,9 +34,17 @@ impl Redactor {
         let mut secrets = Vec::new();
         for secret in known {
             // A secret may be logged in escaped form, or without its `Basic` or `Bearer` prefix.
-            let escaped = [Value::from(secret.as_str()).to_string(), format!("{secret:?}")];
+            let escaped = [
+                Value::from(secret.as_str()).to_string(),
+                format!("{secret:?}"),
+            ];
             secrets.extend(escaped.map(|quoted| quoted[1..quoted.len() - 1].to_owned()));
-            secrets.extend(["Basic ", "Bearer "].iter().filter_map(|it| secret.strip_prefix(it)).map(str::to_owned));
+            secrets.extend(
+                ["Basic ", "Bearer "]
+                    .iter()
+                    .filter_map(|it| secret.strip_prefix(it))
+                    .map(str::to_owned),
+            );
             secrets.push(secret);
         }
 
@@ -43,9 +52,15 @@ impl Redactor {
         secrets.sort_by(|a, b| (b.len(), a).cmp(&(a.len(), b)));
         secrets.dedup();
 
-        let [private_key, url, mistake, named] =
-            [PRIVATE_KEY, URL, CONFIG_ERROR, NAMED].map(|pattern| Regex::new(pattern).expect("the pattern is a constant"));
-        Self { secrets, private_key, url, mistake, named }
+        let [private_key, url, mistake, named] = [PRIVATE_KEY, URL, CONFIG_ERROR, NAMED]
+            .map(|pattern| Regex::new(pattern).expect("the pattern is a constant"));
+        Self {
+            secrets,
+            private_key,
+            url,
+            mistake,
+            named,
+        }
     }
 
     /// Redacts known secrets, private keys and the sensitive parts of URLs.
@@ -57,15 +72,22 @@ impl Redactor {
             }
         }
         let text = self.private_key.replace_all(&text, REDACTED);
-        self.url.replace_all(&text, |found: &Captures<'_>| server_of(&found[0])).into_owned()
+        self.url
+            .replace_all(&text, |found: &Captures<'_>| server_of(&found[0]))
+            .into_owned()
     }
 
     /// Redacts a log. Also applies the patterns for secrets whose values are not known.
     pub(super) fn log(&self, text: &str) -> String {
-        // Redact private keys first: a configuration error may contain a key's BEGIN line, which is needed to find the rest of the key.
+        // Redact private keys first: a configuration error may contain a key's BEGIN line, which is
+        // needed to find the rest of the key.
         let text = self.text(text);
-        let text = self.mistake.replace_all(&text, format!("${{1}}${{2}}{REDACTED}"));
-        self.named.replace_all(&text, format!("${{1}}\"{REDACTED}\"")).into_owned()
+        let text = self
+            .mistake
+            .replace_all(&text, format!("${{1}}${{2}}{REDACTED}"));
+        self.named
+            .replace_all(&text, format!("${{1}}\"{REDACTED}\""))
+            .into_owned()
     }
 
     /// Redacts the string values in a JSON document, so that the document stays valid.
@@ -79,7 +101,8 @@ impl Redactor {
     }
 }
 
-/// Reduces a URL to its scheme, host and port, because the user, password, path and query may all contain secrets.
+/// Reduces a URL to its scheme, host and port, because the user, password, path and query may all
+/// contain secrets.
 pub(super) fn server_of(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     let (authority, behind) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));

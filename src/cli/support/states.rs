@@ -1,23 +1,27 @@
-//! Collects the state of the cluster and its topics, groups and transactions. No records are fetched.
+//! Collects the state of the cluster and its topics, groups and transactions. No records are
+//! fetched.
 //!
 //! If the state of a broker or group cannot be collected, an `error` field takes its place.
 
 use std::collections::BTreeMap;
 
+use ottla_admin::cluster_status::fetch_detailed_health;
+use ottla_admin::group_description::describe_group;
+use ottla_admin::group_offsets::fetch_progress;
+use ottla_admin::hanging::{HangingTransaction, Scope};
+use ottla_admin::transactions::TransactionDescription;
+use ottla_admin::{hanging, transactions};
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::Failure;
+use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
+use ottla_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
+use ottla_protocol::messages::{
+    DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest, ListTransactionsRequest,
+};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::cli::client::{Client, ClientError};
-use crate::cli::cluster::status::fetch_detailed_health;
-use crate::cli::connect::Failure;
-use crate::cli::group::{self, description::describe_group, offsets::fetch_progress};
-use crate::cli::txn::hanging::{self, HangingTransaction, Scope};
-use crate::cli::txn::known::{self, TransactionDescription};
-use crate::protocol::messages::describe_configs::DescribeConfigsResource;
-use crate::protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
-use crate::protocol::messages::{
-    DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest, ListTransactionsRequest,
-};
+use crate::group;
 
 /// The maximum number of leaderless or under-replicated partitions to list.
 const PARTITIONS_MAX: usize = 1000;
@@ -40,7 +44,9 @@ fn brokers(client: &Client) -> Vec<i32> {
 }
 
 pub(super) async fn cluster(client: &mut Client) -> Result<Value, ClientError> {
-    Ok(fetch_detailed_health(client, PARTITIONS_MAX).await?.json(PARTITIONS_MAX))
+    Ok(fetch_detailed_health(client, PARTITIONS_MAX)
+        .await?
+        .json(PARTITIONS_MAX))
 }
 
 /// Returns each broker's version, rates, slow requests and disk usage.
@@ -48,14 +54,20 @@ pub(super) async fn reports(client: &mut Client) -> Value {
     let mut all = Vec::new();
     for id in brokers(client) {
         let report = client.report(id).await.map_err(|error| error.to_string());
-        let report = report.and_then(|report| Ok(json!(report.ok_or("the broker's version does not support reports")?)));
+        let report = report.and_then(|report| {
+            Ok(json!(
+                report.ok_or("the broker's version does not support reports")?
+            ))
+        });
         all.push(json!({"broker": id, "report": or_error(report), "disk": or_error(disk(client, id).await)}));
     }
     json!({ "brokers": all })
 }
 
 async fn disk(client: &mut Client, broker: i32) -> Result<Value, ClientError> {
-    let response = client.call_broker(broker, &DescribeLogDirsRequest { topics: None }).await?;
+    let response = client
+        .call_broker(broker, &DescribeLogDirsRequest { topics: None })
+        .await?;
     ClientError::check("DescribeLogDirs", response.error_code, None)?;
     let directories = response.results.iter().map(|it| {
         let replicas = it.topics.iter().flat_map(|topic| {
@@ -96,13 +108,33 @@ async fn own_configs(
         resource_name: topic.name.clone().unwrap_or_default(),
         configuration_keys: None,
     };
-    let request = DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() };
-    let results = client.call_any(&request).await?.results.into_iter().map(|result| {
-        let own = result.configs.iter().filter(|it| it.config_source == SOURCE_TOPIC && !it.is_sensitive);
-        let own = own.map(|it| (it.name.to_string(), json!(it.value.as_deref()))).collect();
-        let checked = ClientError::check("DescribeConfigs", result.error_code, result.error_message.as_deref());
-        (result.resource_name.to_string(), or_error(checked.map(|()| Value::Object(own))))
-    });
+    let request = DescribeConfigsRequest {
+        resources: topics.iter().map(resource).collect(),
+        ..Default::default()
+    };
+    let results = client
+        .call_any(&request)
+        .await?
+        .results
+        .into_iter()
+        .map(|result| {
+            let own = result
+                .configs
+                .iter()
+                .filter(|it| it.config_source == SOURCE_TOPIC && !it.is_sensitive);
+            let own = own
+                .map(|it| (it.name.to_string(), json!(it.value.as_deref())))
+                .collect();
+            let checked = ClientError::check(
+                "DescribeConfigs",
+                result.error_code,
+                result.error_message.as_deref(),
+            );
+            (
+                result.resource_name.to_string(),
+                or_error(checked.map(|()| Value::Object(own))),
+            )
+        });
     Ok(results.collect())
 }
 
@@ -111,21 +143,33 @@ pub(super) async fn groups(client: &mut Client) -> Value {
     let (mut listed, mut all) = (Vec::new(), Vec::new());
     for id in brokers(client) {
         let response = client.call_broker(id, &ListGroupsRequest::default()).await;
-        match response.and_then(|it| ClientError::check("ListGroups", it.error_code, None).map(|()| it.groups)) {
+        match response.and_then(|it| {
+            ClientError::check("ListGroups", it.error_code, None).map(|()| it.groups)
+        }) {
             Ok(groups) => listed.extend(groups),
             Err(error) => all.push(json!({"coordinator": id, ERROR: error.to_string()})),
         }
     }
 
     // Describe empty and stable groups last, because they rarely cause problems.
-    listed.sort_by_key(|it| (&*it.group_state == "Empty", &*it.group_state == "Stable", it.group_id.to_string()));
+    listed.sort_by_key(|it| {
+        (
+            &*it.group_state == "Empty",
+            &*it.group_state == "Stable",
+            it.group_id.to_string(),
+        )
+    });
     let until = Instant::now() + client.timeout();
     for it in listed {
         let described = match Instant::now() < until {
-            true => Box::pin(one_group(client, &it.group_id)).await.map_err(|failure| failure.to_string()),
+            true => Box::pin(one_group(client, &it.group_id))
+                .await
+                .map_err(|failure| failure.to_string()),
             false => Err("ran out of time to describe all groups: increase --timeout".to_owned()),
         };
-        all.push(described.unwrap_or_else(|why| json!({"group": *it.group_id, "state": *it.group_state, ERROR: why})));
+        all.push(described.unwrap_or_else(
+            |why| json!({"group": *it.group_id, "state": *it.group_state, ERROR: why}),
+        ));
     }
     json!({ "groups": all })
 }
@@ -137,8 +181,15 @@ async fn one_group(client: &mut Client, name: &str) -> Result<Value, Failure> {
 }
 
 pub(super) async fn transactions(client: &mut Client) -> Value {
-    let known = known::describe_all(client, &ListTransactionsRequest::default()).await;
-    let hanging = Box::pin(hanging::find(client, Scope { topic: None, partition: None })).await;
+    let known = transactions::describe_all(client, &ListTransactionsRequest::default()).await;
+    let hanging = Box::pin(hanging::find(
+        client,
+        Scope {
+            topic: None,
+            partition: None,
+        },
+    ))
+    .await;
     json!({"transactions": or_error(known.map(|all| all.iter().map(TransactionDescription::json).collect())),
            "hanging": or_error(hanging.map(|all| all.iter().map(HangingTransaction::json).collect()))})
 }

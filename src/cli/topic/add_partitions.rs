@@ -1,17 +1,18 @@
 //! `ottla topic add-partitions`.
 
-use super::outcome::{Outcome, check};
-use crate::cli::connect::{Connect, Failure};
-use crate::cli::value;
-use crate::protocol::messages::CreatePartitionsRequest;
-use crate::protocol::messages::create_partitions::CreatePartitionsTopic;
+use ottla_admin::outcome::{Outcome, check};
+use ottla_command::connect::{Connect, Failure};
+use ottla_command::value;
+use ottla_protocol::messages::CreatePartitionsRequest;
+use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
 
 /// Add partitions to topics.
 ///
 /// This changes which partition a key maps to.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  ottla topic add-partitions orders --add 4\n  ottla topic add-partitions orders --total 12"
+    after_help = "Examples:\n  ottla topic add-partitions orders --add 4\n  ottla topic \
+                  add-partitions orders --total 12"
 )]
 #[command(group(clap::ArgGroup::new("count").required(true).args(["add", "total"])))]
 pub struct Args {
@@ -37,8 +38,14 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     for name in &args.topics {
         let now = client.topic(name, false).await?.partitions.len();
         let now = i32::try_from(now).expect("protocol array lengths fit in an i32");
-        let count = args.total.unwrap_or_else(|| now.saturating_add(args.add.unwrap_or(0)));
-        topics.push(CreatePartitionsTopic { name: name.as_str().into(), count, assignments: None });
+        let count = args
+            .total
+            .unwrap_or_else(|| now.saturating_add(args.add.unwrap_or(0)));
+        topics.push(CreatePartitionsTopic {
+            name: name.as_str().into(),
+            count,
+            assignments: None,
+        });
     }
 
     let request = CreatePartitionsRequest {
@@ -50,7 +57,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let outcomes: Vec<_> = response
         .results
         .iter()
-        .map(|result| Outcome::new(&result.name, result.error_code, result.error_message.as_deref()))
+        .map(|result| {
+            Outcome::new(
+                &result.name,
+                result.error_code,
+                result.error_message.as_deref(),
+            )
+        })
         .collect();
     check("adding partitions to topic", &outcomes)
 }

@@ -1,11 +1,11 @@
 //! `ottla topic alter`.
 
-use super::outcome::{Outcome, check};
-use crate::cli::client::TOPIC_RESOURCE;
-use crate::cli::connect::{Connect, Failure, config};
-use crate::cli::value;
-use crate::protocol::messages::IncrementalAlterConfigsRequest;
-use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_admin::outcome::{Outcome, check};
+use ottla_client::TOPIC_RESOURCE;
+use ottla_command::connect::{Connect, Failure, config};
+use ottla_command::value;
+use ottla_protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
 /// The SET operation code of IncrementalAlterConfigs (KIP-339). The other operations follow.
 pub(super) const SET: i8 = 0;
@@ -19,8 +19,9 @@ const SUBTRACT: i8 = 3;
 #[derive(Debug, clap::Args)]
 #[command(
     visible_alias = "alter-config",
-    after_help = "Examples:\n  ottla topic alter orders --set retention.ms=3600000 --set segment.bytes=16777216\n  \
-ottla topic alter orders --unset retention.ms\n  ottla topic alter orders --append cleanup.policy=compact"
+    after_help = "Examples:\n  ottla topic alter orders --set retention.ms=3600000 --set \
+                  segment.bytes=16777216\n  ottla topic alter orders --unset retention.ms\n  \
+                  ottla topic alter orders --append cleanup.policy=compact"
 )]
 #[command(group(clap::ArgGroup::new("change").required(true).multiple(true).args(["set", "unset", "append", "subtract"])))]
 pub struct Args {
@@ -55,9 +56,16 @@ impl Args {
                 value: Some(value.as_str().into()),
             }
         };
-        let unset =
-            |name: &String| AlterableConfig { name: name.as_str().into(), config_operation: DELETE, value: None };
-        let changes = self.set.iter().map(with_value(SET)).chain(self.unset.iter().map(unset));
+        let unset = |name: &String| AlterableConfig {
+            name: name.as_str().into(),
+            config_operation: DELETE,
+            value: None,
+        };
+        let changes = self
+            .set
+            .iter()
+            .map(with_value(SET))
+            .chain(self.unset.iter().map(unset));
         changes
             .chain(self.append.iter().map(with_value(APPEND)))
             .chain(self.subtract.iter().map(with_value(SUBTRACT)))
@@ -80,7 +88,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let outcomes: Vec<_> = response
         .responses
         .iter()
-        .map(|result| Outcome::new(&result.resource_name, result.error_code, result.error_message.as_deref()))
+        .map(|result| {
+            Outcome::new(
+                &result.resource_name,
+                result.error_code,
+                result.error_message.as_deref(),
+            )
+        })
         .collect();
     check("altering topic", &outcomes)
 }

@@ -1,27 +1,32 @@
 //! `ottla topic compact`.
 
+use ottla_admin::outcome::{Outcome, check};
+use ottla_client::{Client, TOPIC_RESOURCE};
+use ottla_command::connect::{Connect, Failure, Format, print_json};
+use ottla_command::value;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaCompactTopicRequest};
+use ottla_server::handlers::compaction::COMPACT;
 use serde_json::json;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::compaction::{self, Statuses};
-use super::outcome::{Outcome, check};
-use crate::cli::client::{Client, TOPIC_RESOURCE};
-use crate::cli::connect::{Connect, Failure, Format, print_json};
-use crate::cli::value;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::IncrementalAlterConfigsRequest;
-use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use crate::protocol::messages::metadata::MetadataResponseTopic;
-use crate::server::handlers::compaction::COMPACT;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Compact a topic now, including its active segments.
 ///
-/// The topic must have compaction enabled. The command waits until the leaders have finished. min.compaction.lag.ms, delete.retention.ms and open transactions are still respected.
+/// The topic must have compaction enabled. The command waits until the leaders have finished.
+/// min.compaction.lag.ms, delete.retention.ms and open transactions are still respected.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla topic compact accounts\n  ottla topic compact accounts --no-wait")]
+#[command(
+    after_help = "Examples:\n  ottla topic compact accounts\n  ottla topic compact accounts \
+                  --no-wait"
+)]
 pub struct Args {
     /// The topic.
     #[arg(value_parser = value::topic)]
@@ -42,7 +47,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     loop {
         let topic = client.topic(&args.topic, false).await?;
         // Repeat the request after a leader change, because the new leader does not know about it.
-        let epochs: Vec<_> = topic.partitions.iter().map(|it| (it.leader_id, it.leader_epoch)).collect();
+        let epochs: Vec<_> = topic
+            .partitions
+            .iter()
+            .map(|it| (it.leader_id, it.leader_epoch))
+            .collect();
         if asked != epochs {
             request(&mut client, &args.topic, &topic).await?;
             asked = epochs;
@@ -50,7 +59,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
         let statuses = compaction::fetch_statuses(&mut client, &topic).await?;
         let silent = topic.partitions.len().saturating_sub(statuses.len());
-        let left = silent + statuses.values().filter(|status| status.requests > 0 && !status.is_blocked).count();
+        let left = silent
+            + statuses
+                .values()
+                .filter(|status| status.requests > 0 && !status.is_blocked)
+                .count();
         if silent == 0 {
             heard = Instant::now();
         }
@@ -60,19 +73,60 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
         if told.elapsed() >= PROGRESS_INTERVAL {
             told = Instant::now();
-            eprintln!("{left} of {} partitions remaining; compaction continues even if this command exits", asked.len());
+            eprintln!(
+                "{left} of {} partitions remaining; compaction continues even if this command \
+                 exits",
+                asked.len()
+            );
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn request(client: &mut Client, name: &str, topic: &MetadataResponseTopic) -> Result<(), Failure> {
-    let configs = vec![AlterableConfig { name: COMPACT.into(), value: Some("now".into()), ..Default::default() }];
-    let resources = vec![AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name: name.into(), configs }];
-    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+async fn request(
+    client: &mut Client,
+    name: &str,
+    topic: &MetadataResponseTopic,
+) -> Result<(), Failure> {
+    let configs = vec![AlterableConfig {
+        name: COMPACT.into(),
+        value: Some("now".into()),
+        ..Default::default()
+    }];
+    let resources = vec![AlterConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: name.into(),
+        configs,
+    }];
+    let request = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only: false,
+    };
     for leader in compaction::leaders(topic) {
+        if client.supports(leader, ApiKey::OttlaCompactTopic).await? {
+            let response = client
+                .call_broker(leader, &OttlaCompactTopicRequest { topic: name.into() })
+                .await?;
+            check(
+                "compacting topic",
+                &[Outcome::new(
+                    name,
+                    response.error_code,
+                    response.error_message.as_deref(),
+                )],
+            )?;
+            continue;
+        }
+        // A 0.1.0 broker takes the request as a pseudo-config.
         for result in client.call_broker(leader, &request).await?.responses {
-            check("compacting topic", &[Outcome::new(name, result.error_code, result.error_message.as_deref())])?;
+            check(
+                "compacting topic",
+                &[Outcome::new(
+                    name,
+                    result.error_code,
+                    result.error_message.as_deref(),
+                )],
+            )?;
         }
     }
     Ok(())
@@ -82,8 +136,10 @@ fn report(args: &Args, topic: &MetadataResponseTopic, statuses: &Statuses) -> Re
     match args.format {
         Format::Table => compaction::print(statuses)?,
         Format::Json => {
-            let partitions: Vec<_> =
-                statuses.iter().map(|(index, it)| json!({"partition": index, "compaction": it})).collect();
+            let partitions: Vec<_> = statuses
+                .iter()
+                .map(|(index, it)| json!({"partition": index, "compaction": it}))
+                .collect();
             print_json(&json!({"topic": args.topic, "partitions": partitions}))?;
         }
     }
@@ -91,12 +147,26 @@ fn report(args: &Args, topic: &MetadataResponseTopic, statuses: &Statuses) -> Re
     let outcome = |index: i32| {
         let (code, why) = match statuses.get(&index) {
             None => (ErrorCode::LEADER_NOT_AVAILABLE, None),
-            Some(it) if it.is_blocked => {
-                (ErrorCode::KAFKA_STORAGE_ERROR, it.waits_for.as_ref().map(|what| format!("compaction is waiting for {what}")))
-            }
+            Some(it) if it.is_blocked => (
+                ErrorCode::KAFKA_STORAGE_ERROR,
+                it.waits_for
+                    .as_ref()
+                    .map(|what| format!("compaction is waiting for {what}")),
+            ),
             Some(_) => (ErrorCode::NONE, None),
         };
-        Outcome::new(&format!("{} partition {index}", args.topic), code, why.as_deref())
+        Outcome::new(
+            &format!("{} partition {index}", args.topic),
+            code,
+            why.as_deref(),
+        )
     };
-    check("compacting topic", &topic.partitions.iter().map(|it| outcome(it.partition_index)).collect::<Vec<_>>())
+    check(
+        "compacting topic",
+        &topic
+            .partitions
+            .iter()
+            .map(|it| outcome(it.partition_index))
+            .collect::<Vec<_>>(),
+    )
 }

@@ -1,23 +1,27 @@
 //! `ottla topic create`.
 
+use ottla_admin::outcome::{Outcome, check};
+use ottla_command::connect::{Connect, Failure, Format, config, print_json, print_table};
+use ottla_command::value;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics::{
+    CreatableTopic, CreatableTopicConfig, CreatableTopicResult,
+};
 use serde_json::json;
 
-use super::outcome::{Outcome, check};
-use crate::cli::connect::{Connect, Failure, Format, config, print_json, print_table};
-use crate::cli::value;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::CreateTopicsRequest;
-use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreatableTopicResult};
-
-/// The warning for a replication factor of two, which tolerates no failure because a partition needs a majority of its replicas.
-const TWO_REPLICAS: &str =
-    "with two replicas, writes are rejected while either broker is offline; --replication-factor 3 tolerates one failure";
+/// The warning for a replication factor of two, which tolerates no failure because a partition
+/// needs a majority of its replicas.
+const TWO_REPLICAS: &str = "with two replicas, writes are rejected while either broker is \
+                            offline; --replication-factor 3 tolerates one failure";
 
 /// Create topics.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla topic create orders\n  \
-ottla topic create orders payments --partitions 12 --config retention.ms=86400000 --config cleanup.policy=delete\n  \
-ottla topic create orders --if-not-exists --format json")]
+#[command(
+    after_help = "Examples:\n  ottla topic create orders\n  ottla topic create orders payments \
+                  --partitions 12 --config retention.ms=86400000 --config cleanup.policy=delete\n  \
+                  ottla topic create orders --if-not-exists --format json"
+)]
 pub struct Args {
     /// The topic names: up to 249 letters, digits, '.', '_' and '-'.
     #[arg(required = true, value_name = "TOPIC", value_parser = value::topic)]
@@ -64,12 +68,18 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     };
     let response = client.call_controller(&request).await?;
 
-    let has_two = |topic: &&CreatableTopicResult| !topic.error_code.is_error() && topic.replication_factor == 2;
+    let has_two = |topic: &&CreatableTopicResult| {
+        !topic.error_code.is_error() && topic.replication_factor == 2
+    };
     for topic in response.topics.iter().filter(has_two) {
         eprintln!("ottla: topic {}: {TWO_REPLICAS}", topic.name);
     }
     let exists = |code| args.if_not_exists && code == ErrorCode::TOPIC_ALREADY_EXISTS;
-    let created: Vec<_> = response.topics.iter().filter(|topic| !topic.error_code.is_error()).collect();
+    let created: Vec<_> = response
+        .topics
+        .iter()
+        .filter(|topic| !topic.error_code.is_error())
+        .collect();
     if args.format == Format::Json {
         let topics = response.topics.iter().map(|topic| {
             json!({"topic": *topic.name, "id": topic.topic_id.to_string(), "partitions": topic.num_partitions,
@@ -82,14 +92,27 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         let number = |n: i32| if n < 0 { "-".to_owned() } else { n.to_string() };
         let rows: Vec<_> = created
             .iter()
-            .map(|t| [t.name.to_string(), number(t.num_partitions), number(t.replication_factor.into())])
+            .map(|t| {
+                [
+                    t.name.to_string(),
+                    number(t.num_partitions),
+                    number(t.replication_factor.into()),
+                ]
+            })
             .collect();
         print_table(["TOPIC", "PARTITIONS", "REPLICAS"], &rows)?;
     }
 
     let outcome = |topic: &CreatableTopicResult| {
-        let code = if exists(topic.error_code) { ErrorCode::NONE } else { topic.error_code };
+        let code = if exists(topic.error_code) {
+            ErrorCode::NONE
+        } else {
+            topic.error_code
+        };
         Outcome::new(&topic.name, code, topic.error_message.as_deref())
     };
-    check("creating topic", &response.topics.iter().map(outcome).collect::<Vec<_>>())
+    check(
+        "creating topic",
+        &response.topics.iter().map(outcome).collect::<Vec<_>>(),
+    )
 }

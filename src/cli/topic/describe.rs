@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::{Client, ClientError, ListedOffset, OffsetSpec, SOURCE_TOPIC};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::value;
+use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
+use ottla_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use serde_json::{Value, json};
 
 use super::compaction::{self, Statuses};
 use super::list::replicas;
-use crate::cli::client::{Client, ClientError, ListedOffset, OffsetSpec, SOURCE_TOPIC};
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
-use crate::cli::value;
-use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
-use crate::protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 
 /// The config source codes of DescribeConfigs (KIP-226) and their names.
 const SOURCES: [(i8, &str); 6] = [
@@ -25,13 +25,15 @@ const SOURCES: [(i8, &str); 6] = [
 /// The prefix of Ottla-specific topic configs.
 const OWN_PREFIX: &str = "ottla.";
 /// The note shown for a compacted topic whose leaders run a version of Ottla without compaction.
-const NOT_COMPACTING: &str =
-    "cleanup.policy=compact is set, but compaction is not running: every record is kept, none is deleted by time";
+const NOT_COMPACTING: &str = "cleanup.policy=compact is set, but compaction is not running: every \
+                              record is kept, none is deleted by time";
 
 /// Show the partitions, leaders, offsets and configs of topics.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla topic describe orders\n  ottla topic describe orders --all-configs\n  \
-ottla topic describe orders payments --format json")]
+#[command(
+    after_help = "Examples:\n  ottla topic describe orders\n  ottla topic describe orders \
+                  --all-configs\n  ottla topic describe orders payments --format json"
+)]
 pub struct Args {
     /// The topics.
     #[arg(required = true, value_name = "TOPIC", value_parser = value::topic)]
@@ -69,29 +71,60 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             }
         }
     }
-    if args.format == Format::Json { print_json(&json!({ "topics": values })) } else { Ok(()) }
+    if args.format == Format::Json {
+        print_json(&json!({ "topics": values }))
+    } else {
+        Ok(())
+    }
 }
 
 async fn describe(client: &mut Client, name: &str) -> Result<TopicDescription, ClientError> {
     let topic = client.topic(name, false).await?;
-    let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
-    let start = client.list_offsets(&topic, &partitions, OffsetSpec::Start).await?;
-    let end = client.list_offsets(&topic, &partitions, OffsetSpec::End).await?;
+    let partitions: Vec<i32> = topic
+        .partitions
+        .iter()
+        .map(|partition| partition.partition_index)
+        .collect();
+    let start = client
+        .list_offsets(&topic, &partitions, OffsetSpec::Start)
+        .await?;
+    let end = client
+        .list_offsets(&topic, &partitions, OffsetSpec::End)
+        .await?;
     let configs = client.topic_configs(None, name).await?;
     let compaction = compaction::fetch_statuses(client, &topic).await?;
-    Ok(TopicDescription { topic, start, end, configs, compaction })
+    Ok(TopicDescription {
+        topic,
+        start,
+        end,
+        configs,
+        compaction,
+    })
 }
 
 impl TopicDescription {
     fn note(&self) -> Option<&'static str> {
-        let is_ottla = self.configs.iter().any(|config| config.name.starts_with(OWN_PREFIX));
-        let policy = self.configs.iter().find(|config| &config.name == "cleanup.policy");
-        let compacts = policy.and_then(|config| config.value.as_deref()).is_some_and(|value| value.contains("compact"));
-        (is_ottla && compacts && self.compaction.is_empty() && !self.topic.is_internal).then_some(NOT_COMPACTING)
+        let is_ottla = self
+            .configs
+            .iter()
+            .any(|config| config.name.starts_with(OWN_PREFIX));
+        let policy = self
+            .configs
+            .iter()
+            .find(|config| &config.name == "cleanup.policy");
+        let compacts = policy
+            .and_then(|config| config.value.as_deref())
+            .is_some_and(|value| value.contains("compact"));
+        (is_ottla && compacts && self.compaction.is_empty() && !self.topic.is_internal)
+            .then_some(NOT_COMPACTING)
     }
 
     fn bounds(&self, partition: &MetadataResponsePartition) -> (i64, i64) {
-        let offset = |found: &BTreeMap<i32, ListedOffset>| found.get(&partition.partition_index).map_or(-1, |f| f.offset);
+        let offset = |found: &BTreeMap<i32, ListedOffset>| {
+            found
+                .get(&partition.partition_index)
+                .map_or(-1, |f| f.offset)
+        };
         (offset(&self.start), offset(&self.end))
     }
 
@@ -99,12 +132,21 @@ impl TopicDescription {
         let topic = &self.topic;
         let name = topic.name.as_deref().unwrap_or_default();
         let (id, partitions, replicas) = (topic.topic_id, topic.partitions.len(), replicas(topic));
-        let note = self.note().map_or_else(String::new, |note| format!("Note        {note}\n"));
+        let note = self
+            .note()
+            .map_or_else(String::new, |note| format!("Note        {note}\n"));
         print_text(&format!(
-            "Topic       {name}\nId          {id}\nPartitions  {partitions}\nReplicas    {replicas}\n{note}\n"
+            "Topic       {name}\nId          {id}\nPartitions  {partitions}\nReplicas    \
+             {replicas}\n{note}\n"
         ))?;
 
-        let list = |nodes: &[i32]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let list = |nodes: &[i32]| {
+            nodes
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(",")
+        };
         let row = |partition: &MetadataResponsePartition| {
             let (start, end) = self.bounds(partition);
             [
@@ -118,19 +160,38 @@ impl TopicDescription {
             ]
         };
         let rows: Vec<_> = topic.partitions.iter().map(row).collect();
-        print_table(["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "LOG-START", "HIGH-WATERMARK"], &rows)?;
+        print_table(
+            [
+                "PARTITION",
+                "LEADER",
+                "EPOCH",
+                "REPLICAS",
+                "IN-SYNC",
+                "LOG-START",
+                "HIGH-WATERMARK",
+            ],
+            &rows,
+        )?;
         print_text("\n")?;
         if !self.compaction.is_empty() {
             compaction::print(&self.compaction)?;
             print_text("\n")?;
         }
 
-        let shown = |config: &&DescribeConfigsResourceResult| all_configs || config.config_source == SOURCE_TOPIC;
+        let shown = |config: &&DescribeConfigsResourceResult| {
+            all_configs || config.config_source == SOURCE_TOPIC
+        };
         let rows: Vec<_> = self
             .configs
             .iter()
             .filter(shown)
-            .map(|c| [c.name.to_string(), shown_value(c), source(c.config_source).to_owned()])
+            .map(|c| {
+                [
+                    c.name.to_string(),
+                    shown_value(c),
+                    source(c.config_source).to_owned(),
+                ]
+            })
             .collect();
         match rows.is_empty() {
             true => print_text("No config overrides (--all-configs shows the effective values).\n"),
@@ -167,5 +228,8 @@ fn shown_value(config: &DescribeConfigsResourceResult) -> String {
 }
 
 fn source(number: i8) -> &'static str {
-    SOURCES.iter().find(|(source, _)| *source == number).map_or("unknown", |(_, name)| name)
+    SOURCES
+        .iter()
+        .find(|(source, _)| *source == number)
+        .map_or("unknown", |(_, name)| name)
 }

@@ -1,13 +1,14 @@
 //! `ottla topic list`.
 
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use serde_json::json;
-
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
-use crate::protocol::messages::metadata::MetadataResponseTopic;
 
 /// List topics.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla topic list\n  ottla topic list --internal --format json")]
+#[command(
+    after_help = "Examples:\n  ottla topic list\n  ottla topic list --internal --format json"
+)]
 pub struct Args {
     /// Include internal topics.
     #[arg(short, long)]
@@ -33,12 +34,24 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
     let row = |topic: &MetadataResponseTopic| {
         let name = topic.name.as_deref().unwrap_or_default();
-        [name.to_owned(), topic.partitions.len().to_string(), replicas(topic).to_string()]
+        [
+            name.to_owned(),
+            topic.partitions.len().to_string(),
+            replicas(topic).to_string(),
+        ]
     };
-    print_table(["TOPIC", "PARTITIONS", "REPLICAS"], &topics.iter().map(row).collect::<Vec<_>>())
+    print_table(
+        ["TOPIC", "PARTITIONS", "REPLICAS"],
+        &topics.iter().map(row).collect::<Vec<_>>(),
+    )
 }
 
 /// Returns the highest replica count among the topic's partitions.
 pub(super) fn replicas(topic: &MetadataResponseTopic) -> usize {
-    topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0)
+    topic
+        .partitions
+        .iter()
+        .map(|partition| partition.replica_nodes.len())
+        .max()
+        .unwrap_or(0)
 }

@@ -2,30 +2,36 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::outcome::{Outcome, check};
+use ottla_client::group_by_leader;
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::position::Position;
+use ottla_command::value;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::DeleteRecordsRequest;
+use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use serde_json::json;
-
-use super::outcome::{Outcome, check};
-use crate::cli::client::group_by_leader;
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
-use crate::cli::position::Position;
-use crate::cli::value;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::DeleteRecordsRequest;
-use crate::protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 
 /// Delete the records of a topic before an offset.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Positions:\n  1000                    that offset\n  end                     all records\n  \
-    @1700000000000          the first record at or after that time (milliseconds)\n  -100                    all but the last 100\n\n\
-Examples:\n  ottla topic trim orders --before 1000 --partitions 0\n  ottla topic trim orders --before end"
+    after_help = "Positions:\n  1000                    that offset\n  end                     \
+                  all records\n  @1700000000000          the first record at or after that time \
+                  (milliseconds)\n  -100                    all but the last 100\n\nExamples:\n  \
+                  ottla topic trim orders --before 1000 --partitions 0\n  ottla topic trim orders \
+                  --before end"
 )]
 pub struct Args {
     /// The topic.
     #[arg(value_parser = value::topic)]
     topic: String,
     /// Delete all records before this position.
-    #[arg(long, visible_alias = "offset", value_name = "POSITION", allow_hyphen_values = true)]
+    #[arg(
+        long,
+        visible_alias = "offset",
+        value_name = "POSITION",
+        allow_hyphen_values = true
+    )]
     before: Position,
     /// Trim only these partitions (default: all partitions).
     #[arg(short, long, value_delimiter = ',', value_name = "N,...", value_parser = value::number(0, i32::MAX))]
@@ -41,14 +47,24 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let topic = client.topic(&args.topic, false).await?;
     let partitions = match args.partitions.is_empty() {
-        true => topic.partitions.iter().map(|partition| partition.partition_index).collect(),
+        true => topic
+            .partitions
+            .iter()
+            .map(|partition| partition.partition_index)
+            .collect(),
         false => args.partitions.clone(),
     };
-    let offsets = args.before.resolve(&mut client, &topic, &partitions).await?;
+    let offsets = args
+        .before
+        .resolve(&mut client, &topic, &partitions)
+        .await?;
 
     let mut results: BTreeMap<i32, (ErrorCode, i64)> = BTreeMap::new();
     for (leader, partitions) in group_by_leader(&topic, &partitions)? {
-        let wanted = |index: i32| DeleteRecordsPartition { partition_index: index, offset: offsets[&index] };
+        let wanted = |index: i32| DeleteRecordsPartition {
+            partition_index: index,
+            offset: offsets[&index],
+        };
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
                 name: args.topic.as_str().into(),
@@ -63,10 +79,14 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
     if args.format == Format::Json {
         let partition = |(index, (code, start)): (&i32, &(ErrorCode, i64))| json!({"partition": index, "log_start_offset": start, "error": code.is_error().then(|| code.name())});
-        print_json(&json!({"topic": args.topic, "partitions": results.iter().map(partition).collect::<Vec<_>>()}))?;
+        print_json(
+            &json!({"topic": args.topic, "partitions": results.iter().map(partition).collect::<Vec<_>>()}),
+        )?;
     } else {
         let done = results.iter().filter(|(_, (code, _))| !code.is_error());
-        let rows: Vec<_> = done.map(|(index, (_, start))| [index.to_string(), start.to_string()]).collect();
+        let rows: Vec<_> = done
+            .map(|(index, (_, start))| [index.to_string(), start.to_string()])
+            .collect();
         if !rows.is_empty() {
             print_table(["PARTITION", "LOG-START"], &rows)?;
         }
@@ -75,5 +95,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let outcome = |(index, (code, _)): (&i32, &(ErrorCode, i64))| {
         Outcome::new(&format!("{} partition {index}", args.topic), *code, None)
     };
-    check("trimming topic", &results.iter().map(outcome).collect::<Vec<_>>())
+    check(
+        "trimming topic",
+        &results.iter().map(outcome).collect::<Vec<_>>(),
+    )
 }

@@ -1,22 +1,26 @@
 //! `ottla txn abort`.
 
+use ottla_admin::hanging;
+use ottla_admin::hanging::{HangingTransaction, Scope};
+use ottla_admin::transactions::{check, with_retries};
+use ottla_client::{Client, ClientError, TransactionCoordinator, group_by_leader};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::value;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::WriteTxnMarkersRequest;
+use ottla_protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use serde_json::json;
-
-use super::hanging::{self, HangingTransaction, Scope};
-use super::known::{check, with_retries};
-use crate::cli::client::{Client, ClientError, TransactionCoordinator, group_by_leader};
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_text};
-use crate::cli::value;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::WriteTxnMarkersRequest;
-use crate::protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 
 /// Abort an ongoing transaction, or the hanging transactions of a topic.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla txn abort billing-1\n  ottla txn abort --hanging orders\n  \
-ottla txn abort --hanging orders --partition 3 --producer-id 4711\n\n\
-Aborting by transactional id fences the producer, which must be restarted if it is still running. An id without an ongoing\n\
-transaction is not changed. --hanging aborts only the transactions that `ottla txn list --hanging` shows, and fences no producer.")]
+#[command(
+    after_help = "Examples:\n  ottla txn abort billing-1\n  ottla txn abort --hanging orders\n  \
+                  ottla txn abort --hanging orders --partition 3 --producer-id 4711\n\nAborting \
+                  by transactional id fences the producer, which must be restarted if it is still \
+                  running. An id without an ongoing\ntransaction is not changed. --hanging aborts \
+                  only the transactions that `ottla txn list --hanging` shows, and fences no \
+                  producer."
+)]
 pub struct Args {
     /// The transactional id.
     #[arg(value_parser = value::transactional_id, required_unless_present = "hanging")]
@@ -42,7 +46,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     match (&args.id, &args.hanging) {
         (Some(id), _) => abort_ongoing(&mut client, id, args.format).await,
         (None, Some(topic)) => abort_hanging(&mut client, topic, args).await,
-        (None, None) => Err(Failure::Usage("specify a transactional id or --hanging TOPIC".to_owned())),
+        (None, None) => Err(Failure::Usage(
+            "specify a transactional id or --hanging TOPIC".to_owned(),
+        )),
     }
 }
 
@@ -51,27 +57,53 @@ async fn abort_ongoing(client: &mut Client, id: &str, format: Format) -> Result<
     let told = coordinator.describe(client).await?;
     let state = told.transaction_state.as_str();
     if state == "PrepareCommit" {
-        let (what, message) = (format!("aborting {id}"), Some("the transaction is already committed".to_owned()));
-        return Err(ClientError::Refused { what, code: ErrorCode::INVALID_TXN_STATE, message }.into());
+        let (what, message) = (
+            format!("aborting {id}"),
+            Some("the transaction is already committed".to_owned()),
+        );
+        return Err(ClientError::Refused {
+            what,
+            code: ErrorCode::INVALID_TXN_STATE,
+            message,
+        }
+        .into());
     }
 
     let fences = state == "Ongoing";
     if fences {
-        coordinator.fence(client, told.transaction_timeout_ms).await?;
+        coordinator
+            .fence(client, told.transaction_timeout_ms)
+            .await?;
     }
 
     let name = value::shown(id);
     match (format, fences) {
-        (Format::Json, _) => print_json(&json!({"transactional_id": id, "state_before": state, "fenced": fences})),
+        (Format::Json, _) => {
+            print_json(&json!({"transactional_id": id, "state_before": state, "fenced": fences}))
+        }
         // The producer may have committed between the two requests.
-        (_, true) => print_text(&format!("The producer of {name} is fenced. Its uncommitted records are aborted.\n")),
-        (_, false) => print_text(&format!("Nothing to abort: the state of {name} is {state}.\n")),
+        (_, true) => print_text(&format!(
+            "The producer of {name} is fenced. Its uncommitted records are aborted.\n"
+        )),
+        (_, false) => print_text(&format!(
+            "Nothing to abort: the state of {name} is {state}.\n"
+        )),
     }
 }
 
 async fn abort_hanging(client: &mut Client, topic: &str, args: &Args) -> Result<(), Failure> {
-    let mut found = hanging::find(client, Scope { topic: Some(topic), partition: args.partition }).await?;
-    found.retain(|it| args.producer_id.is_none_or(|only| only == it.producer.producer_id));
+    let mut found = hanging::find(
+        client,
+        Scope {
+            topic: Some(topic),
+            partition: args.partition,
+        },
+    )
+    .await?;
+    found.retain(|it| {
+        args.producer_id
+            .is_none_or(|only| only == it.producer.producer_id)
+    });
     let (of, mut aborted) = (found.len(), Vec::new());
     for hanging in found {
         match with_retries(client, async |client| write_marker(client, &hanging).await).await {
@@ -81,28 +113,66 @@ async fn abort_hanging(client: &mut Client, topic: &str, args: &Args) -> Result<
     }
 
     match args.format {
-        Format::Json => print_json(&json!({ "aborted": aborted.iter().map(HangingTransaction::json).collect::<Vec<_>>() }))?,
-        Format::Table if of == 0 => print_text("Nothing to abort: no matching hanging transaction.\n")?,
+        Format::Json => print_json(
+            &json!({ "aborted": aborted.iter().map(HangingTransaction::json).collect::<Vec<_>>() }),
+        )?,
+        Format::Table if of == 0 => {
+            print_text("Nothing to abort: no matching hanging transaction.\n")?
+        }
         Format::Table => print_text("Aborted:\n").and_then(|()| hanging::print(&aborted))?,
     }
-    if aborted.len() == of { Ok(()) } else { Err(Failure::Partial { failed: of - aborted.len(), of }) }
+    if aborted.len() == of {
+        Ok(())
+    } else {
+        Err(Failure::Partial {
+            failed: of - aborted.len(),
+            of,
+        })
+    }
 }
 
-async fn write_marker(client: &mut Client, HangingTransaction { start, producer, .. }: &HangingTransaction) -> Result<(), ClientError> {
-    let (topic, partition, producer_id) = (start.topic.as_str(), start.partition, producer.producer_id);
+async fn write_marker(
+    client: &mut Client,
+    HangingTransaction {
+        start, producer, ..
+    }: &HangingTransaction,
+) -> Result<(), ClientError> {
+    let (topic, partition, producer_id) =
+        (start.topic.as_str(), start.partition, producer.producer_id);
     let leaders = group_by_leader(&client.topic(topic, false).await?, &[partition])?;
-    let (leader, partition_indexes) = leaders.into_iter().next().expect("one partition was requested");
+    let (leader, partition_indexes) = leaders
+        .into_iter()
+        .next()
+        .expect("one partition was requested");
     let marker = WritableTxnMarker {
         producer_id,
         producer_epoch: i16::try_from(producer.producer_epoch).unwrap_or(-1),
         transaction_result: false,
-        topics: vec![WritableTxnMarkerTopic { name: topic.into(), partition_indexes }],
-        // In Kafka, a higher epoch would fence the real coordinator. The epoch is -1 before the producer's first marker.
+        topics: vec![WritableTxnMarkerTopic {
+            name: topic.into(),
+            partition_indexes,
+        }],
+        // In Kafka, a higher epoch would fence the real coordinator. The epoch is -1 before the
+        // producer's first marker.
         coordinator_epoch: producer.coordinator_epoch.max(0),
         ..WritableTxnMarker::default()
     };
-    let response = client.call_broker(leader, &WriteTxnMarkersRequest { markers: vec![marker] }).await?;
-    let result = response.markers.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions).next();
+    let response = client
+        .call_broker(
+            leader,
+            &WriteTxnMarkersRequest {
+                markers: vec![marker],
+            },
+        )
+        .await?;
+    let result = response
+        .markers
+        .iter()
+        .flat_map(|it| &it.topics)
+        .flat_map(|it| &it.partitions)
+        .next();
     let code = result.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |it| it.error_code);
-    check(code, || format!("aborting for producer {producer_id} in partition {partition} of topic {topic}"))
+    check(code, || {
+        format!("aborting for producer {producer_id} in partition {partition} of topic {topic}")
+    })
 }

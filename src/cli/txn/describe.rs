@@ -1,16 +1,16 @@
 //! `ottla txn describe`.
 
+use ottla_admin::transactions::{TransactionDescription, in_seconds};
+use ottla_client::TransactionCoordinator;
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::value;
 use serde_json::json;
-
-use super::known::{TransactionDescription, in_seconds};
-use crate::cli::client::TransactionCoordinator;
-use crate::cli::connect::{Connect, Failure, Format, print_json, print_text};
-use crate::cli::value;
 
 /// Show the producer, state, age, timeout and partitions of transactional ids.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  ottla txn describe billing-1\n  ottla txn describe billing-1 billing-2 --format json"
+    after_help = "Examples:\n  ottla txn describe billing-1\n  ottla txn describe billing-1 \
+                  billing-2 --format json"
 )]
 pub struct Args {
     /// The transactional ids.
@@ -29,10 +29,15 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     for id in &args.ids {
         let mut coordinator = TransactionCoordinator::of(id);
         let told = coordinator.describe(&mut client).await?;
-        all.push(TransactionDescription { coordinator: coordinator.broker().expect("the coordinator has responded"), told });
+        all.push(TransactionDescription {
+            coordinator: coordinator.broker().expect("the coordinator has responded"),
+            told,
+        });
     }
     match args.format {
-        Format::Json => print_json(&json!({ "transactions": all.iter().map(TransactionDescription::json).collect::<Vec<_>>() })),
+        Format::Json => print_json(
+            &json!({ "transactions": all.iter().map(TransactionDescription::json).collect::<Vec<_>>() }),
+        ),
         Format::Table => print_text(&all.iter().map(text).collect::<Vec<_>>().join("\n")),
     }
 }
@@ -42,20 +47,31 @@ fn text(known: &TransactionDescription) -> String {
     let meaning = match told.transaction_state.as_str() {
         "Empty" => " (its producer has not begun a transaction)",
         "Ongoing" => " (read_committed consumers wait until the transaction ends or times out)",
-        "PrepareCommit" | "PrepareAbort" => " (decided; if this state persists, one of its partitions is not accepting writes)",
+        "PrepareCommit" | "PrepareAbort" => {
+            " (decided; if this state persists, one of its partitions is not accepting writes)"
+        }
         _ => "",
     };
     let mut lines = vec![
         ("Id", known.id()),
         ("State", format!("{}{meaning}", told.transaction_state)),
-        ("Producer", format!("{}, epoch {}", told.producer_id, told.producer_epoch)),
+        (
+            "Producer",
+            format!("{}, epoch {}", told.producer_id, told.producer_epoch),
+        ),
         ("Coordinator", known.coordinator.to_string()),
         ("Open for", known.open_for()),
         ("Timeout", in_seconds(told.transaction_timeout_ms.into())),
     ];
     for topic in &told.topics {
         let partitions: Vec<_> = topic.partitions.iter().map(i32::to_string).collect();
-        lines.push(("Partitions", format!("{}:{}", topic.topic, partitions.join(","))));
+        lines.push((
+            "Partitions",
+            format!("{}:{}", topic.topic, partitions.join(",")),
+        ));
     }
-    lines.iter().map(|(key, value)| format!("{key:<11}  {}\n", crate::cli::value::shown(value))).collect()
+    lines
+        .iter()
+        .map(|(key, value)| format!("{key:<11}  {}\n", ottla_command::value::shown(value)))
+        .collect()
 }

@@ -3,11 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::ids::{Offset, Timestamp};
-use crate::log::contents::info;
-use crate::log::error::LogError;
-use crate::log::partition_log::Log;
-use crate::log::segment::Segment;
+use ottla_base::ids::{Offset, Timestamp};
+
+use crate::contents::info;
+use crate::error::LogError;
+use crate::partition_log::Log;
+use crate::segment::Segment;
 
 /// Statistics about the dirty part of a log, which is the part after the cleaned end offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,11 +28,17 @@ pub struct DirtyStats {
 }
 
 impl Log {
-    /// Measures the dirty part of the log, starting at `stable.start`. A sealed segment is cleanable up to `stable.end` if none of its records is newer than `older_than`. This call blocks, because it reads timestamps from the segment files.
+    /// Measures the dirty part of the log, starting at `stable.start`. A sealed segment is
+    /// cleanable up to `stable.end` if none of its records is newer than `older_than`. This call
+    /// blocks, because it reads timestamps from the segment files.
     ///
     /// # Errors
     /// Returns any I/O error from the disk.
-    pub fn dirty(&self, stable: Range<Offset>, older_than: Option<Timestamp>) -> Result<DirtyStats, LogError> {
+    pub fn dirty(
+        &self,
+        stable: Range<Offset>,
+        older_than: Option<Timestamp>,
+    ) -> Result<DirtyStats, LogError> {
         let from = stable.start.max(self.cleaned().end);
         let segments: Vec<Arc<Segment>> = self.shared().readable_from(from).cloned().collect();
         let mut dirty = DirtyStats::default();
@@ -42,7 +49,10 @@ impl Log {
                 continue;
             }
 
-            let since = || self.first_timestamp_of(&segment).map(|time| Some(time).filter(|time| time.0 >= 0));
+            let since = || {
+                self.first_timestamp_of(&segment)
+                    .map(|time| Some(time).filter(|time| time.0 >= 0))
+            };
             if dirty.bytes == 0 {
                 dirty.since = since()?;
             }
@@ -50,7 +60,8 @@ impl Log {
             if !info.sealed {
                 dirty.active_since = since()?;
             } else if start < stable.end && !dirty.is_too_young {
-                dirty.is_too_young = older_than.is_some() && Some(self.max_timestamp_of(&segment)?) > older_than;
+                dirty.is_too_young =
+                    older_than.is_some() && Some(self.max_timestamp_of(&segment)?) > older_than;
                 if !dirty.is_too_young {
                     dirty.cleanable_end = Some(end.min(stable.end));
                     dirty.cleanable_bytes += info.bytes_in(start..end.min(stable.end));
@@ -60,9 +71,14 @@ impl Log {
         Ok(dirty)
     }
 
-    /// Returns the offset of the first tombstone or transaction marker in the cleaned segments that may be removed once the tombstone horizon passes it.
+    /// Returns the offset of the first tombstone or transaction marker in the cleaned segments that
+    /// may be removed once the tombstone horizon passes it.
     #[must_use]
     pub fn first_expiring(&self) -> Option<Offset> {
-        self.shared().cleaned.segments.iter().find_map(|segment| segment.cleaned.as_ref()?.first_expiring)
+        self.shared()
+            .cleaned
+            .segments
+            .iter()
+            .find_map(|segment| segment.cleaned.as_ref()?.first_expiring)
     }
 }

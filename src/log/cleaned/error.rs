@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::log::error::{LogError, ReadError};
+use crate::error::{LogError, ReadError};
 
 /// An error while writing cleaned segments. Segments that were already swapped in are kept.
 #[derive(Debug, thiserror::Error)]
@@ -10,10 +10,12 @@ pub enum CleanError {
     /// The input segments were replaced or deleted concurrently. The operation can be restarted.
     #[error("the segments were changed concurrently")]
     Superseded,
-    /// The disk has too little free space for the new segments. The value is their estimated size in bytes.
+    /// The disk has too little free space for the new segments. The value is their estimated size
+    /// in bytes.
     #[error("{0} bytes must be free on the disk")]
     Room(u64),
-    /// The entries to be written are invalid, or do not match the range requested from the source replica.
+    /// The entries to be written are invalid, or do not match the range requested from the source
+    /// replica.
     #[error("invalid data for a cleaned segment: {0}")]
     Unfit(&'static str),
     /// The log is corrupt or closed, or its disk has failed.

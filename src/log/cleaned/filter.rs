@@ -4,17 +4,18 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io::Read;
 
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::Offset;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::{KeyedRecord, take_keyed};
+
 use super::error::CleanError;
 use super::key_map::KeyMap;
 use super::writer::SegmentWriter;
-use crate::flaws::{Flaw, Flaws};
-use crate::ids::Offset;
 
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
-use crate::protocol::compression::Compression;
-use crate::protocol::record::{KeyedRecord, take_keyed};
-
-/// The maximum decompressed size of a batch, equal to the highest limit that Produce can allow. All replicas must use the same value.
+/// The maximum decompressed size of a batch, equal to the highest limit that Produce can allow. All
+/// replicas must use the same value.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 /// The decompressed and validated records of a batch.
@@ -25,12 +26,21 @@ pub(super) struct DecompressedBatch<'a> {
 }
 
 impl<'a> DecompressedBatch<'a> {
-    /// Decompresses and validates a batch. Returns `None` if the records cannot be parsed even though the CRC is valid. Such batches can exist because Produce decompresses only a sample of the batches until compaction is enabled for a topic.
+    /// Decompresses and validates a batch. Returns `None` if the records cannot be parsed even
+    /// though the CRC is valid. Such batches can exist because Produce decompresses only a sample
+    /// of the batches until compaction is enabled for a topic.
     pub(super) fn new(header: &BatchHeader, batch: &'a [u8]) -> Option<Self> {
-        let (codec, mut plain) = (header.compression().ok()?, Cow::Borrowed(&batch[HEADER_BYTES..]));
+        let (codec, mut plain) = (
+            header.compression().ok()?,
+            Cow::Borrowed(&batch[HEADER_BYTES..]),
+        );
         if codec != Compression::None {
             let mut unpacked = Vec::new();
-            codec.unpack(&plain, UNPACKED_BYTES_MAX).ok()?.read_to_end(&mut unpacked).ok()?;
+            codec
+                .unpack(&plain, UNPACKED_BYTES_MAX)
+                .ok()?
+                .read_to_end(&mut unpacked)
+                .ok()?;
             plain = Cow::Owned(unpacked);
         }
 
@@ -39,7 +49,11 @@ impl<'a> DecompressedBatch<'a> {
             last = Some(take_keyed(&mut rest).ok()?.offset_delta).filter(|delta| *delta > last)?;
         }
         let is_whole = rest.is_empty() && last <= header.last_offset_delta;
-        is_whole.then_some(Self { base: Offset(header.base_offset), codec, plain })
+        is_whole.then_some(Self {
+            base: Offset(header.base_offset),
+            codec,
+            plain,
+        })
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = (Offset, KeyedRecord<'_>)> {
@@ -49,13 +63,15 @@ impl<'a> DecompressedBatch<'a> {
     }
 }
 
-/// Filters batches during compaction. It must be given the log's transaction markers and committed batches in order, from the start of the log.
+/// Filters batches during compaction. It must be given the log's transaction markers and committed
+/// batches in order, from the start of the log.
 pub(super) struct CompactionFilter {
     pub(super) newest: KeyMap,
     horizon: Offset,
     /// The producers that have had records retained since their last transaction marker.
     unmarked: BTreeSet<i64>,
-    /// Whether an unparsable batch has been retained. Its keys are unknown, so every later tombstone must be kept in case it deletes one of them.
+    /// Whether an unparsable batch has been retained. Its keys are unknown, so every later
+    /// tombstone must be kept in case it deletes one of them.
     has_unread: bool,
     kept: Vec<u8>,
     flaws: Flaws,
@@ -63,7 +79,14 @@ pub(super) struct CompactionFilter {
 
 impl CompactionFilter {
     pub(super) fn new(newest: KeyMap, horizon: Offset, flaws: Flaws) -> Self {
-        Self { newest, horizon, unmarked: BTreeSet::new(), has_unread: false, kept: Vec::new(), flaws }
+        Self {
+            newest,
+            horizon,
+            unmarked: BTreeSet::new(),
+            has_unread: false,
+            kept: Vec::new(),
+            flaws,
+        }
     }
 
     /// Writes the records of `batch` that survive compaction to `out`.
@@ -108,8 +131,14 @@ impl CompactionFilter {
         stays
     }
 
-    /// Copies the surviving records verbatim into `kept` and returns the batch header for them. Records without a key always survive.
-    fn keep_records(&mut self, header: &BatchHeader, unpacked: &DecompressedBatch<'_>, out: &mut SegmentWriter) -> BatchHeader {
+    /// Copies the surviving records verbatim into `kept` and returns the batch header for them.
+    /// Records without a key always survive.
+    fn keep_records(
+        &mut self,
+        header: &BatchHeader,
+        unpacked: &DecompressedBatch<'_>,
+        out: &mut SegmentWriter,
+    ) -> BatchHeader {
         let (mut record_count, mut last_offset_delta, mut latest) = (0, 0, i64::MIN);
         self.kept.clear();
         for (offset, record) in unpacked.records() {
@@ -125,11 +154,21 @@ impl CompactionFilter {
             }
             self.kept.extend_from_slice(record.bytes);
             record_count += 1;
-            // End the batch at its last retained record. Some clients resume after the last record rather than after the batch, and would otherwise fetch the same batch forever.
+            // End the batch at its last retained record. Some clients resume after the last record
+            // rather than after the batch, and would otherwise fetch the same batch forever.
             last_offset_delta = record.offset_delta;
             latest = latest.max(header.base_timestamp.saturating_add(record.timestamp_delta));
         }
-        let max_timestamp = if header.is_log_append_time() { header.max_timestamp } else { latest };
-        BatchHeader { record_count, max_timestamp, last_offset_delta, ..*header }
+        let max_timestamp = if header.is_log_append_time() {
+            header.max_timestamp
+        } else {
+            latest
+        };
+        BatchHeader {
+            record_count,
+            max_timestamp,
+            last_offset_delta,
+            ..*header
+        }
     }
 }

@@ -1,18 +1,22 @@
 //! A size-bounded hash table that maps each record key to its latest offset.
 //!
-//! Keys are identified by their 128-bit SipHash. Clients do not know the hash secret, so they cannot craft collisions. A random collision occurs in about one of 10^23 passes over 100 million keys. `HashMap` is not used because its memory use cannot be bounded.
+//! Keys are identified by their 128-bit SipHash. Clients do not know the hash secret, so they
+//! cannot craft collisions. A random collision occurs in about one of 10^23 passes over 100 million
+//! keys. `HashMap` is not used because its memory use cannot be bounded.
 
+use ottla_base::ids::Offset;
 use siphasher::sip128::SipHasher13;
 
-use crate::ids::Offset;
-
-/// The two halves of the key hash, followed by the offset plus one. An all-zero slot is free, so memory pages are not touched until they are needed.
+/// The two halves of the key hash, followed by the offset plus one. An all-zero slot is free, so
+/// memory pages are not touched until they are needed.
 type Slot = [u64; 3];
 
 /// The memory needed per key, at a load factor of 80%.
 pub(super) const KEY_BYTES: usize = size_of::<Slot>() * 5 / 4;
 
-/// The factor by which the table grows. It starts small because an oversized table causes a CPU cache miss for every key. The factor is large so that the old table adds little memory while it is rehashed into the new one.
+/// The factor by which the table grows. It starts small because an oversized table causes a CPU
+/// cache miss for every key. The factor is large so that the old table adds little memory while it
+/// is rehashed into the new one.
 const GROWTH: usize = 8;
 
 pub(super) struct KeyMap {
@@ -24,7 +28,12 @@ pub(super) struct KeyMap {
 
 impl KeyMap {
     pub(super) fn new(capacity: usize, secret: &[u8; 16]) -> Self {
-        Self { hasher: SipHasher13::new_with_key(secret), slots: Vec::new(), keys: 0, capacity }
+        Self {
+            hasher: SipHasher13::new_with_key(secret),
+            slots: Vec::new(),
+            keys: 0,
+            capacity,
+        }
     }
 
     pub(super) fn keys(&self) -> usize {
@@ -35,7 +44,8 @@ impl KeyMap {
         self.keys + keys <= self.capacity
     }
 
-    /// Records `offset` as the latest offset of `key`. The caller must first check that the map has capacity for the key.
+    /// Records `offset` as the latest offset of `key`. The caller must first check that the map has
+    /// capacity for the key.
     pub(super) fn put(&mut self, key: &[u8], offset: Offset) {
         if self.slots.len() < slots_for(self.capacity.min(self.keys + 1)) {
             self.grow();
@@ -43,13 +53,17 @@ impl KeyMap {
         let [low, high] = self.hash(key);
         let at = self.find_slot([low, high]);
         self.keys += usize::from(self.slots[at][2] == 0);
-        assert!(self.keys <= self.capacity, "the table must keep a free slot so that probing terminates");
+        assert!(
+            self.keys <= self.capacity,
+            "the table must keep a free slot so that probing terminates"
+        );
         self.slots[at] = [low, high, offset.next().0.cast_unsigned()];
     }
 
     /// Returns whether `key` has a record at an offset greater than `than`.
     pub(super) fn has_newer(&self, key: &[u8], than: Offset) -> bool {
-        self.keys > 0 && self.slots[self.find_slot(self.hash(key))][2] > than.next().0.cast_unsigned()
+        self.keys > 0
+            && self.slots[self.find_slot(self.hash(key))][2] > than.next().0.cast_unsigned()
     }
 
     fn grow(&mut self) {
@@ -57,8 +71,9 @@ impl KeyMap {
         while keys / GROWTH > self.keys {
             keys /= GROWTH;
         }
-        for slot in
-            std::mem::replace(&mut self.slots, vec![[0; 3]; slots_for(keys)]).into_iter().filter(|slot| slot[2] != 0)
+        for slot in std::mem::replace(&mut self.slots, vec![[0; 3]; slots_for(keys)])
+            .into_iter()
+            .filter(|slot| slot[2] != 0)
         {
             let at = self.find_slot([slot[0], slot[1]]);
             self.slots[at] = slot;
@@ -69,9 +84,11 @@ impl KeyMap {
         self.hasher.hash(key).as_u64().into()
     }
 
-    /// Returns the index of the slot that holds `hash`, or of the free slot where it would be inserted.
+    /// Returns the index of the slot that holds `hash`, or of the free slot where it would be
+    /// inserted.
     fn find_slot(&self, hash: [u64; 2]) -> usize {
-        let mut at = usize::try_from(hash[0] % self.slots.len() as u64).expect("a slot index fits in usize");
+        let mut at =
+            usize::try_from(hash[0] % self.slots.len() as u64).expect("a slot index fits in usize");
         while self.slots[at][2] != 0 && self.slots[at][..2] != hash {
             at = (at + 1) % self.slots.len();
         }

@@ -1,27 +1,31 @@
-//! Runs random writes, compactions, purges, retention and restarts, and compares the log with a model. Some tests also inject a crash at every disk operation.
+//! Runs random writes, compactions, purges, retention and restarts, and compares the log with a
+//! model. Some tests also inject a crash at every disk operation.
 //!
 //! `OTTLA_CLEANER_SEEDS` multiplies the number of runs.
 
 use std::ops::Range;
 
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::Offset;
+
 use super::key_map::KEY_BYTES;
-use super::test_kit::{TestRng, OPTIONS, Replica};
+use super::test_kit::{OPTIONS, Replica, TestRng};
 use super::test_model::{Outcome, ensure};
 use super::test_reader::Consumer;
 use super::{CleanError, CleanOptions, CompactionTarget};
-use crate::flaws::{Flaw, Flaws};
-use crate::ids::Offset;
-use crate::log::LogError;
+use crate::LogError;
 
 fn seeds(count: u64) -> Range<u64> {
-    0..count * std::env::var("OTTLA_CLEANER_SEEDS").map_or(1, |times| times.parse().expect("a number"))
+    0..count
+        * std::env::var("OTTLA_CLEANER_SEEDS").map_or(1, |times| times.parse().expect("a number"))
 }
 
 struct Run {
     replica: Replica,
     dice: TestRng,
     flaws: Flaws,
-    /// A consumer that fetches a little after each compaction step. If it is `None`, reads are not checked during the run.
+    /// A consumer that fetches a little after each compaction step. If it is `None`, reads are not
+    /// checked during the run.
     consumer: Option<Consumer>,
     passes: usize,
     /// The number of times the consumer has reached the end of the log.
@@ -30,7 +34,14 @@ struct Run {
 
 impl Run {
     fn new(replica: Replica, seed: u64, flaws: Flaws) -> Self {
-        Self { replica, dice: TestRng(seed), flaws, consumer: None, passes: 0, tables: 0 }
+        Self {
+            replica,
+            dice: TestRng(seed),
+            flaws,
+            consumer: None,
+            passes: 0,
+            tables: 0,
+        }
     }
 
     fn round(&mut self) -> Outcome {
@@ -60,9 +71,17 @@ impl Run {
     fn round_without_restart(&mut self) -> Outcome {
         self.replica.write(&mut self.dice, 12)?;
         self.decide();
-        self.replica.clean(CleanOptions { memory_bytes: 10 * KEY_BYTES, flaws: self.flaws, ..OPTIONS })?;
+        self.replica.clean(CleanOptions {
+            memory_bytes: 10 * KEY_BYTES,
+            flaws: self.flaws,
+            ..OPTIONS
+        })?;
         self.replica.purge()?;
-        if self.dice.one_in(2) { self.retain() } else { Ok(()) }
+        if self.dice.one_in(2) {
+            self.retain()
+        } else {
+            Ok(())
+        }
     }
 
     fn offset_in(&mut self, first: Offset, last: Offset) -> Offset {
@@ -71,12 +90,23 @@ impl Run {
 
     fn decide(&mut self) {
         let model = &self.replica.model;
-        let (before, last_stable, high_watermark) = (model.cleaning, model.last_stable(), model.end());
-        let ends = model.batches.iter().copied().filter(|at| (before.upto..last_stable).contains(at));
-        let upto = self.dice.pick(&Vec::from_iter(ends.rev().take(4).chain([last_stable])));
+        let (before, last_stable, high_watermark) =
+            (model.cleaning, model.last_stable(), model.end());
+        let ends = model
+            .batches
+            .iter()
+            .copied()
+            .filter(|at| (before.upto..last_stable).contains(at));
+        let upto = self
+            .dice
+            .pick(&Vec::from_iter(ends.rev().take(4).chain([last_stable])));
         let limit = self.dice.pick(&[before.horizon, before.upto, upto]);
         let horizon = self.offset_in(before.horizon, limit);
-        self.replica.model.cleaning = CompactionTarget { upto, horizon, high_watermark };
+        self.replica.model.cleaning = CompactionTarget {
+            upto,
+            horizon,
+            high_watermark,
+        };
     }
 
     fn pass(&mut self) -> Outcome {
@@ -111,23 +141,38 @@ impl Run {
         }
     }
 
-    /// Advances the log start offset. Raft segments and cleaned segments may be deleted in either order.
+    /// Advances the log start offset. Raft segments and cleaned segments may be deleted in either
+    /// order.
     fn retain(&mut self) -> Outcome {
-        let log_start = self.offset_in(self.replica.model.log_start, self.replica.model.last_stable());
+        let log_start = self.offset_in(
+            self.replica.model.log_start,
+            self.replica.model.last_stable(),
+        );
         self.replica.model.log_start = log_start;
-        self.consumer.iter_mut().for_each(|consumer| *consumer = Consumer::at(log_start));
+        self.consumer
+            .iter_mut()
+            .for_each(|consumer| *consumer = Consumer::at(log_start));
         if self.dice.one_in(2) {
             self.replica.purge()?;
         }
-        if let Some(swap) = self.replica.log.cleaned_before(log_start).filter(|_| !self.dice.one_in(3)) {
+        if let Some(swap) = self
+            .replica
+            .log
+            .cleaned_before(log_start)
+            .filter(|_| !self.dice.one_in(3))
+        {
             self.replica.swap(swap)?;
         }
         Ok(())
     }
 
     fn consume(&mut self) -> Outcome {
-        let (Some(consumer), Replica { log, model, .. }) = (&mut self.consumer, &self.replica) else { return Ok(()) };
-        // A consumer that falls behind the tombstone horizon may miss tombstones, so it restarts from the beginning.
+        let (Some(consumer), Replica { log, model, .. }) = (&mut self.consumer, &self.replica)
+        else {
+            return Ok(());
+        };
+        // A consumer that falls behind the tombstone horizon may miss tombstones, so it restarts
+        // from the beginning.
         if consumer.position.max(log.cleaned().horizon) >= model.cleaning.horizon {
             consumer.poll(log, model.last_stable(), 300)?;
             if consumer.position < model.last_stable() {
@@ -144,7 +189,10 @@ impl Run {
 fn random_runs(flaws: Flaws) -> Outcome {
     let (mut passes, mut tables) = (0, 0);
     for seed in seeds(24) {
-        let mut run = Run { consumer: Some(Consumer::default()), ..Run::new(Replica::new(seed)?, seed, flaws) };
+        let mut run = Run {
+            consumer: Some(Consumer::default()),
+            ..Run::new(Replica::new(seed)?, seed, flaws)
+        };
         let mut work = || {
             (0..6).try_for_each(|_| run.round())?;
             run.replica.clean(OPTIONS)?;
@@ -161,15 +209,27 @@ fn random_runs(flaws: Flaws) -> Outcome {
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     PowerCut,
-    /// Kills the process, then cuts the power after the restart. Until then, the page cache hides any data that recovery fails to sync.
+    /// Kills the process, then cuts the power after the restart. Until then, the page cache hides
+    /// any data that recovery fails to sync.
     Kill,
 }
 
 impl Fault {
-    /// Injects this fault at disk operation `at` of a round, restarts, and completes the compaction. Returns the replica if the round finished before reaching that operation.
-    fn inject(self, before: &Replica, seed: u64, at: u64, flaws: Flaws) -> Outcome<Option<Replica>> {
+    /// Injects this fault at disk operation `at` of a round, restarts, and completes the
+    /// compaction. Returns the replica if the round finished before reaching that operation.
+    fn inject(
+        self,
+        before: &Replica,
+        seed: u64,
+        at: u64,
+        flaws: Flaws,
+    ) -> Outcome<Option<Replica>> {
         let disk = before.disk.after_power_cut().seeded((seed << 32) + at);
-        let mut run = Run::new(Replica::open(disk.clone(), before.model.clone())?, seed, flaws);
+        let mut run = Run::new(
+            Replica::open(disk.clone(), before.model.clone())?,
+            seed,
+            flaws,
+        );
         match self {
             Self::PowerCut => disk.cut_power_at(disk.ops() + at),
             Self::Kill => disk.kill_at(disk.ops() + at),
@@ -198,7 +258,9 @@ impl Fault {
             for round in 0..3 {
                 for at in 0.. {
                     let ended = self.inject(&replica, 3 * seed + round, at, flaws);
-                    if let Some(next) = ended.map_err(|why| format!("seed {seed}, round {round}, at {at}: {why}"))? {
+                    if let Some(next) = ended
+                        .map_err(|why| format!("seed {seed}, round {round}, at {at}: {why}"))?
+                    {
                         replica = next;
                         break;
                     }
@@ -212,7 +274,8 @@ impl Fault {
     }
 }
 
-/// Flips a bit in data that compaction must read, and flips it back after the cleaner has hit the corruption.
+/// Flips a bit in data that compaction must read, and flips it back after the cleaner has hit the
+/// corruption.
 fn corruption_runs(flaws: Flaws) -> Outcome {
     for seed in seeds(24) {
         let (mut replica, mut dice) = (Replica::cleaned(seed, 15)?, TestRng(!seed));
@@ -222,13 +285,28 @@ fn corruption_runs(flaws: Flaws) -> Outcome {
         }
 
         let (end, upto) = (replica.log.cleaned().end, replica.model.cleaning.upto);
-        let mut read: Vec<_> = replica.log.shared().readable_from(Offset(0)).cloned().collect();
-        read.retain(|it| it.cleaned.is_some() || (it.name.first_offset >= end && it.lock().end.offset <= upto));
-        let Some(segment) = read.get(dice.below(read.len().max(1))) else { continue };
-        // The cleaner does not read Raft-internal entries before the first batch or after the last one.
+        let mut read: Vec<_> = replica
+            .log
+            .shared()
+            .readable_from(Offset(0))
+            .cloned()
+            .collect();
+        read.retain(|it| {
+            it.cleaned.is_some() || (it.name.first_offset >= end && it.lock().end.offset <= upto)
+        });
+        let Some(segment) = read.get(dice.below(read.len().max(1))) else {
+            continue;
+        };
+        // The cleaner does not read Raft-internal entries before the first batch or after the last
+        // one.
         let last = Offset(segment.lock().end.offset.0 - 1);
-        let first = replica.log.find_offset(segment, segment.name.first_offset)?.pos;
-        let pos = dice.pick(&Vec::from_iter(first..replica.log.find_offset(segment, last)?.pos + 61));
+        let first = replica
+            .log
+            .find_offset(segment, segment.name.first_offset)?
+            .pos;
+        let pos = dice.pick(&Vec::from_iter(
+            first..replica.log.find_offset(segment, last)?.pos + 61,
+        ));
         let bit = dice.below(8).try_into()?;
         replica.disk.flip_bit(&segment.path(), pos, bit)?;
 
@@ -240,7 +318,10 @@ fn corruption_runs(flaws: Flaws) -> Outcome {
         replica.clean(OPTIONS)?;
         replica.check_every(37)?;
         let is_damaged = matches!(stopped, Err(CleanError::Log(LogError::Damaged(_))));
-        ensure!(is_damaged && is_refused, "seed {seed}: {stopped:?} despite byte {pos} of {segment:?}");
+        ensure!(
+            is_damaged && is_refused,
+            "seed {seed}: {stopped:?} despite byte {pos} of {segment:?}"
+        );
     }
     Ok(())
 }
@@ -271,7 +352,11 @@ fn planted_bugs_are_caught() {
         Ok(()) => panic!("{flaw:?} was not caught"),
         Err(why) => println!("{flaw:?}: {why}"),
     };
-    for flaw in [Flaw::CleanerKeepsAborted, Flaw::TombstoneDroppedEarly, Flaw::MarkerDroppedEarly] {
+    for flaw in [
+        Flaw::CleanerKeepsAborted,
+        Flaw::TombstoneDroppedEarly,
+        Flaw::MarkerDroppedEarly,
+    ] {
         caught(flaw, random_runs);
     }
     for flaw in [Flaw::CleanedBytesUnsynced, Flaw::CleanedNameUnsynced] {

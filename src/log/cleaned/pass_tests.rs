@@ -1,21 +1,23 @@
-//! Tests compaction edge cases: unusual batches, low memory, a full disk, and a log that is closed during a pass.
+//! Tests compaction edge cases: unusual batches, low memory, a full disk, and a log that is closed
+//! during a pass.
 
 use bytes::Bytes;
+use ottla_base::ids::{Offset, Timestamp};
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, assemble};
+use ottla_protocol::compression::Compression;
 
 use super::key_map::KEY_BYTES;
-use super::test_kit::{TestRng, NOW, OPTIONS, Replica, keyed};
+use super::test_kit::{NOW, OPTIONS, Replica, TestRng, keyed};
 use super::test_model::Outcome;
 use super::test_reader::{fetch, rows_of};
-use super::{CleanError, CleanOptions, CompactionTarget, CleanerPass, SegmentSwap};
-use crate::ids::{Offset, Timestamp};
-use crate::log::disk::{Disk, Open};
-use crate::log::entry::EntryBody;
-use crate::log::test_kit::stamped;
-use crate::log::{LogError, LogReadOutcome};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, assemble};
-use crate::protocol::compression::Compression;
+use super::{CleanError, CleanOptions, CleanerPass, CompactionTarget, SegmentSwap};
+use crate::disk::{Disk, Open};
+use crate::entry::EntryBody;
+use crate::test_kit::stamped;
+use crate::{LogError, LogReadOutcome};
 
-/// Creates a log with one sealed segment per batch, and a compaction target that covers all of them.
+/// Creates a log with one sealed segment per batch, and a compaction target that covers all of
+/// them.
 fn segments(batches: impl IntoIterator<Item = Bytes>) -> Outcome<Replica> {
     let mut replica = Replica::new(0)?;
     for batch in batches {
@@ -43,14 +45,32 @@ fn next_swap(pass: &mut CleanerPass) -> Result<SegmentSwap, CleanError> {
 #[test]
 fn small_segments_are_merged_within_a_size_and_a_span_of_time() -> Outcome {
     let size = keyed(["k"], NOW).len() as u64;
-    for (segment_bytes, span_ms, files) in [(1 << 20, None, 1), (4 * size, None, 3), (1 << 20, Some(2000), 4)] {
+    for (segment_bytes, span_ms, files) in [
+        (1 << 20, None, 1),
+        (4 * size, None, 3),
+        (1 << 20, Some(2000), 4),
+    ] {
         let mut replica = distinct()?;
-        replica.clean(CleanOptions { segment_bytes, span_ms, ..OPTIONS })?;
-        assert_eq!((replica.cleaned_paths().len(), replica.log.cleaned_bytes()), (files, 12 * size));
+        replica.clean(CleanOptions {
+            segment_bytes,
+            span_ms,
+            ..OPTIONS
+        })?;
+        assert_eq!(
+            (replica.cleaned_paths().len(), replica.log.cleaned_bytes()),
+            (files, 12 * size)
+        );
         replica.check()?;
         replica.set_full_target(Offset(1));
-        replica.clean(CleanOptions { segment_bytes: 1 << 20, ..OPTIONS })?;
-        assert_eq!(replica.cleaned_paths().len(), 1, "cleaned segments are merged, too");
+        replica.clean(CleanOptions {
+            segment_bytes: 1 << 20,
+            ..OPTIONS
+        })?;
+        assert_eq!(
+            replica.cleaned_paths().len(),
+            1,
+            "cleaned segments are merged, too"
+        );
         replica.check()?;
     }
     Ok(())
@@ -58,19 +78,33 @@ fn small_segments_are_merged_within_a_size_and_a_span_of_time() -> Outcome {
 
 #[test]
 fn keys_of_a_megabyte_differ_by_their_last_byte() -> Outcome {
-    let mut replica = segments([1, 2, 1].map(|last| keyed([[vec![0; 1 << 20], vec![last]].concat()], NOW)))?;
-    assert_eq!(replica.clean(CleanOptions { memory_bytes: 3 * KEY_BYTES, ..OPTIONS })?, 1);
+    let mut replica =
+        segments([1, 2, 1].map(|last| keyed([[vec![0; 1 << 20], vec![last]].concat()], NOW)))?;
+    assert_eq!(
+        replica.clean(CleanOptions {
+            memory_bytes: 3 * KEY_BYTES,
+            ..OPTIONS
+        })?,
+        1
+    );
     assert_eq!(replica.offsets()?, [1, 2]);
     replica.check()
 }
 
 #[test]
 fn passes_depend_on_the_keys_and_not_on_the_records() -> Outcome {
-    let options = CleanOptions { memory_bytes: 4 * KEY_BYTES, ..OPTIONS };
+    let options = CleanOptions {
+        memory_bytes: 4 * KEY_BYTES,
+        ..OPTIONS
+    };
     assert_eq!(distinct()?.clean(options)?, 3);
     let mut replica = segments((0..40).map(|_| keyed(["k"], NOW)))?;
     assert_eq!(replica.clean(options)?, 1);
-    assert_eq!(replica.log.cleaned_bytes(), (HEADER_BYTES + keyed(["k"], NOW).len()) as u64, "a gap and a batch");
+    assert_eq!(
+        replica.log.cleaned_bytes(),
+        (HEADER_BYTES + keyed(["k"], NOW).len()) as u64,
+        "a gap and a batch"
+    );
     replica.check()
 }
 
@@ -78,7 +112,10 @@ fn passes_depend_on_the_keys_and_not_on_the_records() -> Outcome {
 fn a_batch_with_more_keys_than_the_map_is_cleaned() -> Outcome {
     let many = keyed((0..60_u8).map(|key| [key % 50]), NOW);
     let mut replica = segments([keyed([[7]], NOW), many, keyed([[9]], NOW)])?;
-    replica.clean(CleanOptions { memory_bytes: 2 * KEY_BYTES, ..OPTIONS })?;
+    replica.clean(CleanOptions {
+        memory_bytes: 2 * KEY_BYTES,
+        ..OPTIONS
+    })?;
     assert_eq!(replica.offsets()?, Vec::from_iter((11..60).chain([61])));
     replica.check()
 }
@@ -88,23 +125,70 @@ fn a_batch_that_cannot_be_parsed_stays_and_supersedes_nothing() -> Outcome {
     let good = keyed(["a", "b"], NOW);
     let (header, records) = (BatchHeader::parse(&good)?, &good[HEADER_BYTES..]);
     let first_twice = records[..records.len() / 2].repeat(2);
-    let codecs = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+    let codecs = [
+        Compression::Gzip,
+        Compression::Snappy,
+        Compression::Lz4,
+        Compression::Zstd,
+    ];
     let odd = [
         (header, &records[..records.len() - 1]),
         (header, &first_twice[..]),
-        (BatchHeader { record_count: 1, ..header }, records),
-        (BatchHeader { record_count: i32::MAX, ..header }, records),
-        (BatchHeader { attributes: 7, ..header }, records),
+        (
+            BatchHeader {
+                record_count: 1,
+                ..header
+            },
+            records,
+        ),
+        (
+            BatchHeader {
+                record_count: i32::MAX,
+                ..header
+            },
+            records,
+        ),
+        (
+            BatchHeader {
+                attributes: 7,
+                ..header
+            },
+            records,
+        ),
     ];
-    for (header, records) in odd.into_iter().chain(codecs.map(|codec| (header.with_compression(codec), records))) {
-        let batches = [keyed(["a"], NOW), assemble(&header, records).unwrap(), keyed(["b"], NOW)];
+    for (header, records) in odd
+        .into_iter()
+        .chain(codecs.map(|codec| (header.with_compression(codec), records)))
+    {
+        let batches = [
+            keyed(["a"], NOW),
+            assemble(&header, records).unwrap(),
+            keyed(["b"], NOW),
+        ];
         let mut replica = Replica::new(0)?;
-        batches.iter().try_for_each(|batch| replica.append_entry(EntryBody::Records(batch.clone())))?;
+        batches
+            .iter()
+            .try_for_each(|batch| replica.append_entry(EntryBody::Records(batch.clone())))?;
         replica.flush()?;
-        replica.model.cleaning = CompactionTarget { upto: Offset(4), horizon: Offset(4), high_watermark: Offset(4) };
+        replica.model.cleaning = CompactionTarget {
+            upto: Offset(4),
+            horizon: Offset(4),
+            high_watermark: Offset(4),
+        };
         replica.clean(OPTIONS)?;
-        let stored: Vec<_> = batches.iter().zip([0, 1, 3]).map(|(batch, at)| stamped(batch, at, 0)).collect();
-        assert_eq!(replica.log.read_copy(Offset(0), usize::MAX, Offset(4))?.slices, stored, "{header:?}");
+        let stored: Vec<_> = batches
+            .iter()
+            .zip([0, 1, 3])
+            .map(|(batch, at)| stamped(batch, at, 0))
+            .collect();
+        assert_eq!(
+            replica
+                .log
+                .read_copy(Offset(0), usize::MAX, Offset(4))?
+                .slices,
+            stored,
+            "{header:?}"
+        );
     }
     Ok(())
 }
@@ -114,7 +198,9 @@ fn a_full_disk_is_told_before_anything_is_written() -> Outcome {
     let mut replica = distinct()?;
     replica.disk.set_capacity(Some(1));
     let ops = replica.disk.ops();
-    let Err(CleanError::Room(needed)) = replica.clean(OPTIONS) else { panic!("expected a full disk") };
+    let Err(CleanError::Room(needed)) = replica.clean(OPTIONS) else {
+        panic!("expected a full disk")
+    };
     assert_eq!(replica.disk.ops(), ops);
     replica.disk.set_capacity(None);
     replica.clean(OPTIONS)?;
@@ -133,7 +219,13 @@ fn a_disk_that_fills_up_at_any_step_postpones_the_cleaning() -> Outcome {
         }
         replica.disk.set_capacity(Some(1));
         let error = next_swap(&mut pass).err();
-        assert!(matches!(error, Some(CleanError::Room(_) | CleanError::Log(LogError::Full))), "{error:?}");
+        assert!(
+            matches!(
+                error,
+                Some(CleanError::Room(_) | CleanError::Log(LogError::Full))
+            ),
+            "{error:?}"
+        );
         drop(pass);
         replica.check_files()?;
         replica.check_every(37)?;
@@ -149,15 +241,24 @@ fn a_disk_that_fills_up_at_any_step_postpones_the_cleaning() -> Outcome {
 fn the_files_of_a_closed_log_are_left_alone() -> Outcome {
     for steps in 0.. {
         let mut replica = distinct()?;
-        let (swap, mut pass) = (next_swap(&mut replica.begin(OPTIONS)?)?, replica.begin(OPTIONS)?);
+        let (swap, mut pass) = (
+            next_swap(&mut replica.begin(OPTIONS)?)?,
+            replica.begin(OPTIONS)?,
+        );
         if (0..steps).any(|_| pass.step().unwrap().swap.is_some()) {
             break;
         }
         replica.log.close();
         let ops = replica.disk.ops();
-        assert!(matches!(pass.step(), Err(CleanError::Log(LogError::Closed))));
+        assert!(matches!(
+            pass.step(),
+            Err(CleanError::Log(LogError::Closed))
+        ));
         drop(pass);
-        assert!(matches!(replica.swap(swap), Err(CleanError::Log(LogError::Closed))));
+        assert!(matches!(
+            replica.swap(swap),
+            Err(CleanError::Log(LogError::Closed))
+        ));
         assert_eq!(replica.disk.ops(), ops);
         replica.restart()?;
         assert!(replica.cleaned_files().is_empty());
@@ -168,10 +269,17 @@ fn the_files_of_a_closed_log_are_left_alone() -> Outcome {
 #[test]
 fn of_two_swaps_at_once_the_second_is_superseded() -> Outcome {
     let mut replica = distinct()?;
-    let (first, second) = (next_swap(&mut replica.begin(OPTIONS)?)?, next_swap(&mut replica.begin(OPTIONS)?)?);
+    let (first, second) = (
+        next_swap(&mut replica.begin(OPTIONS)?)?,
+        next_swap(&mut replica.begin(OPTIONS)?)?,
+    );
     let mut late = replica.begin(OPTIONS)?;
     replica.log.swap(first, Box::new(Result::unwrap));
-    assert_eq!(replica.log.cleaned().end, Offset(0), "a swap must not be visible before it is durable");
+    assert_eq!(
+        replica.log.cleaned().end,
+        Offset(0),
+        "a swap must not be visible before it is durable"
+    );
     assert!(matches!(replica.swap(second), Err(CleanError::Superseded)));
     assert!(matches!(late.step(), Err(CleanError::Superseded)));
     assert_eq!(replica.log.cleaned().swaps, 1);
@@ -182,7 +290,9 @@ fn of_two_swaps_at_once_the_second_is_superseded() -> Outcome {
 fn a_fetch_in_flight_goes_on_with_the_old_file() -> Outcome {
     let mut replica = Replica::cleaned(1, 30)?;
     let (all, old) = (Offset(0)..replica.model.end(), replica.cleaned_paths());
-    let LogReadOutcome::NeedsDevice(cold) = replica.log.read(all.start, 1, all.end)? else { panic!("expected a cold read") };
+    let LogReadOutcome::NeedsDevice(cold) = replica.log.read(all.start, 1, all.end)? else {
+        panic!("expected a cold read")
+    };
     let fetched = fetch(&replica.log, &all, 1 << 20)?;
     let rows = rows_of(&fetched, all.start)?;
     replica.set_full_target(replica.model.last_stable());
@@ -197,15 +307,31 @@ fn a_fetch_in_flight_goes_on_with_the_old_file() -> Outcome {
 fn only_what_is_sealed_stable_and_old_enough_is_cleanable() -> Outcome {
     let mut replica = distinct()?;
     replica.append(keyed(["active"], 5))?;
-    let dirty = |end, older_than: Option<i64>| replica.log.dirty(Offset(0)..Offset(end), older_than.map(Timestamp));
+    let dirty = |end, older_than: Option<i64>| {
+        replica
+            .log
+            .dirty(Offset(0)..Offset(end), older_than.map(Timestamp))
+    };
     let all = dirty(13, None)?;
-    assert_eq!((all.bytes, all.cleanable_end), (replica.log.size_bytes(), Some(Offset(12))));
-    assert_eq!((all.since, all.active_since), (Some(Timestamp(NOW)), Some(Timestamp(5))));
+    assert_eq!(
+        (all.bytes, all.cleanable_end),
+        (replica.log.size_bytes(), Some(Offset(12)))
+    );
+    assert_eq!(
+        (all.since, all.active_since),
+        (Some(Timestamp(NOW)), Some(Timestamp(5)))
+    );
     assert_eq!(dirty(7, None)?.cleanable_end, Some(Offset(7)));
     let old = dirty(13, Some(NOW + 2000))?;
-    assert_eq!((old.cleanable_end, old.is_too_young), (Some(Offset(3)), true));
+    assert_eq!(
+        (old.cleanable_end, old.is_too_young),
+        (Some(Offset(3)), true)
+    );
     replica.clean(OPTIONS)?;
     let left = replica.log.dirty(Offset(0)..Offset(13), None)?;
-    assert_eq!((left.bytes, left.cleanable_end), (all.bytes - all.cleanable_bytes, None));
+    assert_eq!(
+        (left.bytes, left.cleanable_end),
+        (all.bytes - all.cleanable_bytes, None)
+    );
     Ok(())
 }

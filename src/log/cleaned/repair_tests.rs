@@ -1,24 +1,34 @@
-//! Tests copying cleaned segments, and how corruption in them is detected by the scrub, repaired by a copy, or discarded by an offline repair.
+//! Tests copying cleaned segments, and how corruption in them is detected by the scrub, repaired by
+//! a copy, or discarded by an offline repair.
 
 use std::sync::Arc;
 
-use super::set::CleanedSet;
-use super::test_kit::{TestRng, OPTIONS, Replica};
-use super::test_model::Outcome;
-use super::{CleanError, CleanOptions, CleanedCopy, CleanedChunk};
-use crate::ids::Offset;
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::disk::{Disk, Open};
-use crate::log::journal::Journal;
-use crate::log::name::cleaned_directory;
-use crate::log::repair::{ExaminedLog, examine};
-use crate::log::test_kit::PARTITION;
-use crate::log::{Log, LogConfig, LogError, PreviousShutdown};
-use crate::protocol::batch::BatchHeader;
+use ottla_base::ids::Offset;
+use ottla_protocol::batch::BatchHeader;
 
-fn complete(mut copy: CleanedCopy, lender: &Replica, borrower: &mut Replica) -> Result<(), CleanError> {
+use super::set::CleanedSet;
+use super::test_kit::{OPTIONS, Replica, TestRng};
+use super::test_model::Outcome;
+use super::{CleanError, CleanOptions, CleanedChunk, CleanedCopy};
+use crate::disk::mem_disk::MemDisk;
+use crate::disk::{Disk, Open};
+use crate::journal::Journal;
+use crate::name::cleaned_directory;
+use crate::repair::{ExaminedLog, examine};
+use crate::test_kit::PARTITION;
+use crate::{Log, LogConfig, LogError, PreviousShutdown};
+
+fn complete(
+    mut copy: CleanedCopy,
+    lender: &Replica,
+    borrower: &mut Replica,
+) -> Result<(), CleanError> {
     while !copy.remaining_offsets().is_empty() {
-        copy.write_chunk(&lender.log.read_cleaned_chunk(copy.remaining_offsets(), 300)?)?;
+        copy.write_chunk(
+            &lender
+                .log
+                .read_cleaned_chunk(copy.remaining_offsets(), 300)?,
+        )?;
     }
     borrower.swap(copy.into_swap())
 }
@@ -31,13 +41,19 @@ enum InjectedCorruption {
     RemoveAll,
 }
 
-/// Calls `each` with several copies of the replica's disk. In each copy, the second cleaned segment is corrupted in a different way.
+/// Calls `each` with several copies of the replica's disk. In each copy, the second cleaned segment
+/// is corrupted in a different way.
 fn for_each_corruption(whole: &Replica, each: impl Fn(MemDisk) -> Outcome) -> Outcome {
     let path = &whole.cleaned_paths()[1];
     let len = whole.log.readable_segments()[1].size_bytes;
     // The CRC does not cover the first 17 bytes of an entry.
-    let flips = (0..17).chain((17..len).step_by(13)).map(InjectedCorruption::Flip);
-    for harm in flips.chain([0, 30, len / 2, len - 1].map(InjectedCorruption::Shorten)).chain([InjectedCorruption::Remove, InjectedCorruption::RemoveAll]) {
+    let flips = (0..17)
+        .chain((17..len).step_by(13))
+        .map(InjectedCorruption::Flip);
+    for harm in flips
+        .chain([0, 30, len / 2, len - 1].map(InjectedCorruption::Shorten))
+        .chain([InjectedCorruption::Remove, InjectedCorruption::RemoveAll])
+    {
         let disk = whole.disk.after_power_cut();
         match harm {
             InjectedCorruption::Flip(pos) => disk.flip_bit(path, pos, (pos % 8).try_into()?)?,
@@ -65,9 +81,16 @@ fn a_copy_ends_with_the_same_records_although_the_lender_cleans_meanwhile() -> O
             replica.write(&mut TestRng(seed + 200), 15)?;
             replica.set_full_target(end);
         }
-        let (mut copy, mut pass) = (CleanedCopy::whole(&borrower.log, end), lender.begin(OPTIONS)?);
+        let (mut copy, mut pass) = (
+            CleanedCopy::whole(&borrower.log, end),
+            lender.begin(OPTIONS)?,
+        );
         while !copy.remaining_offsets().is_empty() {
-            copy.write_chunk(&lender.log.read_cleaned_chunk(copy.remaining_offsets(), dice.pick(&[1, 300]))?)?;
+            copy.write_chunk(
+                &lender
+                    .log
+                    .read_cleaned_chunk(copy.remaining_offsets(), dice.pick(&[1, 300]))?,
+            )?;
             for _ in 0..dice.below(12) {
                 if !lender.is_done() {
                     lender.step(&mut pass)?;
@@ -91,9 +114,16 @@ fn a_power_cut_leaves_all_of_a_copy_or_nothing() -> Outcome {
     let (lender, before) = (Replica::cleaned(1, 30)?, Replica::written(1, 30)?);
     let end = lender.log.cleaned().end;
     for at in 0.. {
-        let mut borrower = Replica::open(before.disk.after_power_cut().seeded(at), before.model.clone())?;
+        let mut borrower = Replica::open(
+            before.disk.after_power_cut().seeded(at),
+            before.model.clone(),
+        )?;
         borrower.disk.cut_power_at(borrower.disk.ops() + at);
-        let copied = complete(CleanedCopy::whole(&borrower.log, end), &lender, &mut borrower);
+        let copied = complete(
+            CleanedCopy::whole(&borrower.log, end),
+            &lender,
+            &mut borrower,
+        );
         assert!(copied.is_ok() || borrower.disk.is_cut(), "{copied:?}");
         let mut borrower = Replica::open(borrower.disk.after_power_cut(), borrower.model)?;
         assert!([Offset(0), end].contains(&borrower.log.cleaned().end));
@@ -109,8 +139,15 @@ fn a_power_cut_leaves_all_of_a_copy_or_nothing() -> Outcome {
 #[test]
 fn a_copy_without_its_snapshot_counts_as_forgotten_entries() -> Outcome {
     let (lender, mut borrower) = (Replica::cleaned(1, 30)?, Replica::written(1, 3)?);
-    complete(CleanedCopy::whole(&borrower.log, lender.log.cleaned().end), &lender, &mut borrower)?;
-    assert_eq!(borrower.restart().unwrap_err().to_string(), "the log has lost acknowledged entries");
+    complete(
+        CleanedCopy::whole(&borrower.log, lender.log.cleaned().end),
+        &lender,
+        &mut borrower,
+    )?;
+    assert_eq!(
+        borrower.restart().unwrap_err().to_string(),
+        "the log has lost acknowledged entries"
+    );
     Ok(())
 }
 
@@ -121,47 +158,99 @@ fn what_is_lent_wrongly_is_refused() -> Outcome {
     let good = lender.log.read_cleaned_chunk(Offset(0)..end, 1 << 20)?;
     let take = |lent: CleanedChunk| CleanedCopy::whole(&borrower.log, end).write_chunk(&lent);
     let is_refused = |lent| matches!(take(lent), Err(CleanError::Unfit(_)));
-    let with = |entries: Vec<u8>| CleanedChunk { entries: entries.into(), ..good.clone() };
+    let with = |entries: Vec<u8>| CleanedChunk {
+        entries: entries.into(),
+        ..good.clone()
+    };
     take(good.clone())?;
-    assert!(is_refused(CleanedChunk { end: Offset(end.0 - 1), ..good.clone() }));
-    assert!(is_refused(Replica::cleaned(1, 10)?.log.read_cleaned_chunk(Offset(0)..end, 300)?));
+    assert!(is_refused(CleanedChunk {
+        end: Offset(end.0 - 1),
+        ..good.clone()
+    }));
+    assert!(is_refused(
+        Replica::cleaned(1, 10)?
+            .log
+            .read_cleaned_chunk(Offset(0)..end, 300)?
+    ));
     for next in [i64::MIN, 0, 1, end.0 + 1, i64::MAX] {
-        assert!(is_refused(CleanedChunk { next: Offset(next), ..good.clone() }), "{next}");
+        assert!(
+            is_refused(CleanedChunk {
+                next: Offset(next),
+                ..good.clone()
+            }),
+            "{next}"
+        );
     }
     assert!(is_refused(with(good.entries.repeat(2))));
-    assert!(is_refused(with(good.entries[..good.entries.len() - 1].to_vec())));
+    assert!(is_refused(with(
+        good.entries[..good.entries.len() - 1].to_vec()
+    )));
     for (pos, mask) in (0..good.entries.len()).flat_map(|pos| [(pos, 1), (pos, 0x80)]) {
         let mut entries = good.entries.to_vec();
         entries[pos] ^= mask;
-        // A wrong base offset or leader epoch may go undetected, because the CRC does not cover them.
-        assert!(is_refused(with(entries)) || is_in_stamp(&good.entries, pos), "byte {pos}");
-        assert!(matches!(take(with(good.entries[pos..].to_vec())), Ok(()) | Err(CleanError::Unfit(_))));
+        // A wrong base offset or leader epoch may go undetected, because the CRC does not cover
+        // them.
+        assert!(
+            is_refused(with(entries)) || is_in_stamp(&good.entries, pos),
+            "byte {pos}"
+        );
+        assert!(matches!(
+            take(with(good.entries[pos..].to_vec())),
+            Ok(()) | Err(CleanError::Unfit(_))
+        ));
         borrower.check_files()?;
     }
     Ok(())
 }
 
-/// Returns whether the byte at `pos` is within the first 16 bytes of its entry (base offset, length and leader epoch).
+/// Returns whether the byte at `pos` is within the first 16 bytes of its entry (base offset, length
+/// and leader epoch).
 fn is_in_stamp(entries: &[u8], pos: usize) -> bool {
     let size = BatchHeader::parse(entries).unwrap().size_bytes();
-    if pos < size { pos < 16 } else { is_in_stamp(&entries[size..], pos - size) }
+    if pos < size {
+        pos < 16
+    } else {
+        is_in_stamp(&entries[size..], pos - size)
+    }
 }
 
 #[test]
 fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
     let (whole, mut lender) = (Replica::cleaned(1, 30)?, Replica::written(1, 30)?);
-    lender.clean(CleanOptions { segment_bytes: 1 << 20, ..OPTIONS })?;
+    lender.clean(CleanOptions {
+        segment_bytes: 1 << 20,
+        ..OPTIONS
+    })?;
     whole.scrub()?;
-    assert!(whole.log.cleaned_damage().is_empty() && CleanedCopy::for_corrupt_segment(&whole.log, Offset(0)).is_none());
+    assert!(
+        whole.log.cleaned_damage().is_empty()
+            && CleanedCopy::for_corrupt_segment(&whole.log, Offset(0)).is_none()
+    );
     for_each_corruption(&whole, |disk| {
         let mut replica = Replica::open(disk, whole.model.clone())?;
         replica.scrub()?;
-        let damage = replica.log.cleaned_damage().pop().ok_or("the scrub found no corruption")?;
+        let damage = replica
+            .log
+            .cleaned_damage()
+            .pop()
+            .ok_or("the scrub found no corruption")?;
         assert!(replica.rows().is_err() && replica.log.damage().is_empty());
-        assert!(matches!(replica.begin(OPTIONS), Err(CleanError::Log(LogError::Damaged(_)))));
-        assert!(replica.log.read_cleaned_chunk(damage.segment.first_offset..replica.log.cleaned().end, 1 << 20).is_err());
+        assert!(matches!(
+            replica.begin(OPTIONS),
+            Err(CleanError::Log(LogError::Damaged(_)))
+        ));
+        assert!(
+            replica
+                .log
+                .read_cleaned_chunk(
+                    damage.segment.first_offset..replica.log.cleaned().end,
+                    1 << 20
+                )
+                .is_err()
+        );
         while let Some(damage) = replica.log.cleaned_damage().pop() {
-            let copy = CleanedCopy::for_corrupt_segment(&replica.log, damage.segment.first_offset).ok_or("no copy was started")?;
+            let copy = CleanedCopy::for_corrupt_segment(&replica.log, damage.segment.first_offset)
+                .ok_or("no copy was started")?;
             complete(copy, &lender, &mut replica)?;
         }
         replica.check_files()?;
@@ -174,7 +263,12 @@ fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
 #[test]
 fn segments_of_a_swap_that_the_journal_has_lost_are_kept() -> Outcome {
     let mut replica = Replica::cleaned(1, 30)?;
-    let lost = replica.log.journal.group(PARTITION).cleaned.ok_or("the journal has no swap")?;
+    let lost = replica
+        .log
+        .journal
+        .group(PARTITION)
+        .cleaned
+        .ok_or("the journal has no swap")?;
     replica.write(&mut TestRng(2), 30)?;
     replica.set_full_target(Offset(0));
     replica.clean(OPTIONS)?;
@@ -183,7 +277,12 @@ fn segments_of_a_swap_that_the_journal_has_lost_are_kept() -> Outcome {
     for _start in 0..2 {
         CleanedSet::open(&disk, &cleaned_directory(PARTITION), &lost, true)?;
         for path in &newest {
-            assert!(disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?.len()? > 0, "{path}");
+            assert!(
+                disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?
+                    .len()?
+                    > 0,
+                "{path}"
+            );
         }
     }
     Ok(())
@@ -195,9 +294,20 @@ fn segments_of_a_first_swap_that_the_journal_has_lost_are_kept() -> Outcome {
     let disk = replica.disk.after_power_cut();
     let journal = Journal::open(Arc::new(Replica::written(1, 30)?.disk.after_power_cut()))?;
     // This test does not care whether the log opens successfully.
-    drop(Log::open(Arc::new(disk.clone()), journal, PARTITION, LogConfig::default(), PreviousShutdown { clean: false }));
+    drop(Log::open(
+        Arc::new(disk.clone()),
+        journal,
+        PARTITION,
+        LogConfig::default(),
+        PreviousShutdown { clean: false },
+    ));
     for path in replica.cleaned_paths() {
-        assert!(disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?.len()? > 0, "{path}");
+        assert!(
+            disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?
+                .len()?
+                > 0,
+            "{path}"
+        );
     }
     Ok(())
 }
@@ -212,23 +322,41 @@ fn the_scrub_writes_again_what_is_whole_in_the_page_cache() -> Outcome {
 
 #[test]
 fn an_offline_repair_gives_up_only_what_is_damaged() -> Outcome {
-    let look =
-        |disk: &MemDisk| -> Outcome<ExaminedLog> { Ok(examine(disk, &Journal::inspect(disk)?[&PARTITION], PARTITION)?) };
+    let look = |disk: &MemDisk| -> Outcome<ExaminedLog> {
+        Ok(examine(
+            disk,
+            &Journal::inspect(disk)?[&PARTITION],
+            PARTITION,
+        )?)
+    };
     let whole = Replica::cleaned(1, 30)?;
     let rows = whole.rows()?;
     assert_eq!(look(&whole.disk)?.holes, []);
     for_each_corruption(&whole, |disk| {
         let found = look(&disk)?;
-        let damage = &found.holes.first().ok_or("no corrupt range was found")?.damage;
-        let is_all_there =
-            disk.open(&damage.path, Open::ReadOnly).is_ok_and(|it| it.len().unwrap() >= damage.position.end);
-        assert!(!is_all_there || damage.indexes.start.next() == damage.indexes.end, "one flipped bit lost several entries: {damage}");
+        let damage = &found
+            .holes
+            .first()
+            .ok_or("no corrupt range was found")?
+            .damage;
+        let is_all_there = disk
+            .open(&damage.path, Open::ReadOnly)
+            .is_ok_and(|it| it.len().unwrap() >= damage.position.end);
+        assert!(
+            !is_all_there || damage.indexes.start.next() == damage.indexes.end,
+            "one flipped bit lost several entries: {damage}"
+        );
         found.apply(&disk)?;
         let mut replica = Replica::open(disk.after_power_cut(), whole.model.clone())?;
         replica.scrub()?;
         assert!(look(&replica.disk)?.holes.is_empty() && replica.log.cleaned_damage().is_empty());
         let mut left = rows.clone();
-        left.retain(|row| !found.holes.iter().any(|hole| hole.damage.offsets.contains(&row.offset())));
+        left.retain(|row| {
+            !found
+                .holes
+                .iter()
+                .any(|hole| hole.damage.offsets.contains(&row.offset()))
+        });
         assert_eq!(replica.rows()?, left);
         replica.set_full_target(Offset(1));
         assert_eq!(replica.clean(OPTIONS)?, 1);

@@ -1,14 +1,16 @@
-//! Reads and verifies log entries by offset, in bounded steps, from both cleaned segments and Raft log segments.
+//! Reads and verifies log entries by offset, in bounded steps, from both cleaned segments and Raft
+//! log segments.
 
 use std::ops::Range;
 
+use ottla_base::ids::Offset;
+use ottla_protocol::batch::BatchHeader;
+
 use super::error::CleanError;
-use crate::ids::Offset;
-use crate::log::entry::{EntryFault, term_of};
-use crate::log::error::LogError;
-use crate::log::partition_log::Log;
-use crate::log::segment::entry_reader::EntryReader;
-use crate::protocol::batch::BatchHeader;
+use crate::entry::{EntryFault, term_of};
+use crate::error::LogError;
+use crate::partition_log::Log;
+use crate::segment::entry_reader::EntryReader;
 
 /// The progress made by one scan step.
 pub(super) struct ScanProgress {
@@ -18,7 +20,10 @@ pub(super) struct ScanProgress {
 }
 
 impl Log {
-    /// Calls `each` for the entries of one segment whose offsets are in `range`, until about `max_bytes` have been read or `each` returns `false`. Offsets that no segment contains are skipped, because they are below the log start offset. Corruption is returned as an error. This call blocks.
+    /// Calls `each` for the entries of one segment whose offsets are in `range`, until about
+    /// `max_bytes` have been read or `each` returns `false`. Offsets that no segment contains are
+    /// skipped, because they are below the log start offset. Corruption is returned as an error.
+    /// This call blocks.
     pub(super) fn scan(
         &self,
         range: Range<Offset>,
@@ -27,19 +32,30 @@ impl Log {
     ) -> Result<ScanProgress, CleanError> {
         let segment = self.shared().readable_from(range.start).next().cloned();
         let Some(segment) = segment.filter(|segment| segment.name.first_offset < range.end) else {
-            return Ok(ScanProgress { next: range.end, bytes: 0, ends_segment: true });
+            return Ok(ScanProgress {
+                next: range.end,
+                bytes: 0,
+                ends_segment: true,
+            });
         };
 
         let (start, end) = (self.find_offset(&segment, range.start)?, segment.lock().end);
-        let (mut at, mut reader) = (start, EntryReader::incremental(segment.file.as_ref(), end.pos).watched(&*segment));
+        let (mut at, mut reader) = (
+            start,
+            EntryReader::incremental(segment.file.as_ref(), end.pos).watched(&*segment),
+        );
         while at.offset < range.end.min(end.offset) && at.pos - start.pos < max_bytes {
             if at.pos >= end.pos {
                 self.note_missing(&segment, at, end);
                 return Err(LogError::Damaged(Box::new(segment.missing(at, end))).into());
             }
-            let entry = reader.entry(at)?.and_then(|(header, next)| match self.term_in(&segment, at.index) {
-                Some(term) if term != term_of(&header) => Err(EntryFault::Epoch(header.leader_epoch)),
-                Some(_) | None => Ok((header, next)),
+            let entry = reader.entry(at)?.and_then(|(header, next)| {
+                match self.term_in(&segment, at.index) {
+                    Some(term) if term != term_of(&header) => {
+                        Err(EntryFault::Epoch(header.leader_epoch))
+                    }
+                    Some(_) | None => Ok((header, next)),
+                }
             });
             let (header, next) = match entry {
                 Ok(entry) => entry,
@@ -48,13 +64,19 @@ impl Log {
                     return Err(LogError::Damaged(Box::new(segment.corrupt_range(bad))).into());
                 }
             };
-            if next.offset > at.offset.max(range.start) && !each(&header, reader.bytes(at.pos, header.size_bytes())?)? {
+            if next.offset > at.offset.max(range.start)
+                && !each(&header, reader.bytes(at.pos, header.size_bytes())?)?
+            {
                 break;
             }
             at = next;
         }
 
         let next = at.offset.clamp(range.start, range.end);
-        Ok(ScanProgress { next, bytes: at.pos - start.pos, ends_segment: at.offset >= end.offset })
+        Ok(ScanProgress {
+            next,
+            bytes: at.pos - start.pos,
+            ends_segment: at.offset >= end.offset,
+        })
     }
 }

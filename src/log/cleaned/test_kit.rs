@@ -1,30 +1,36 @@
-//! A test fixture: a log on an in-memory disk that is written and compacted like a replica's log, paired with a reference model.
+//! A test fixture: a log on an in-memory disk that is written and compacted like a replica's log,
+//! paired with a reference model.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::{Offset, ProducerIdentity, RaftIndex, Term, Timestamp};
+use ottla_base::sync::Mutex;
+use ottla_protocol::batch::Attributes;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::marker::Marker;
+use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};
 
 use super::test_model::{Model, Outcome, Row, ensure};
-use super::{CleanError, CleanOptions, CompactionTarget, CleanerPass, SegmentSwap};
-use crate::flaws::Flaws;
-use crate::ids::{Offset, ProducerIdentity, RaftIndex, Term, Timestamp};
-use crate::log::disk::Disk;
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::entry::{EntryBody, RaftEntryKind};
-use crate::log::journal::Journal;
-use crate::log::name::cleaned_directory;
-use crate::log::test_kit::{PARTITION, entry, stamped};
-use crate::log::{Checkpoint, Log, LogConfig, PreviousShutdown};
-use crate::protocol::batch::Attributes;
-use crate::protocol::compression::Compression;
-use crate::protocol::marker::Marker;
-use crate::protocol::record::{BatchBuilder, NewRecord, Producer};
-use crate::sync::Mutex;
+use super::{CleanError, CleanOptions, CleanerPass, CompactionTarget, SegmentSwap};
+use crate::disk::Disk;
+use crate::disk::mem_disk::MemDisk;
+use crate::entry::{EntryBody, RaftEntryKind};
+use crate::journal::Journal;
+use crate::name::cleaned_directory;
+use crate::test_kit::{PARTITION, entry, stamped};
+use crate::{Checkpoint, Log, LogConfig, PreviousShutdown};
 
 pub(super) const NOW: i64 = 1_800_000_000_000;
 const YEAR_MS: i64 = 365 * 24 * 3_600_000;
-const CODECS: [Compression; 5] =
-    [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+const CODECS: [Compression; 5] = [
+    Compression::None,
+    Compression::Gzip,
+    Compression::Snappy,
+    Compression::Lz4,
+    Compression::Zstd,
+];
 
 /// Options that compact in a single pass with many steps and several output segments.
 pub(super) const OPTIONS: CleanOptions = CleanOptions {
@@ -60,18 +66,38 @@ impl TestRng {
         let (id, now) = (self.pick(&[1, 2]), NOW + 10 * at.0);
         if self.one_in(4) {
             let (producer, commits) = (ProducerIdentity::new(id, 0), !self.one_in(3));
-            return Marker { producer, commits, number: None, coordinator_epoch: 0 }.encode(Timestamp(now));
+            return Marker {
+                producer,
+                commits,
+                number: None,
+                coordinator_epoch: 0,
+            }
+            .encode(Timestamp(now));
         }
 
-        let (compression, log_append_time, transactional) = (self.pick(&CODECS), self.one_in(5), self.one_in(2));
-        let attributes = Attributes { compression, log_append_time, transactional, control: false };
+        let (compression, log_append_time, transactional) =
+            (self.pick(&CODECS), self.one_in(5), self.one_in(2));
+        let attributes = Attributes {
+            compression,
+            log_append_time,
+            transactional,
+            control: false,
+        };
         let id = if transactional { id } else { 3 };
-        let producer = Producer { id, epoch: 0, base_sequence: at.0.try_into().expect("small") };
+        let producer = Producer {
+            id,
+            epoch: 0,
+            base_sequence: at.0.try_into().expect("small"),
+        };
         let mut batch = BatchBuilder::with_attributes(attributes).producer(producer);
         for _ in 0..=self.below(4) {
-            // Skew the distribution towards a few hot keys. The empty key is a valid key, and an empty value is not a tombstone.
+            // Skew the distribution towards a few hot keys. The empty key is a valid key, and an
+            // empty value is not a tombstone.
             let keys = self.pick(&[4, 24]);
-            let (key, value) = ("k".repeat(self.below(keys)), at.to_string().repeat(self.below(8)));
+            let (key, value) = (
+                "k".repeat(self.below(keys)),
+                at.to_string().repeat(self.below(8)),
+            );
             batch.push(&NewRecord {
                 timestamp: now + self.pick(&[-YEAR_MS, -25, 0, 0, 3, 400]),
                 key: (!self.one_in(20)).then_some(key.as_bytes()),
@@ -87,7 +113,12 @@ impl TestRng {
 pub(super) fn keyed<K: AsRef<[u8]>>(keys: impl IntoIterator<Item = K>, timestamp: i64) -> Bytes {
     let mut batch = BatchBuilder::new(Compression::None);
     for key in keys {
-        batch.push(&NewRecord { timestamp, key: Some(key.as_ref()), value: Some(b"value"), headers: &[] });
+        batch.push(&NewRecord {
+            timestamp,
+            key: Some(key.as_ref()),
+            value: Some(b"value"),
+            headers: &[],
+        });
     }
     batch.build()
 }
@@ -105,7 +136,8 @@ impl Replica {
         Self::open(disk, Model::default())
     }
 
-    /// Creates a log of random batches, determined by `seed`, with a compaction target at the last stable offset.
+    /// Creates a log of random batches, determined by `seed`, with a compaction target at the last
+    /// stable offset.
     pub(super) fn written(seed: u64, batches: usize) -> Outcome<Self> {
         let mut this = Self::new(seed)?;
         this.write(&mut TestRng(seed), batches)?;
@@ -121,20 +153,42 @@ impl Replica {
         Ok(this)
     }
 
-    /// Opens the log as after a crash, and removes from the model any unflushed records that were lost.
+    /// Opens the log as after a crash, and removes from the model any unflushed records that were
+    /// lost.
     pub(super) fn open(disk: MemDisk, mut model: Model) -> Outcome<Self> {
         let journal = Journal::open(Arc::new(disk.clone()))?;
-        let config = LogConfig { segment_bytes: 700, ..LogConfig::default() };
-        let (log, found) = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, PreviousShutdown { clean: false })?;
+        let config = LogConfig {
+            segment_bytes: 700,
+            ..LogConfig::default()
+        };
+        let (log, found) = Log::open(
+            Arc::new(disk.clone()),
+            journal,
+            PARTITION,
+            config,
+            PreviousShutdown { clean: false },
+        )?;
         ensure!(!found.forgotten, "the log has lost acknowledged entries");
         ensure!(found.damage.is_empty(), "{:?}", found.damage);
         let state = log.state();
-        ensure!(state.log_end_offset >= model.flushed, "flushed records were lost");
-        ensure!(log.cleaned().end >= model.swapped, "time-travel: a completed swap was undone");
+        ensure!(
+            state.log_end_offset >= model.flushed,
+            "flushed records were lost"
+        );
+        ensure!(
+            log.cleaned().end >= model.swapped,
+            "time-travel: a completed swap was undone"
+        );
         model.rows.retain(|row| row.offset() < state.log_end_offset);
         model.batches.retain(|first| *first < state.log_end_offset);
-        model.terms.retain(|(term, _)| Some(*term) <= state.last.map(|last| last.term));
-        Ok(Self { disk, log: Arc::new(log), model })
+        model
+            .terms
+            .retain(|(term, _)| Some(*term) <= state.last.map(|last| last.term));
+        Ok(Self {
+            disk,
+            log: Arc::new(log),
+            model,
+        })
     }
 
     pub(super) fn restart(&mut self) -> Outcome {
@@ -143,14 +197,20 @@ impl Replica {
     }
 
     fn begin_term(&mut self) -> Outcome {
-        self.model.terms.push((Term(self.model.terms.len() as u64 + 1), self.model.end()));
-        self.append_entry(EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() })
+        self.model
+            .terms
+            .push((Term(self.model.terms.len() as u64 + 1), self.model.end()));
+        self.append_entry(EntryBody::Raft {
+            kind: RaftEntryKind::Blank,
+            body: Bytes::new(),
+        })
     }
 
     /// Appends an entry to the log without updating the model.
     pub(super) fn append_entry(&self, body: EntryBody) -> Outcome {
         let index = self.log.state().last.map_or(0, |last| last.index.0 + 1);
-        self.log.append(&[entry(self.model.terms.len() as u64, index, body)])?;
+        self.log
+            .append(&[entry(self.model.terms.len() as u64, index, body)])?;
         Ok(())
     }
 
@@ -159,7 +219,9 @@ impl Replica {
             self.begin_term()?;
         }
         let (at, epoch) = (self.model.end(), self.model.terms.len().try_into()?);
-        self.model.rows.extend(Row::all_of(&stamped(&batch, at.0, epoch).into())?);
+        self.model
+            .rows
+            .extend(Row::all_of(&stamped(&batch, at.0, epoch).into())?);
         self.model.batches.push(at);
         self.append_entry(EntryBody::Records(batch))
     }
@@ -187,7 +249,11 @@ impl Replica {
 
     /// Sets a compaction target that covers everything below the last stable offset.
     pub(super) fn set_full_target(&mut self, horizon: Offset) {
-        self.model.cleaning = CompactionTarget { upto: self.model.last_stable(), horizon, high_watermark: self.model.end() };
+        self.model.cleaning = CompactionTarget {
+            upto: self.model.last_stable(),
+            horizon,
+            high_watermark: self.model.end(),
+        };
     }
 
     pub(super) fn begin(&self, options: CleanOptions) -> Result<CleanerPass, CleanError> {
@@ -201,7 +267,8 @@ impl Replica {
     pub(super) fn swap(&mut self, swap: SegmentSwap) -> Result<(), CleanError> {
         let result = Arc::new(Mutex::<_>::new(None));
         let slot = Arc::clone(&result);
-        self.log.swap(swap, Box::new(move |done| *slot.lock() = Some(done)));
+        self.log
+            .swap(swap, Box::new(move |done| *slot.lock() = Some(done)));
         self.disk.run_all();
         let done = result.lock().take();
         done.unwrap_or_else(|| Err(std::io::Error::other("the swap never completed").into()))?;
@@ -228,10 +295,16 @@ impl Replica {
         panic!("compaction did not terminate");
     }
 
-    /// Writes a checkpoint, then purges the Raft segments below the cleaned end offset or the log start offset, whichever is higher.
+    /// Writes a checkpoint, then purges the Raft segments below the cleaned end offset or the log
+    /// start offset, whichever is higher.
     pub(super) fn purge(&self) -> Outcome {
         let limit = self.log.cleaned().end.max(self.model.log_start);
-        let Some(last) = self.log.segments().into_iter().rfind(|it| it.sealed && it.next_offset <= limit) else {
+        let Some(last) = self
+            .log
+            .segments()
+            .into_iter()
+            .rfind(|it| it.sealed && it.next_offset <= limit)
+        else {
             return Ok(());
         };
         let point = self.log.point_at(RaftIndex(last.next_index.0 - 1))?;
@@ -267,12 +340,23 @@ impl Replica {
 
     /// Returns the paths of the cleaned segments, oldest first.
     pub(super) fn cleaned_paths(&self) -> Vec<String> {
-        self.log.shared().cleaned.segments.iter().map(|segment| segment.path()).collect()
+        self.log
+            .shared()
+            .cleaned
+            .segments
+            .iter()
+            .map(|segment| segment.path())
+            .collect()
     }
 
     /// Returns the paths of all files in the log's `cleaned` directory.
     pub(super) fn cleaned_files(&self) -> Vec<String> {
         let dir = cleaned_directory(PARTITION);
-        self.disk.list(&dir).unwrap_or_default().iter().map(|entry| format!("{dir}/{}", entry.name)).collect()
+        self.disk
+            .list(&dir)
+            .unwrap_or_default()
+            .iter()
+            .map(|entry| format!("{dir}/{}", entry.name))
+            .collect()
     }
 }

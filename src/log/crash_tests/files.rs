@@ -1,13 +1,15 @@
-//! Checks that recovery never drops data silently: every segment byte must be kept, superseded, purged, or listed in the recovery report.
+//! Checks that recovery never drops data silently: every segment byte must be kept, superseded,
+//! purged, or listed in the recovery report.
 
 use std::collections::BTreeMap;
 
-use super::super::disk::{Disk, Open};
-use super::super::name::{CUT, LOG, SegmentName};
-use super::super::segment::path;
-use super::super::test_kit::PARTITION;
-use super::super::{Log, LogRecoveryReport, directory};
-use crate::ids::LogId;
+use ottla_base::ids::LogId;
+
+use crate::disk::{Disk, Open};
+use crate::name::{CUT, LOG, SegmentName};
+use crate::segment::path;
+use crate::test_kit::PARTITION;
+use crate::{Log, LogRecoveryReport, directory};
 
 /// The segment files of a log, each with its data length up to the last non-zero byte.
 pub(super) type Files = BTreeMap<SegmentName, u64>;
@@ -20,17 +22,23 @@ pub(super) fn list(disk: &dyn Disk) -> std::io::Result<Files> {
     };
     let mut files = Files::new();
     for entry in entries {
-        let Some(name) = entry.name.strip_suffix(LOG).and_then(SegmentName::parse) else { continue };
+        let Some(name) = entry.name.strip_suffix(LOG).and_then(SegmentName::parse) else {
+            continue;
+        };
         let file = disk.open(&path(&dir, name, LOG), Open::ReadOnly)?;
         let mut bytes = vec![0; usize::try_from(file.len()?).expect("a small file")];
         file.read_at(0, &mut bytes)?;
-        let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let used = bytes
+            .iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |last| last + 1);
         files.insert(name, u64::try_from(used).expect("a length"));
     }
     Ok(files)
 }
 
-/// Checks a recovery that started with the files `before`. `anew` is the snapshot entry to which the log may have been reset, regardless of its files.
+/// Checks a recovery that started with the files `before`. `anew` is the snapshot entry to which
+/// the log may have been reset, regardless of its files.
 pub(super) fn check(
     before: &Files,
     disk: &dyn Disk,
@@ -47,11 +55,17 @@ pub(super) fn check(
     let cut = recovered.cut.as_ref();
     let mut unnamed = cut.map_or(0, |cut| cut.bytes);
     for (name, used) in before {
-        let after =
-            segments.iter().position(|it| (it.first_index, it.base_offset) == (name.first_index, name.first_offset));
-        let superseded = before.keys().any(|it| it.generation > name.generation && it.first_index <= name.first_index);
+        let after = segments.iter().position(|it| {
+            (it.first_index, it.base_offset) == (name.first_index, name.first_offset)
+        });
+        let superseded = before
+            .keys()
+            .any(|it| it.generation > name.generation && it.first_index <= name.first_index);
         let purged = state.purged.is_some_and(|purged| {
-            let next = before.keys().filter(|it| it.first_index > name.first_index).min();
+            let next = before
+                .keys()
+                .filter(|it| it.first_index > name.first_index)
+                .min();
             next.is_some_and(|next| next.first_index <= purged.index.next())
         });
         let file = path(&directory(PARTITION), *name, LOG);
@@ -60,19 +74,27 @@ pub(super) fn check(
             Some((segment, next)) => {
                 let gone = used.saturating_sub(segment.size_bytes);
                 let ends = before.keys().any(|it| {
-                    it.generation > name.generation && next.is_some_and(|next| next.first_index == it.first_index)
+                    it.generation > name.generation
+                        && next.is_some_and(|next| next.first_index == it.first_index)
                 });
-                let named = cut.is_some_and(|cut| cut.path == file && cut.position == segment.size_bytes);
+                let named =
+                    cut.is_some_and(|cut| cut.path == file && cut.position == segment.size_bytes);
                 if gone > 0 && !ends && !(named && unnamed >= gone) {
-                    return Err(format!("{gone} bytes of {file} were truncated but not reported: {recovered:?}"));
+                    return Err(format!(
+                        "{gone} bytes of {file} were truncated but not reported: {recovered:?}"
+                    ));
                 }
                 unnamed = unnamed.saturating_sub(if ends { 0 } else { gone });
             }
             None => {
-                let aside = disk.open(&path(&directory(PARTITION), *name, CUT), Open::ReadOnly).is_ok();
+                let aside = disk
+                    .open(&path(&directory(PARTITION), *name, CUT), Open::ReadOnly)
+                    .is_ok();
                 let named = cut.is_some_and(|cut| cut.path == file && cut.position == 0);
                 if *used > 0 && !((aside || named) && unnamed >= *used) {
-                    return Err(format!("{file} with {used} bytes was removed but not reported: {recovered:?}"));
+                    return Err(format!(
+                        "{file} with {used} bytes was removed but not reported: {recovered:?}"
+                    ));
                 }
                 unnamed = unnamed.saturating_sub(*used);
             }

@@ -1,18 +1,19 @@
-//! The workload of one process run: random log operations, like those of Raft and the broker. Their results are recorded in the model.
+//! The workload of one process run: random log operations, like those of Raft and the broker. Their
+//! results are recorded in the model.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, RaftIndex};
+use ottla_base::sync::Mutex;
 
-use super::super::entry::{EntryBody, NewEntry, RaftEntryKind};
-use super::super::journal::{JournalCallback, Journal};
-use super::super::mem_disk::MemDisk;
-use super::super::test_kit::{PARTITION, batch};
-use super::super::{Checkpoint, FlushPlan, Log, LogError};
 use super::Rng;
 use super::model::Model;
-use crate::ids::{LogId, Offset, RaftIndex};
-use crate::sync::Mutex;
+use crate::entry::{EntryBody, NewEntry, RaftEntryKind};
+use crate::journal::{Journal, JournalCallback};
+use crate::mem_disk::MemDisk;
+use crate::test_kit::{PARTITION, batch};
+use crate::{Checkpoint, FlushPlan, Log, LogError};
 
 /// The maximum number of steps in a run that shuts down cleanly.
 const STEPS: u64 = 60;
@@ -31,7 +32,10 @@ type CallbackResult = Arc<Mutex<Option<bool>>>;
 fn callback() -> (JournalCallback, CallbackResult) {
     let answer = CallbackResult::default();
     let told = Arc::clone(&answer);
-    (Box::new(move |result| *told.lock() = Some(result.is_ok())), answer)
+    (
+        Box::new(move |result| *told.lock() = Some(result.is_ok())),
+        answer,
+    )
 }
 
 fn is_ok(answer: &CallbackResult) -> bool {
@@ -39,9 +43,14 @@ fn is_ok(answer: &CallbackResult) -> bool {
 }
 
 impl ProcessRun<'_> {
-    /// Runs random operations until the injected crash occurs or, if `stop` is set, for a limited number of steps. Returns whether the log was closed cleanly.
+    /// Runs random operations until the injected crash occurs or, if `stop` is set, for a limited
+    /// number of steps. Returns whether the log was closed cleanly.
     pub(super) fn work(&mut self, stop: bool) -> Result<bool, String> {
-        let steps = if stop { self.rng.below(STEPS) } else { 10 * STEPS };
+        let steps = if stop {
+            self.rng.below(STEPS)
+        } else {
+            10 * STEPS
+        };
         for _ in 0..steps {
             let done = self.step();
             if self.disk.is_cut() {
@@ -50,7 +59,9 @@ impl ProcessRun<'_> {
             done.map_err(|error| format!("failed without an injected fault: {error}"))?;
         }
         if stop {
-            self.log.close_cleanly().map_err(|error| error.to_string())?;
+            self.log
+                .close_cleanly()
+                .map_err(|error| error.to_string())?;
             self.sync_journal();
             if let Some(last) = self.log.state().last {
                 self.model.flushed(last);
@@ -94,22 +105,49 @@ impl ProcessRun<'_> {
 
     fn append(&mut self) -> Result<(), LogError> {
         let mut entries = Vec::new();
-        let mut index = self.log.state().last.map_or(RaftIndex(0), |last| last.index.next());
+        let mut index = self
+            .log
+            .state()
+            .last
+            .map_or(RaftIndex(0), |last| last.index.next());
         let mut term = self.model.term();
         for _ in 0..=self.rng.below(6) {
             if self.rng.chance(10) {
                 term = term.next();
             }
             let body = match self.rng.below(10) {
-                0..=1 => EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() },
-                2 => EntryBody::Raft { kind: RaftEntryKind::Command, body: Bytes::from(vec![7; self.small(300)]) },
-                3 => EntryBody::Records(batch(self.rng.below(1 << 40), 1 + self.small(3), self.small(5000))),
-                _ => EntryBody::Records(batch(self.rng.below(1 << 40), 1 + self.small(2), self.small(300))),
+                0..=1 => EntryBody::Raft {
+                    kind: RaftEntryKind::Blank,
+                    body: Bytes::new(),
+                },
+                2 => EntryBody::Raft {
+                    kind: RaftEntryKind::Command,
+                    body: Bytes::from(vec![7; self.small(300)]),
+                },
+                3 => EntryBody::Records(batch(
+                    self.rng.below(1 << 40),
+                    1 + self.small(3),
+                    self.small(5000),
+                )),
+                _ => EntryBody::Records(batch(
+                    self.rng.below(1 << 40),
+                    1 + self.small(2),
+                    self.small(300),
+                )),
             };
-            entries.push(NewEntry { id: LogId { term, index }, body });
+            entries.push(NewEntry {
+                id: LogId { term, index },
+                body,
+            });
             index = index.next();
         }
-        self.say(|| format!("append {} to {}", entries[0].id, entries[entries.len() - 1].id));
+        self.say(|| {
+            format!(
+                "append {} to {}",
+                entries[0].id,
+                entries[entries.len() - 1].id
+            )
+        });
         entries.iter().for_each(|entry| self.model.append(entry));
         self.log.append(&entries).map(drop)
     }
@@ -118,9 +156,12 @@ impl ProcessRun<'_> {
         usize::try_from(self.rng.below(below)).expect("small")
     }
 
-    /// Flushes the way the flusher does, randomly interleaving other operations between the steps of the flush.
+    /// Flushes the way the flusher does, randomly interleaving other operations between the steps
+    /// of the flush.
     fn flush(&mut self) -> Result<(), LogError> {
-        let Some(plan) = self.log.begin_flush() else { return Ok(()) };
+        let Some(plan) = self.log.begin_flush() else {
+            return Ok(());
+        };
         self.say(|| format!("begin the flush of {}", plan.upto()));
         if self.rng.chance(30) {
             self.meanwhile()?;
@@ -151,8 +192,14 @@ impl ProcessRun<'_> {
 
     fn truncate(&mut self) -> Result<(), LogError> {
         let state = self.log.state();
-        let Some(last) = state.last else { return Ok(()) };
-        let first = self.model.committed.max(state.purged).map_or(self.model.now.first(), |kept| kept.index.next());
+        let Some(last) = state.last else {
+            return Ok(());
+        };
+        let first = self
+            .model
+            .committed
+            .max(state.purged)
+            .map_or(self.model.now.first(), |kept| kept.index.next());
         if first > last.index {
             return Ok(());
         }
@@ -172,8 +219,13 @@ impl ProcessRun<'_> {
     }
 
     fn commit(&mut self) -> Result<(), LogError> {
-        let Some(last) = self.log.state().last else { return Ok(()) };
-        let from = self.model.committed.map_or(self.model.now.first(), |id| id.index);
+        let Some(last) = self.log.state().last else {
+            return Ok(());
+        };
+        let from = self
+            .model
+            .committed
+            .map_or(self.model.now.first(), |id| id.index);
         if let Some(id) = self.pick(from, last.index) {
             self.say(|| format!("commit {id}"));
             self.model.committed = self.model.committed.max(Some(id));
@@ -185,12 +237,23 @@ impl ProcessRun<'_> {
     /// Returns the last entry that is both committed and durable.
     fn stable(&self) -> Option<LogId> {
         let flushed = self.log.state().flushed?;
-        self.model.committed.map(|committed| committed.min_index(flushed))
+        self.model
+            .committed
+            .map(|committed| committed.min_index(flushed))
     }
 
     fn checkpoint(&mut self) -> Result<(), LogError> {
-        let first = self.log.state().purged.map_or(self.model.now.first(), |purged| purged.index.next());
-        let Some(id) = self.stable().and_then(|stable| self.pick(first, stable.index)) else { return Ok(()) };
+        let first = self
+            .log
+            .state()
+            .purged
+            .map_or(self.model.now.first(), |purged| purged.index.next());
+        let Some(id) = self
+            .stable()
+            .and_then(|stable| self.pick(first, stable.index))
+        else {
+            return Ok(());
+        };
         let point = self.log.point_at(id.index)?;
         let checkpoint = Checkpoint {
             id: point.id,
@@ -203,7 +266,12 @@ impl ProcessRun<'_> {
             roll: point.ends_segment,
         };
         // Checkpoint indexes must increase.
-        if self.model.checkpoints.iter().any(|before| before.id.index >= id.index) {
+        if self
+            .model
+            .checkpoints
+            .iter()
+            .any(|before| before.id.index >= id.index)
+        {
             return Ok(());
         }
         self.say(|| format!("checkpoint {id}"));
@@ -220,10 +288,16 @@ impl ProcessRun<'_> {
     }
 
     fn purge(&mut self) -> Result<(), LogError> {
-        let first = self.log.state().purged.map_or(self.model.now.first(), |purged| purged.index.next());
+        let first = self
+            .log
+            .state()
+            .purged
+            .map_or(self.model.now.first(), |purged| purged.index.next());
         // Do not purge past the newest durable checkpoint, from which recovery starts.
         let upto = self.stable().min(self.model.described);
-        let Some(id) = upto.and_then(|upto| self.pick(first, upto.index)) else { return Ok(()) };
+        let Some(id) = upto.and_then(|upto| self.pick(first, upto.index)) else {
+            return Ok(());
+        };
         self.say(|| format!("purge to {id}"));
         self.model.purged = Some(id);
         self.log.purge(id)
@@ -245,10 +319,14 @@ impl ProcessRun<'_> {
         }
     }
 
-    /// Simulates receiving a snapshot past the end of the log, which resets the log to start after the snapshot.
+    /// Simulates receiving a snapshot past the end of the log, which resets the log to start after
+    /// the snapshot.
     fn receive(&mut self) -> Result<(), LogError> {
         let last = self.log.state().last.unwrap_or_default();
-        let id = LogId { term: self.model.term().next(), index: RaftIndex(last.index.0 + 1 + self.rng.below(20)) };
+        let id = LogId {
+            term: self.model.term().next(),
+            index: RaftIndex(last.index.0 + 1 + self.rng.below(20)),
+        };
         let next_offset = Offset(self.log.state().log_end_offset.0 + 5);
         let checkpoint = Checkpoint {
             id,

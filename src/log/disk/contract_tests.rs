@@ -5,9 +5,9 @@ use std::io::{ErrorKind, IoSlice};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::disk::mmap::{MmapDisk, MmapOptions};
-use crate::log::disk::{DirEntry, Disk, DiskFile, Lane, Open};
+use crate::disk::mem_disk::MemDisk;
+use crate::disk::mmap::{MmapDisk, MmapOptions};
+use crate::disk::{DirEntry, Disk, DiskFile, Lane, Open};
 
 /// A disk under test, with a function that runs its queued jobs.
 struct DiskUnderTest {
@@ -31,16 +31,27 @@ fn mem() -> DiskUnderTest {
 fn real(options: MmapOptions) -> DiskUnderTest {
     let dir = tempfile::tempdir().unwrap();
     let disk = MmapDisk::open(dir.path().join("data"), options).unwrap();
-    DiskUnderTest { disk: Arc::new(disk), run_jobs: Box::new(|| {}), _keep: Box::new(dir) }
+    DiskUnderTest {
+        disk: Arc::new(disk),
+        run_jobs: Box::new(|| {}),
+        _keep: Box::new(dir),
+    }
 }
 
 fn mmap() -> DiskUnderTest {
     real(MmapOptions::default())
 }
 
-/// Creates an `MmapDisk` that evicts descriptors and maps as early as possible and uses the smallest possible maps.
+/// Creates an `MmapDisk` that evicts descriptors and maps as early as possible and uses the
+/// smallest possible maps.
 fn tiny_mmap() -> DiskUnderTest {
-    real(MmapOptions { open_files: 0, maps: 0, map_step_bytes: 1, flush_threads: 1, ..MmapOptions::default() })
+    real(MmapOptions {
+        open_files: 0,
+        maps: 0,
+        map_step_bytes: 1,
+        flush_threads: 1,
+        ..MmapOptions::default()
+    })
 }
 
 /// Generates one test for each combination of guarantee and implementation.
@@ -113,7 +124,12 @@ fn kind<T>(result: std::io::Result<T>) -> ErrorKind {
 }
 
 fn names(on: &DiskUnderTest, dir: &str) -> Vec<String> {
-    on.disk.list(dir).unwrap().into_iter().map(|entry| entry.name).collect()
+    on.disk
+        .list(dir)
+        .unwrap()
+        .into_iter()
+        .map(|entry| entry.name)
+        .collect()
 }
 
 fn a_new_file_is_empty_and_must_not_exist(on: &DiskUnderTest) {
@@ -130,7 +146,10 @@ fn an_existing_file_must_exist(on: &DiskUnderTest) {
         assert_eq!(kind(on.disk.open("nowhere/a", how)), ErrorKind::NotFound);
         assert_eq!(kind(on.disk.open("d", how)), ErrorKind::IsADirectory);
     }
-    assert_eq!(kind(on.disk.open("nowhere/a", Open::New)), ErrorKind::NotFound);
+    assert_eq!(
+        kind(on.disk.open("nowhere/a", Open::New)),
+        ErrorKind::NotFound
+    );
 }
 
 fn written_bytes_are_readable_at_once_through_any_handle(on: &DiskUnderTest) {
@@ -147,15 +166,22 @@ fn written_bytes_are_readable_at_once_through_any_handle(on: &DiskUnderTest) {
 
 fn many_buffers_are_written_one_behind_the_other(on: &DiskUnderTest) {
     let file = new(on, "a");
-    let parts: Vec<Vec<u8>> = (0..3000_u32).map(|i| i.to_le_bytes()[..1 + i as usize % 4].to_vec()).collect();
+    let parts: Vec<Vec<u8>> = (0..3000_u32)
+        .map(|i| i.to_le_bytes()[..1 + i as usize % 4].to_vec())
+        .collect();
     let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
     file.write_at(5, &slices).unwrap();
     let whole = parts.concat();
     assert_eq!(file.len().unwrap(), 5 + whole.len() as u64);
     assert_eq!(get(&*file, 5, whole.len()), whole);
     file.write_at(0, &[]).unwrap();
-    file.write_at(1 << 20, &[IoSlice::new(b""), IoSlice::new(b"")]).unwrap();
-    assert_eq!(file.len().unwrap(), 5 + whole.len() as u64, "an empty write must not change the length");
+    file.write_at(1 << 20, &[IoSlice::new(b""), IoSlice::new(b"")])
+        .unwrap();
+    assert_eq!(
+        file.len().unwrap(),
+        5 + whole.len() as u64,
+        "an empty write must not change the length"
+    );
 }
 
 fn a_gap_reads_as_zeros(on: &DiskUnderTest) {
@@ -177,12 +203,19 @@ fn reading_stops_at_the_end_of_the_file(on: &DiskUnderTest) {
 fn a_read_only_handle_refuses_changes(on: &DiskUnderTest) {
     put(&*new(on, "a"), 0, b"abc");
     let file = on.disk.open("a", Open::ReadOnly).unwrap();
-    assert_eq!(kind(file.write_at(0, &[IoSlice::new(b"x")])), ErrorKind::PermissionDenied);
+    assert_eq!(
+        kind(file.write_at(0, &[IoSlice::new(b"x")])),
+        ErrorKind::PermissionDenied
+    );
     assert_eq!(kind(file.set_len(0)), ErrorKind::PermissionDenied);
     assert_eq!(kind(file.allocate(0, 100)), ErrorKind::PermissionDenied);
     assert_eq!(get(&*file, 0, 9), b"abc");
     put(&*open(on, "a"), 0, b"xyz");
-    assert_eq!(get(&*file, 0, 9), b"xyz", "another handle to the same file can still write");
+    assert_eq!(
+        get(&*file, 0, 9),
+        b"xyz",
+        "another handle to the same file can still write"
+    );
 }
 
 fn allocating_leaves_the_length_alone(on: &DiskUnderTest) {
@@ -205,7 +238,11 @@ fn set_len_cuts_and_extends_with_zeros(on: &DiskUnderTest) {
     file.set_len(6000).unwrap();
     assert_eq!(file.len().unwrap(), 6000);
     assert_eq!(get(&*file, 0, 700), [9; 700]);
-    assert_eq!(get(&*file, 700, 9000), [0; 5300], "truncated bytes must not reappear");
+    assert_eq!(
+        get(&*file, 700, 9000),
+        [0; 5300],
+        "truncated bytes must not reappear"
+    );
     file.set_len(0).unwrap();
     assert!(file.is_empty().unwrap());
 }
@@ -243,7 +280,10 @@ fn views_outlive_their_file(on: &DiskUnderTest) {
 fn views_of_one_file_share_memory_or_are_equal(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 0, &[5; 8192]);
-    let (one, two) = (file.view(100, 50).unwrap(), open(on, "a").view(100, 50).unwrap());
+    let (one, two) = (
+        file.view(100, 50).unwrap(),
+        open(on, "a").view(100, 50).unwrap(),
+    );
     assert_eq!(one, two);
 }
 
@@ -255,7 +295,10 @@ fn fresh_bytes_are_resident_and_eviction_keeps_them_readable(on: &DiskUnderTest)
     file.sync().unwrap();
     file.evict().unwrap();
     assert_eq!(get(&*file, 0, 100_000), [3; 100_000]);
-    assert!(file.resident(0, 100_000).unwrap(), "a read loads pages into the page cache");
+    assert!(
+        file.resident(0, 100_000).unwrap(),
+        "a read loads pages into the page cache"
+    );
 }
 
 fn unsynced_bytes_survive_eviction(on: &DiskUnderTest) {
@@ -271,7 +314,11 @@ fn sync_and_sync_dir_succeed_on_a_healthy_disk(on: &DiskUnderTest) {
     file.sync().unwrap();
     put(&*file, 0, b"abc");
     file.sync().unwrap();
-    on.disk.open("d/e/a", Open::ReadOnly).unwrap().sync().unwrap();
+    on.disk
+        .open("d/e/a", Open::ReadOnly)
+        .unwrap()
+        .sync()
+        .unwrap();
     for dir in ["d/e", "d", ""] {
         on.disk.sync_dir(dir).unwrap();
     }
@@ -286,8 +333,17 @@ fn directories_are_created_with_their_parents_and_listed_in_order(on: &DiskUnder
     for name in ["x/b", "x/a", "x/zz", "x/Z"] {
         new(on, name);
     }
-    let entry = |name: &str, is_dir| DirEntry { name: name.to_owned(), is_dir };
-    let expected = [entry("Z", false), entry("a", false), entry("b", false), entry("y", true), entry("zz", false)];
+    let entry = |name: &str, is_dir| DirEntry {
+        name: name.to_owned(),
+        is_dir,
+    };
+    let expected = [
+        entry("Z", false),
+        entry("a", false),
+        entry("b", false),
+        entry("y", true),
+        entry("zz", false),
+    ];
     assert_eq!(on.disk.list("x").unwrap(), expected);
     assert_eq!(on.disk.list("").unwrap(), [entry("x", true)]);
     assert_eq!(on.disk.list("x/y/z").unwrap(), []);
@@ -324,7 +380,10 @@ fn renaming_a_directory_moves_what_is_in_it(on: &DiskUnderTest) {
     assert_eq!(names(on, ""), ["new"]);
     put(&*file, 3, b"def");
     assert_eq!(get(&*open(on, "new/sub/a"), 0, 9), b"abcdef");
-    assert_eq!(kind(on.disk.open("old/sub/a", Open::Existing)), ErrorKind::NotFound);
+    assert_eq!(
+        kind(on.disk.open("old/sub/a", Open::Existing)),
+        ErrorKind::NotFound
+    );
 }
 
 fn removing_needs_the_right_kind(on: &DiskUnderTest) {
@@ -337,7 +396,11 @@ fn removing_needs_the_right_kind(on: &DiskUnderTest) {
     assert_eq!(kind(on.disk.remove_file("d")), ErrorKind::IsADirectory);
     drop([open(on, "a"), new(on, "e")]);
     on.disk.remove_file("e").unwrap();
-    assert_eq!(get(&*inside, 0, 9), b"abc", "a failed removal must not affect an open file");
+    assert_eq!(
+        get(&*inside, 0, 9),
+        b"abc",
+        "a failed removal must not affect an open file"
+    );
     assert_eq!(kind(on.disk.remove_dir_all("b")), ErrorKind::NotFound);
     assert_eq!(kind(on.disk.remove_dir_all("a")), ErrorKind::NotADirectory);
     assert_eq!(names(on, ""), ["a", "d"]);
@@ -349,7 +412,10 @@ fn a_removed_name_can_be_created_again(on: &DiskUnderTest) {
     on.disk.remove_file("a").unwrap();
     assert_eq!(kind(on.disk.open("a", Open::Existing)), ErrorKind::NotFound);
     let file = new(on, "a");
-    assert!(file.is_empty().unwrap(), "the old bytes belong to the old file");
+    assert!(
+        file.is_empty().unwrap(),
+        "the old bytes belong to the old file"
+    );
     put(&*file, 0, b"new");
     drop(old);
     assert_eq!(get(&*open(on, "a"), 0, 9), b"new");
@@ -426,16 +492,54 @@ fn a_job_may_use_the_disk_and_offload_more(on: &DiskUnderTest) {
 }
 
 fn paths_that_leave_the_directory_are_refused(on: &DiskUnderTest) {
-    for path in ["/a", "../a", "d/../a", "./a", "a//b", "a/", "nul\0", "..", "."] {
-        assert_eq!(kind(on.disk.open(path, Open::New)), ErrorKind::InvalidInput, "{path:?}");
-        assert_eq!(kind(on.disk.create_dir_all(path)), ErrorKind::InvalidInput, "{path:?}");
-        assert_eq!(kind(on.disk.list(path)), ErrorKind::InvalidInput, "{path:?}");
-        assert_eq!(kind(on.disk.rename(path, "b")), ErrorKind::InvalidInput, "{path:?}");
-        assert_eq!(kind(on.disk.rename("b", path)), ErrorKind::InvalidInput, "{path:?}");
-        assert_eq!(kind(on.disk.remove_file(path)), ErrorKind::InvalidInput, "{path:?}");
-        assert_eq!(kind(on.disk.remove_dir_all(path)), ErrorKind::InvalidInput, "{path:?}");
-        assert_eq!(kind(on.disk.sync_dir(path)), ErrorKind::InvalidInput, "{path:?}");
-        assert_eq!(kind(on.disk.lock(path)), ErrorKind::InvalidInput, "{path:?}");
+    for path in [
+        "/a", "../a", "d/../a", "./a", "a//b", "a/", "nul\0", "..", ".",
+    ] {
+        assert_eq!(
+            kind(on.disk.open(path, Open::New)),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
+        assert_eq!(
+            kind(on.disk.create_dir_all(path)),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
+        assert_eq!(
+            kind(on.disk.list(path)),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
+        assert_eq!(
+            kind(on.disk.rename(path, "b")),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
+        assert_eq!(
+            kind(on.disk.rename("b", path)),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
+        assert_eq!(
+            kind(on.disk.remove_file(path)),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
+        assert_eq!(
+            kind(on.disk.remove_dir_all(path)),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
+        assert_eq!(
+            kind(on.disk.sync_dir(path)),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
+        assert_eq!(
+            kind(on.disk.lock(path)),
+            ErrorKind::InvalidInput,
+            "{path:?}"
+        );
     }
     assert_eq!(kind(on.disk.remove_dir_all("")), ErrorKind::InvalidInput);
     assert_eq!(kind(on.disk.open("", Open::New)), ErrorKind::InvalidInput);
@@ -444,8 +548,14 @@ fn paths_that_leave_the_directory_are_refused(on: &DiskUnderTest) {
 
 fn absurd_positions_are_errors(on: &DiskUnderTest) {
     let file = new(on, "a");
-    assert_eq!(kind(file.write_at(u64::MAX - 1, &[IoSlice::new(b"abc")])), ErrorKind::InvalidInput);
-    assert_eq!(kind(file.write_at(i64::MAX as u64, &[IoSlice::new(b"abc")])), ErrorKind::InvalidInput);
+    assert_eq!(
+        kind(file.write_at(u64::MAX - 1, &[IoSlice::new(b"abc")])),
+        ErrorKind::InvalidInput
+    );
+    assert_eq!(
+        kind(file.write_at(i64::MAX as u64, &[IoSlice::new(b"abc")])),
+        ErrorKind::InvalidInput
+    );
     assert_eq!(kind(file.set_len(u64::MAX)), ErrorKind::InvalidInput);
     assert_eq!(kind(file.allocate(u64::MAX, 2)), ErrorKind::InvalidInput);
     assert_eq!(kind(file.view(u64::MAX, 2)), ErrorKind::InvalidInput);

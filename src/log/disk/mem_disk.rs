@@ -1,25 +1,45 @@
-//! A deterministic in-memory [`Disk`] for tests and the simulation. It can inject all the faults of a real disk.
+//! A deterministic in-memory [`Disk`] for tests and the simulation. It can inject all the faults of
+//! a real disk.
 //!
-//! The disk keeps two images of its 512-byte sectors and directory entries: the state visible to the process and the state stored on the device. All random choices come from one seeded generator. The disk has no threads and no clock. Its owner decides when to run the jobs passed to [`Disk::offload`], for example on the simulated clock.
+//! The disk keeps two images of its 512-byte sectors and directory entries: the state visible to
+//! the process and the state stored on the device. All random choices come from one seeded
+//! generator. The disk has no threads and no clock. Its owner decides when to run the jobs passed
+//! to [`Disk::offload`], for example on the simulated clock.
 //!
 //! # Faults
-//! - **Power failure** ([`MemDisk::cut_power_at`], [`MemDisk::cut_power_in_write`], [`MemDisk::cut_power_now`], followed by [`MemDisk::after_power_cut`]): the interrupted write is torn. Any subset of the unsynced sectors, file lengths and directory entries survives, and a sector may survive in an older unsynced version. The zeros from [`DiskFile::set_len`] are unsynced like any other write, so a file that was truncated and then extended may show its old bytes.
-//! - **Kill -9** ([`MemDisk::crash_process`], either between two operations or before the operation set with [`MemDisk::kill_at`]): all written data is still readable, and unsynced data remains unsynced.
-//! - **Failed sync** ([`MemDisk::fail_sync_at`]): the sync returns an error and the pages are marked clean, so their data is lost after [`DiskFile::evict`] or a power failure. Later syncs are rejected, as on the real disk. After a restart, syncs return `Ok` again, as they do in the kernel.
-//! - **Full disk** ([`MemDisk::set_capacity`]), **flipped bits** ([`MemDisk::flip_bit`]), **cold pages** ([`MemDisk::set_cold`]), and **failed directory removals** ([`MemDisk::refuse_removals`]).
-//! - **Planted bugs**, which verify that tests detect missing syncs: [`MemDisk::set_sync_is_noop`], [`MemDisk::set_dir_sync_is_noop`], [`MemDisk::skip_syncs`].
+//! - **Power failure** ([`MemDisk::cut_power_at`], [`MemDisk::cut_power_in_write`],
+//!   [`MemDisk::cut_power_now`], followed by [`MemDisk::after_power_cut`]): the interrupted write
+//!   is torn. Any subset of the unsynced sectors, file lengths and directory entries survives, and
+//!   a sector may survive in an older unsynced version. The zeros from [`DiskFile::set_len`] are
+//!   unsynced like any other write, so a file that was truncated and then extended may show its old
+//!   bytes.
+//! - **Kill -9** ([`MemDisk::crash_process`], either between two operations or before the operation
+//!   set with [`MemDisk::kill_at`]): all written data is still readable, and unsynced data remains
+//!   unsynced.
+//! - **Failed sync** ([`MemDisk::fail_sync_at`]): the sync returns an error and the pages are
+//!   marked clean, so their data is lost after [`DiskFile::evict`] or a power failure. Later syncs
+//!   are rejected, as on the real disk. After a restart, syncs return `Ok` again, as they do in the
+//!   kernel.
+//! - **Full disk** ([`MemDisk::set_capacity`]), **flipped bits** ([`MemDisk::flip_bit`]), **cold
+//!   pages** ([`MemDisk::set_cold`]), and **failed directory removals**
+//!   ([`MemDisk::refuse_removals`]).
+//! - **Planted bugs**, which verify that tests detect missing syncs: [`MemDisk::set_sync_is_noop`],
+//!   [`MemDisk::set_dir_sync_is_noop`], [`MemDisk::skip_syncs`].
 //!
 //! # Operations
-//! Mutating operations are numbered from 0 on each disk, and the numbering resets on restart. They are: writes, `allocate`, `set_len`, creations (each directory in `create_dir_all`, and the file in `lock`), renames, removals (each entry in `remove_dir_all`), and file and directory syncs. Failed operations are also counted.
+//! Mutating operations are numbered from 0 on each disk, and the numbering resets on restart. They
+//! are: writes, `allocate`, `set_len`, creations (each directory in `create_dir_all`, and the file
+//! in `lock`), renames, removals (each entry in `remove_dir_all`), and file and directory syncs.
+//! Failed operations are also counted.
 //!
-//! [`Disk`]: crate::log::disk::Disk
-//! [`Disk::offload`]: crate::log::disk::Disk::offload
-//! [`DiskFile::set_len`]: crate::log::disk::DiskFile::set_len
-//! [`DiskFile::evict`]: crate::log::disk::DiskFile::evict
+//! [`Disk`]: crate::disk::Disk
+//! [`Disk::offload`]: crate::disk::Disk::offload
+//! [`DiskFile::set_len`]: crate::disk::DiskFile::set_len
+//! [`DiskFile::evict`]: crate::disk::DiskFile::evict
 
-mod chance;
 mod file;
 mod handles;
+mod random;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -29,13 +49,14 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use self::state::{Power, State};
-use crate::ids::Timestamp;
-use crate::log::disk::{Job, Lane};
+use ottla_base::ids::Timestamp;
 
 pub use self::state::Counters;
+use self::state::{Power, State};
+use crate::disk::{Job, Lane};
 
-/// A scheduler that receives the jobs passed to [`Disk::offload`](crate::log::disk::Disk::offload) and runs them on the simulated clock.
+/// A scheduler that receives the jobs passed to [`Disk::offload`](crate::disk::Disk::offload) and
+/// runs them on the simulated clock.
 pub type Defer = Arc<dyn Fn(Lane, Job) + Send + Sync>;
 
 /// A predicate that selects the paths whose syncs are skipped.
@@ -105,13 +126,15 @@ impl MemDisk {
         Self::new(State::new(0), Jobs::Inline)
     }
 
-    /// Creates a disk that queues jobs until the test calls [`Self::run_next`] or [`Self::run_all`].
+    /// Creates a disk that queues jobs until the test calls [`Self::run_next`] or
+    /// [`Self::run_all`].
     #[must_use]
     pub fn queued() -> Self {
         Self::new(State::new(0), Jobs::Queued(Mutex::default()))
     }
 
-    /// Creates a disk that passes its jobs to `defer`. Jobs submitted by a killed process become no-ops.
+    /// Creates a disk that passes its jobs to `defer`. Jobs submitted by a killed process become
+    /// no-ops.
     #[must_use]
     pub fn with_defer(defer: Defer) -> Self {
         Self::new(State::new(0), Jobs::Deferred(defer))
@@ -120,17 +143,25 @@ impl MemDisk {
     /// Sets the seed for the disk's random choices. The default seed is 0.
     #[must_use]
     pub fn seeded(self, seed: u64) -> Self {
-        lock(&self.shared.state).rng = chance::Rng::new(seed);
+        lock(&self.shared.state).rng = random::Rng::new(seed);
         self
     }
 
     fn new(state: State, jobs: Jobs) -> Self {
-        Self { shared: Arc::new(Shared { state: Mutex::new(state), jobs, skip_sync: Mutex::default() }) }
+        Self {
+            shared: Arc::new(Shared {
+                state: Mutex::new(state),
+                jobs,
+                skip_sync: Mutex::default(),
+            }),
+        }
     }
 
-    // ---- jobs -------------------------------------------------------------------------------------------------------
+    // ----
+    // jobs -------------------------------------------------------------------------------------------------------
 
-    /// Runs the oldest pending job of a [`Self::queued`] disk. Returns `false` if the queue is empty.
+    /// Runs the oldest pending job of a [`Self::queued`] disk. Returns `false` if the queue is
+    /// empty.
     pub fn run_next(&self) -> bool {
         let job = match &self.shared.jobs {
             Jobs::Queued(queue) => lock(queue).pop_front(),
@@ -139,9 +170,12 @@ impl MemDisk {
         job.map(|job| job()).is_some()
     }
 
-    /// Runs all pending jobs of a [`Self::queued`] disk, including any jobs that they enqueue. Returns the number of jobs run.
+    /// Runs all pending jobs of a [`Self::queued`] disk, including any jobs that they enqueue.
+    /// Returns the number of jobs run.
     pub fn run_all(&self) -> usize {
-        std::iter::repeat_with(|| self.run_next()).take_while(|&ran| ran).count()
+        std::iter::repeat_with(|| self.run_next())
+            .take_while(|&ran| ran)
+            .count()
     }
 
     /// Returns the number of pending jobs of a [`Self::queued`] disk.
@@ -153,14 +187,20 @@ impl MemDisk {
         }
     }
 
-    // ---- faults -----------------------------------------------------------------------------------------------------
+    // ----
+    // faults -----------------------------------------------------------------------------------------------------
 
-    /// Schedules a power failure during operation number `op`, or during the next operation if `op` has already run. The interrupted operation completes an arbitrary part of its work and fails. Later operations fail without effect.
+    /// Schedules a power failure during operation number `op`, or during the next operation if `op`
+    /// has already run. The interrupted operation completes an arbitrary part of its work and
+    /// fails. Later operations fail without effect.
     pub fn cut_power_at(&self, op: u64) {
         lock(&self.shared.state).cut_at = Some(op);
     }
 
-    /// Schedules a process kill before operation number `op`, or before the next operation if `op` has already run. That operation and all later ones fail without effect. To get the disk for the next process, call [`Self::crash_process`], or [`Self::after_power_cut`] to simulate a power failure before the restart.
+    /// Schedules a process kill before operation number `op`, or before the next operation if `op`
+    /// has already run. That operation and all later ones fail without effect. To get the disk for
+    /// the next process, call [`Self::crash_process`], or [`Self::after_power_cut`] to simulate a
+    /// power failure before the restart.
     pub fn kill_at(&self, op: u64) {
         lock(&self.shared.state).kill_at = Some(op);
     }
@@ -182,18 +222,23 @@ impl MemDisk {
         }
     }
 
-    /// Sets a hook that runs once when the power is cut. It runs inside the interrupted operation, with no lock held.
+    /// Sets a hook that runs once when the power is cut. It runs inside the interrupted operation,
+    /// with no lock held.
     pub fn on_cut(&self, hook: impl FnOnce() + Send + 'static) {
         lock(&self.shared.state).on_cut = Some(Box::new(hook));
     }
 
-    /// Returns whether the power was cut or the process was killed, in which case every operation fails.
+    /// Returns whether the power was cut or the process was killed, in which case every operation
+    /// fails.
     #[must_use]
     pub fn is_cut(&self) -> bool {
         lock(&self.shared.state).power != Power::On
     }
 
-    /// Returns a new disk in a state that is possible after a power failure: all synced data and an arbitrary subset of the unsynced data. Cuts the power first if it is still on. Each call may return a different state. Planted bugs and the capacity limit carry over, while scheduled faults and locks are cleared.
+    /// Returns a new disk in a state that is possible after a power failure: all synced data and an
+    /// arbitrary subset of the unsynced data. Cuts the power first if it is still on. Each call may
+    /// return a different state. Planted bugs and the capacity limit carry over, while scheduled
+    /// faults and locks are cleared.
     ///
     /// # Panics
     /// Panics if [`Self::crash_process`] has moved the state to another disk.
@@ -201,11 +246,16 @@ impl MemDisk {
     pub fn after_power_cut(&self) -> Self {
         self.cut_power_now();
         let mut state = lock(&self.shared.state);
-        assert!(state.power == Power::Cut, "the state has moved to another disk");
+        assert!(
+            state.power == Power::Cut,
+            "the state has moved to another disk"
+        );
         self.restarted(state.after_power_cut())
     }
 
-    /// Simulates `kill -9` and returns the disk for the next process. All written data is still readable, but a later power failure can still lose unsynced data. Pending jobs are dropped and locks are released. From now on, every operation on this disk and its files fails.
+    /// Simulates `kill -9` and returns the disk for the next process. All written data is still
+    /// readable, but a later power failure can still lose unsynced data. Pending jobs are dropped
+    /// and locks are released. From now on, every operation on this disk and its files fails.
     ///
     /// # Panics
     /// Panics if the power was cut or if this method was already called.
@@ -213,7 +263,10 @@ impl MemDisk {
     pub fn crash_process(&self) -> Self {
         let next = {
             let mut state = lock(&self.shared.state);
-            assert!(matches!(state.power, Power::On | Power::Killed), "only a running process can be killed");
+            assert!(
+                matches!(state.power, Power::On | Power::Killed),
+                "only a running process can be killed"
+            );
             state.after_kill()
         };
         if let Jobs::Queued(queue) = &self.shared.jobs {
@@ -239,7 +292,9 @@ impl MemDisk {
         lock(&self.shared.state).dir_sync_is_noop = noop;
     }
 
-    /// Plants a bug: all future syncs are ignored, and a power failure rolls the disk back to the state that is durable now. That state is consistent, so the data loss cannot be detected from the disk contents.
+    /// Plants a bug: all future syncs are ignored, and a power failure rolls the disk back to the
+    /// state that is durable now. That state is consistent, so the data loss cannot be detected
+    /// from the disk contents.
     pub fn ignore_syncs(&self) {
         let mut state = lock(&self.shared.state);
         (state.sync_is_noop, state.dir_sync_is_noop, state.merciless) = (true, true, true);
@@ -250,19 +305,26 @@ impl MemDisk {
         lock(&self.shared.state).merciless = merciless;
     }
 
-    /// Cuts the power during the next write to a file whose path ends with `name_ends`, tearing that write.
+    /// Cuts the power during the next write to a file whose path ends with `name_ends`, tearing
+    /// that write.
     pub fn cut_power_in_write(&self, name_ends: &str) {
         lock(&self.shared.state).cut_in_write = Some(name_ends.to_owned());
     }
 
-    /// Plants a bug: syncs of the files and directories for which `skip` returns `true` succeed without making anything durable. `skip` is called with the disk and the path under which the file was opened.
+    /// Plants a bug: syncs of the files and directories for which `skip` returns `true` succeed
+    /// without making anything durable. `skip` is called with the disk and the path under which the
+    /// file was opened.
     pub fn skip_syncs(&self, skip: impl Fn(&Self, &str) -> bool + Send + Sync + 'static) {
         *lock(&self.shared.skip_sync) = Some(Arc::new(skip));
     }
 
     fn tear_if_due(&self, path: &str) {
         let mut state = lock(&self.shared.state);
-        if state.cut_in_write.as_ref().is_some_and(|ends| path.ends_with(ends.as_str())) {
+        if state
+            .cut_in_write
+            .as_ref()
+            .is_some_and(|ends| path.ends_with(ends.as_str()))
+        {
             (state.cut_in_write, state.cuts_now) = (None, true);
         }
     }
@@ -272,12 +334,14 @@ impl MemDisk {
         skip.is_some_and(|skip| skip(self, path))
     }
 
-    /// Makes sync number `nth` fail (see [`Counters::syncs`]). All later syncs by this process are rejected.
+    /// Makes sync number `nth` fail (see [`Counters::syncs`]). All later syncs by this process are
+    /// rejected.
     pub fn fail_sync_at(&self, nth: u64) {
         lock(&self.shared.state).fail_sync_at = Some(nth);
     }
 
-    /// Like [`Self::fail_sync_at`], but the device fails permanently for this process, so the failure itself cannot be recorded durably either.
+    /// Like [`Self::fail_sync_at`], but the device fails permanently for this process, so the
+    /// failure itself cannot be recorded durably either.
     pub fn die_at_sync(&self, nth: u64) {
         let mut state = lock(&self.shared.state);
         (state.fail_sync_at, state.dies) = (Some(nth), true);
@@ -288,17 +352,20 @@ impl MemDisk {
         lock(&self.shared.state).refused_removals = count;
     }
 
-    /// Sets the disk capacity, or removes the limit if `bytes` is `None`. Existing data is kept even if it exceeds the limit.
+    /// Sets the disk capacity, or removes the limit if `bytes` is `None`. Existing data is kept
+    /// even if it exceeds the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         lock(&self.shared.state).capacity_bytes = bytes;
     }
 
-    /// Sets the modification time reported for all files. The disk has no clock, so by default files have no modification time.
+    /// Sets the modification time reported for all files. The disk has no clock, so by default
+    /// files have no modification time.
     pub fn set_modified(&self, time: Timestamp) {
         lock(&self.shared.state).modified = Some(time);
     }
 
-    /// Flips one bit of the byte at `pos`, both on the device and in the page cache. Bit 0 is the least significant.
+    /// Flips one bit of the byte at `pos`, both on the device and in the page cache. Bit 0 is the
+    /// least significant.
     ///
     /// # Errors
     /// Fails if the file does not exist or `pos` is beyond its end.
@@ -317,7 +384,8 @@ impl MemDisk {
         Ok(())
     }
 
-    /// Flips one bit like [`Self::flip_bit`], but only on the device. The page cache keeps the original byte.
+    /// Flips one bit like [`Self::flip_bit`], but only on the device. The page cache keeps the
+    /// original byte.
     ///
     /// # Errors
     /// Fails if the file does not exist.
@@ -351,7 +419,8 @@ impl MemDisk {
         self.counters().ops
     }
 
-    /// Returns a hash of all operations on this disk, including those before restarts. Two runs with the same hash performed the same operations, with the same data, in the same order.
+    /// Returns a hash of all operations on this disk, including those before restarts. Two runs
+    /// with the same hash performed the same operations, with the same data, in the same order.
     #[must_use]
     pub fn trace_hash(&self) -> u64 {
         lock(&self.shared.state).trace.hash()
@@ -369,8 +438,14 @@ impl fmt::Debug for MemDisk {
 }
 
 impl Shared {
-    /// Runs and traces an operation that is not numbered, because it changes nothing that a power failure could lose.
-    fn run_traced<T>(&self, op: Op, words: &[u64], act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+    /// Runs and traces an operation that is not numbered, because it changes nothing that a power
+    /// failure could lose.
+    fn run_traced<T>(
+        &self,
+        op: Op,
+        words: &[u64],
+        act: impl FnOnce(&mut State) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut state = lock(&self.state);
         if state.power != Power::On {
             return Err(power_is_off());
@@ -382,15 +457,22 @@ impl Shared {
         act(&mut state)
     }
 
-    /// Runs a numbered operation. The second argument of `act` says whether the power fails during the operation, in which case `act` may do an arbitrary part of its work.
-    fn change<T>(&self, op: Op, words: &[u64], act: impl FnOnce(&mut State, bool) -> io::Result<T>) -> io::Result<T> {
+    /// Runs a numbered operation. The second argument of `act` says whether the power fails during
+    /// the operation, in which case `act` may do an arbitrary part of its work.
+    fn change<T>(
+        &self,
+        op: Op,
+        words: &[u64],
+        act: impl FnOnce(&mut State, bool) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut hook = None;
         let result = self.run_traced(op, words, |state| {
             if state.kill_at.is_some_and(|at| at <= state.counters.ops) {
                 state.power = Power::Killed;
                 return Err(power_is_off());
             }
-            let last = state.cut_at.is_some_and(|at| at <= state.counters.ops) || std::mem::take(&mut state.cuts_now);
+            let last = state.cut_at.is_some_and(|at| at <= state.counters.ops)
+                || std::mem::take(&mut state.cuts_now);
             state.counters.ops += 1;
             let result = act(state, last);
             if last {
@@ -407,7 +489,12 @@ impl Shared {
     }
 
     /// Runs a numbered operation that is atomic with respect to power failures.
-    fn change_atomically<T>(&self, op: Op, path: &str, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+    fn change_atomically<T>(
+        &self,
+        op: Op,
+        path: &str,
+        act: impl FnOnce(&mut State) -> io::Result<T>,
+    ) -> io::Result<T> {
         self.change(op, &[], |state, last| {
             state.trace.bytes(path.as_bytes());
             if last && state.rng.coin() {

@@ -1,12 +1,21 @@
-//! The production [`Disk`]: a directory of files that are written with `pwritev` and read through read-only memory maps. Linux only.
+//! The production [`Disk`]: a directory of files that are written with `pwritev` and read through
+//! read-only memory maps. Linux only.
 //!
-//! The `map` submodule contains the crate's only `unsafe` code, and `lanes` is the only pure module that starts threads.
+//! The `map` submodule contains the crate's only `unsafe` code, and `lanes` is the only pure module
+//! that starts threads.
 //!
 //! # Invariants
-//! - Nothing is written through a memory map, so a full disk or a bad sector causes a system call error rather than a signal.
-//! - A file with unsynced writes keeps its descriptor open, because the kernel reports writeback errors to that descriptor. Other descriptors and all maps are held in bounded LRU caches. If too many files are unsynced, the oldest ones are synced. If the process runs out of descriptors, every descriptor that can be closed safely is closed.
-//! - All handles to a file share one `SharedFile`, which tracks renames. A closed descriptor is reopened by path, and the path must still refer to the same inode.
-//! - After a failed sync, every other sync on this disk fails, including concurrent ones, because the kernel would return `Ok` even though the data is lost. The only exception is the sync that records the failure.
+//! - Nothing is written through a memory map, so a full disk or a bad sector causes a system call
+//!   error rather than a signal.
+//! - A file with unsynced writes keeps its descriptor open, because the kernel reports writeback
+//!   errors to that descriptor. Other descriptors and all maps are held in bounded LRU caches. If
+//!   too many files are unsynced, the oldest ones are synced. If the process runs out of
+//!   descriptors, every descriptor that can be closed safely is closed.
+//! - All handles to a file share one `SharedFile`, which tracks renames. A closed descriptor is
+//!   reopened by path, and the path must still refer to the same inode.
+//! - After a failed sync, every other sync on this disk fails, including concurrent ones, because
+//!   the kernel would return `Ok` even though the data is lost. The only exception is the sync that
+//!   records the failure.
 
 mod file;
 mod lanes;
@@ -24,17 +33,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use ottla_base::ids::Timestamp;
+use ottla_base::sync::Mutex;
 use rustix::fs::FlockOperation;
 
 use self::file::MmapFile;
 use self::lanes::Lanes;
 use self::open_files::{Cache, Shared, SharedFile, map_quota_error};
-use crate::ids::Timestamp;
-use crate::log::disk::args::{check_dir, check_file};
-use crate::log::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, Space};
-use crate::sync::Mutex;
-
 pub use self::options::{MmapOptions, files_max};
+use crate::disk::args::{check_dir, check_file};
+use crate::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, Space};
 
 /// A data directory on the local filesystem. Dropping it waits for all submitted jobs to finish.
 #[derive(Debug)]
@@ -44,7 +52,8 @@ pub struct MmapDisk {
 }
 
 impl MmapDisk {
-    /// Opens a data directory, durably creating it if it is missing, and starts one thread for each lane.
+    /// Opens a data directory, durably creating it if it is missing, and starts one thread for each
+    /// lane.
     ///
     /// # Errors
     /// Fails if the directory cannot be opened or created, or if a thread cannot be started.
@@ -54,17 +63,24 @@ impl MmapDisk {
         let shared = Shared {
             root: root.canonicalize()?,
             root_id: id_of(&root)?,
-            map_step_bytes: options.map_step_bytes.max(1).next_multiple_of(rustix::param::page_size()),
+            map_step_bytes: options
+                .map_step_bytes
+                .max(1)
+                .next_multiple_of(rustix::param::page_size()),
             names: Mutex::default(),
             files: Cache::new(options.open_files),
             maps: Cache::new(options.maps),
             sync_failed: AtomicBool::new(false),
         };
-        Ok(Self { shared: Arc::new(shared), lanes: Lanes::start(&options)? })
+        Ok(Self {
+            shared: Arc::new(shared),
+            lanes: Lanes::start(&options)?,
+        })
     }
 }
 
-/// Returns the device and inode numbers of a directory, which distinguish it from a replacement at the same path.
+/// Returns the device and inode numbers of a directory, which distinguish it from a replacement at
+/// the same path.
 fn id_of(dir: &Path) -> io::Result<(u64, u64)> {
     let metadata = fs::metadata(dir)?;
     Ok((metadata.dev(), metadata.ino()))
@@ -93,13 +109,22 @@ impl Disk for MmapDisk {
     fn list(&self, dir: &str) -> io::Result<Vec<DirEntry>> {
         check_dir(dir)?;
         if dir.is_empty() && id_of(&self.shared.root)? != self.shared.root_id {
-            return Err(io::Error::new(ErrorKind::NotFound, "the data directory was replaced by another directory"));
+            return Err(io::Error::new(
+                ErrorKind::NotFound,
+                "the data directory was replaced by another directory",
+            ));
         }
         let mut entries = Vec::new();
-        for entry in self.shared.with_descriptors(|| fs::read_dir(self.shared.path(dir)))? {
+        for entry in self
+            .shared
+            .with_descriptors(|| fs::read_dir(self.shared.path(dir)))?
+        {
             let entry = entry?;
             if let Ok(name) = entry.file_name().into_string() {
-                entries.push(DirEntry { name, is_dir: entry.file_type()?.is_dir() });
+                entries.push(DirEntry {
+                    name,
+                    is_dir: entry.file_type()?.is_dir(),
+                });
             }
         }
         entries.sort();
@@ -110,14 +135,24 @@ impl Disk for MmapDisk {
         check_file(path)?;
         let writable = how != Open::ReadOnly;
         let mut names = self.shared.names.lock();
-        let known = if how == Open::New { None } else { names.get(path) };
+        let known = if how == Open::New {
+            None
+        } else {
+            names.get(path)
+        };
         if let Some(entry) = known {
             return Ok(Arc::new(MmapFile::new(entry, writable)));
         }
 
         let mut options = OpenOptions::new();
-        options.read(true).write(writable).create_new(how == Open::New);
-        let file = self.shared.with_descriptors(|| options.open(self.shared.path(path))).map_err(map_quota_error)?;
+        options
+            .read(true)
+            .write(writable)
+            .create_new(how == Open::New);
+        let file = self
+            .shared
+            .with_descriptors(|| options.open(self.shared.path(path)))
+            .map_err(map_quota_error)?;
         let entry = SharedFile::new(Arc::clone(&self.shared), path, file, writable)?;
         names.mark_removed(path);
         names.insert(path.to_owned(), Arc::downgrade(&entry));
@@ -146,17 +181,23 @@ impl Disk for MmapDisk {
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
         check_file(path)?;
-        // Unlink without holding the lock: removing a large file is slow and must not block opening other files.
+        // Unlink without holding the lock: removing a large file is slow and must not block opening
+        // other files.
         let taken = self.shared.names.lock().mark_removed(path);
-        fs::remove_file(self.shared.path(path)).inspect_err(|_| self.shared.names.lock().restore(path, taken))
+        fs::remove_file(self.shared.path(path))
+            .inspect_err(|_| self.shared.names.lock().restore(path, taken))
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
         check_file(dir)?;
-        self.shared.with_descriptors(|| fs::read_dir(self.shared.path(dir))).map(drop)?;
-        // Remove without holding the lock, so that opening other files is not blocked. If the removal fails, the remaining files must be opened again.
+        self.shared
+            .with_descriptors(|| fs::read_dir(self.shared.path(dir)))
+            .map(drop)?;
+        // Remove without holding the lock, so that opening other files is not blocked. If the
+        // removal fails, the remaining files must be opened again.
         self.shared.names.lock().mark_removed(dir);
-        self.shared.with_descriptors(|| fs::remove_dir_all(self.shared.path(dir)))
+        self.shared
+            .with_descriptors(|| fs::remove_dir_all(self.shared.path(dir)))
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
@@ -174,20 +215,32 @@ impl Disk for MmapDisk {
     fn space(&self) -> io::Result<Space> {
         let stat = rustix::fs::statvfs(&self.shared.root)?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-        Ok(Space { total_bytes: bytes(stat.f_blocks), free_bytes: bytes(stat.f_bavail) })
+        Ok(Space {
+            total_bytes: bytes(stat.f_blocks),
+            free_bytes: bytes(stat.f_bavail),
+        })
     }
 
     fn modified(&self, path: &str) -> io::Result<Option<Timestamp>> {
         check_file(path)?;
         let modified = fs::metadata(self.shared.path(path))?.modified()?;
-        let since_epoch = modified.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        Ok(Some(Timestamp(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))))
+        let since_epoch = modified
+            .duration_since(std::time::UNIX_EPOCH)
+            .unwrap_or_default();
+        Ok(Some(Timestamp(
+            i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX),
+        )))
     }
 
     fn lock(&self, path: &str) -> io::Result<Box<dyn Any + Send + Sync>> {
         check_file(path)?;
         let mut options = OpenOptions::new();
-        let file = options.read(true).write(true).create(true).truncate(false).open(self.shared.path(path))?;
+        let file = options
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.shared.path(path))?;
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         Ok(Box::new(file))
     }

@@ -3,11 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::log::disk::{Disk, DiskFile, Open};
-use crate::log::journal::frame::{
+use crate::disk::{Disk, DiskFile, Open};
+use crate::journal::frame::{
     ALIGN, DecodeError, FORMAT_VERSION, FrameRead, Record, encode_frame, later_frame, read_frame,
 };
-use crate::log::journal::state::Groups;
+use crate::journal::state::Groups;
 
 /// The journal's file name.
 pub const JOURNAL: &str = "raft.journal";
@@ -34,7 +34,10 @@ pub enum JournalError {
     #[error("{JOURNAL} already exists")]
     Exists,
     /// A frame is corrupt and is followed by valid frames.
-    #[error("{JOURNAL} is corrupt at byte {position}, with valid data after it; run `ottla repair` to see the recovery options")]
+    #[error(
+        "{JOURNAL} is corrupt at byte {position}, with valid data after it; run `ottla repair` to \
+         see the recovery options"
+    )]
     Damaged {
         /// The file position of the first corrupt frame.
         position: u64,
@@ -47,7 +50,8 @@ pub enum JournalError {
     },
     /// The journal contains a record written by a newer version of Ottla.
     #[error(
-        "{JOURNAL} has a record of kind {kind} at byte {position}: a newer version of Ottla wrote it; use that version"
+        "{JOURNAL} has a record of kind {kind} at byte {position}: a newer version of Ottla wrote \
+         it; use that version"
     )]
     Newer {
         /// The record's kind.
@@ -71,9 +75,11 @@ pub(super) struct JournalFile {
     check_at: u64,
     /// The compaction threshold. It is [`DEAD_BYTES`] unless a test lowers it.
     dead_bytes: u64,
-    /// During a compaction, the payloads that were appended to this file and must still be copied to the new file.
+    /// During a compaction, the payloads that were appended to this file and must still be copied
+    /// to the new file.
     pub(super) missing_in_next: Option<Vec<Vec<u8>>>,
-    /// Whether appends are disabled, because a write failed or because it is unknown whether a compaction's rename took effect.
+    /// Whether appends are disabled, because a write failed or because it is unknown whether a
+    /// compaction's rename took effect.
     broken: bool,
 }
 
@@ -88,14 +94,18 @@ impl JournalFile {
     }
 
     pub(super) fn open(disk: &dyn Disk) -> Result<(Self, Groups), JournalError> {
-        let file = disk.open(JOURNAL, Open::Existing).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => JournalError::Missing,
-            _ => error.into(),
-        })?;
+        let file = disk
+            .open(JOURNAL, Open::Existing)
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => JournalError::Missing,
+                _ => error.into(),
+            })?;
         file.keep_open();
         remove_if_there(disk, NEW_JOURNAL)?;
 
-        // Sync first, because the previous process may have left writes that exist only in the page cache. Then evict the cache and read from disk, because the two can differ after an unnoticed sync failure.
+        // Sync first, because the previous process may have left writes that exist only in the page
+        // cache. Then evict the cache and read from disk, because the two can differ after an
+        // unnoticed sync failure.
         file.sync()?;
         file.evict()?;
         let (mut groups, end, seq) = read(file.as_ref())?;
@@ -106,34 +116,55 @@ impl JournalFile {
             file.set_len(end)?;
         }
         file.sync()?;
-        // Also sync the directory, in case of a crash between a compaction's rename and its directory sync.
+        // Also sync the directory, in case of a crash between a compaction's rename and its
+        // directory sync.
         disk.sync_dir("")?;
 
-        let mut journal = Self { end, allocated: end, ..Self::over(file, seq + 1) };
+        let mut journal = Self {
+            end,
+            allocated: end,
+            ..Self::over(file, seq + 1)
+        };
         match journal.extend(0) {
             Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error.into()),
-            // The disk is full. Votes use whatever part of the reserve is available, and each later frame retries the allocation.
-            Err(_) => journal.allocate_partial_reserve().map(|()| (journal, groups)).map_err(JournalError::from),
+            // The disk is full. Votes use whatever part of the reserve is available, and each later
+            // frame retries the allocation.
+            Err(_) => journal
+                .allocate_partial_reserve()
+                .map(|()| (journal, groups))
+                .map_err(JournalError::from),
             Ok(()) => Ok((journal, groups)),
         }
     }
 
     /// Reads the journal's contents without modifying the file.
-    pub(in crate::log) fn inspect(disk: &dyn Disk) -> Result<Groups, JournalError> {
-        let file = disk.open(JOURNAL, Open::ReadOnly).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => JournalError::Missing,
-            _ => error.into(),
-        })?;
+    pub(crate) fn inspect(disk: &dyn Disk) -> Result<Groups, JournalError> {
+        let file = disk
+            .open(JOURNAL, Open::ReadOnly)
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => JournalError::Missing,
+                _ => error.into(),
+            })?;
         file.evict()?;
         read(file.as_ref()).map(|(groups, ..)| groups)
     }
 
     fn over(file: Arc<dyn DiskFile>, seq: u64) -> Self {
         let (check_at, dead_bytes) = (DEAD_BYTES, DEAD_BYTES);
-        Self { file, end: 0, allocated: 0, seq, check_at, dead_bytes, missing_in_next: None, broken: false }
+        Self {
+            file,
+            end: 0,
+            allocated: 0,
+            seq,
+            check_at,
+            dead_bytes,
+            missing_in_next: None,
+            broken: false,
+        }
     }
 
-    /// Creates a new journal file under a temporary name. Its frames are numbered starting at `seq`.
+    /// Creates a new journal file under a temporary name. Its frames are numbered starting at
+    /// `seq`.
     pub(super) fn create_next(disk: &dyn Disk, seq: u64) -> io::Result<Self> {
         remove_if_there(disk, NEW_JOURNAL)?;
         let file = disk.open(NEW_JOURNAL, Open::New)?;
@@ -145,7 +176,8 @@ impl JournalFile {
         Ok(new)
     }
 
-    /// Renames the new file to the journal's name. The rename is durable on return. On `ErrorKind::StorageFull`, nothing was renamed.
+    /// Renames the new file to the journal's name. The rename is durable on return. On
+    /// `ErrorKind::StorageFull`, nothing was renamed.
     fn rename_into_place(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.extend(0)?;
         self.sync()?;
@@ -176,7 +208,9 @@ impl JournalFile {
             return Ok(());
         }
         let mut payload = Vec::new();
-        records.iter().for_each(|record| record.encode(&mut payload));
+        records
+            .iter()
+            .for_each(|record| record.encode(&mut payload));
         let written = self.write_frame(&payload).and_then(|()| self.sync());
         self.broken = written.is_err();
         if let Some(behind) = &mut self.missing_in_next {
@@ -194,13 +228,15 @@ impl JournalFile {
         (self.dead_bytes, self.check_at) = (dead_bytes, 0);
     }
 
-    /// Starts buffering appended payloads for a compacted file. Returns the sequence number of that file's first frame.
+    /// Starts buffering appended payloads for a compacted file. Returns the sequence number of that
+    /// file's first frame.
     pub(super) fn begin_compaction(&mut self) -> u64 {
         self.missing_in_next = Some(Vec::new());
         self.seq
     }
 
-    /// Returns whether a compaction would save enough space, given that `live` bytes are still in use. If not, postpones the next check.
+    /// Returns whether a compaction would save enough space, given that `live` bytes are still in
+    /// use. If not, postpones the next check.
     pub(super) fn is_mostly_dead(&mut self, live: u64) -> bool {
         let most = live + self.dead_bytes.max(2 * live);
         if self.end <= most {
@@ -209,14 +245,21 @@ impl JournalFile {
         self.end > most
     }
 
-    /// Appends the buffered payloads to the new file and swaps it in. On `ErrorKind::StorageFull`, the current file stays in use.
+    /// Appends the buffered payloads to the new file and swaps it in. On `ErrorKind::StorageFull`,
+    /// the current file stays in use.
     pub(super) fn replace_by(&mut self, mut next: Self, disk: &dyn Disk) -> io::Result<()> {
         if self.broken {
             return Err(failed_before());
         }
-        self.missing_in_next.take().unwrap_or_default().iter().try_for_each(|payload| next.write_frame(payload))?;
+        self.missing_in_next
+            .take()
+            .unwrap_or_default()
+            .iter()
+            .try_for_each(|payload| next.write_frame(payload))?;
         let named = next.rename_into_place(disk);
-        self.broken = named.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::StorageFull);
+        self.broken = named
+            .as_ref()
+            .is_err_and(|error| error.kind() != io::ErrorKind::StorageFull);
         named?;
         next.dead_bytes = self.dead_bytes;
         next.check_at = next.end + self.dead_bytes.max(2 * next.end);
@@ -224,7 +267,8 @@ impl JournalFile {
         Ok(())
     }
 
-    /// Aborts a compaction because the disk has no space for the new file. The current file stays in use.
+    /// Aborts a compaction because the disk has no space for the new file. The current file stays
+    /// in use.
     pub(super) fn abort_compaction(&mut self, disk: &dyn Disk) -> io::Result<()> {
         (self.missing_in_next, self.check_at) = (None, self.end + self.dead_bytes);
         remove_if_there(disk, NEW_JOURNAL)
@@ -240,15 +284,21 @@ impl JournalFile {
         if self.allocated < self.end + len {
             self.extend(len)?;
         }
-        self.file.write_at(self.end, &[io::IoSlice::new(&frame)]).map_err(fatal)?;
+        self.file
+            .write_at(self.end, &[io::IoSlice::new(&frame)])
+            .map_err(fatal)?;
         self.end += len;
         self.seq += 1;
         Ok(())
     }
 
-    /// Allocates as much of the reserve as possible on a full disk, including any space that the previous process had allocated.
+    /// Allocates as much of the reserve as possible on a full disk, including any space that the
+    /// previous process had allocated.
     fn allocate_partial_reserve(&mut self) -> io::Result<()> {
-        for bytes in (1..RESERVE_BYTES / RESERVE_STEP_BYTES).rev().map(|steps| steps * RESERVE_STEP_BYTES) {
+        for bytes in (1..RESERVE_BYTES / RESERVE_STEP_BYTES)
+            .rev()
+            .map(|steps| steps * RESERVE_STEP_BYTES)
+        {
             match self.file.allocate(self.end, bytes) {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
                 Err(error) => return Err(error),
@@ -270,7 +320,8 @@ impl JournalFile {
         let wanted = needed.next_multiple_of(STEP_BYTES);
         let to = match self.file.allocate(self.allocated, wanted - self.allocated) {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                self.file.allocate(self.allocated, needed - self.allocated)?;
+                self.file
+                    .allocate(self.allocated, needed - self.allocated)?;
                 needed
             }
             other => other.map(|()| wanted)?,
@@ -280,29 +331,43 @@ impl JournalFile {
     }
 }
 
-/// Replays all frames except a torn last frame. Returns the group states, and the end position and sequence number of the last valid frame.
+/// Replays all frames except a torn last frame. Returns the group states, and the end position and
+/// sequence number of the last valid frame.
 fn read(file: &dyn DiskFile) -> Result<(Groups, u64, u64), JournalError> {
     let len = file.len()?;
     let (mut groups, mut end, mut seq) = (Groups::default(), 0, None);
-    while let FrameRead::Frame { seq: found, payload, next } = read_frame(file, end, len)? {
+    while let FrameRead::Frame {
+        seq: found,
+        payload,
+        next,
+    } = read_frame(file, end, len)?
+    {
         if seq.is_some_and(|last: u64| found != last + 1) {
             return Err(JournalError::Damaged { position: end });
         }
         let records = Record::decode_all(payload).map_err(|why| match why {
             DecodeError::Malformed => JournalError::Damaged { position: end },
-            DecodeError::Newer(kind) => JournalError::Newer { kind, position: end },
+            DecodeError::Newer(kind) => JournalError::Newer {
+                kind,
+                position: end,
+            },
         })?;
         match (seq, records.first()) {
             (Some(_), _) | (None, Some(Record::Format(FORMAT_VERSION))) => {}
-            (None, Some(Record::Format(found))) => return Err(JournalError::Version { found: *found }),
+            (None, Some(Record::Format(found))) => {
+                return Err(JournalError::Version { found: *found });
+            }
             (None, _) => return Err(JournalError::Damaged { position: end }),
         }
         records.into_iter().for_each(|record| groups.apply(record));
         (end, seq) = (next, Some(found));
     }
 
-    // The file is renamed to the journal's name only after its first frame is durable, so a missing first frame is corruption.
-    let Some(seq) = seq else { return Err(JournalError::Damaged { position: 0 }) };
+    // The file is renamed to the journal's name only after its first frame is durable, so a missing
+    // first frame is corruption.
+    let Some(seq) = seq else {
+        return Err(JournalError::Damaged { position: 0 });
+    };
     if later_frame(file, end + ALIGN, len, seq)? {
         return Err(JournalError::Damaged { position: end });
     }
@@ -312,7 +377,9 @@ fn read(file: &dyn DiskFile) -> Result<(Groups, u64, u64), JournalError> {
 /// Returns an upper bound on the size of a frame with these records.
 fn encoded_bytes(records: &[&Record]) -> u64 {
     let mut payload = Vec::new();
-    records.iter().for_each(|record| record.encode(&mut payload));
+    records
+        .iter()
+        .for_each(|record| record.encode(&mut payload));
     u64::try_from(payload.len()).expect("a length") + 2 * ALIGN
 }
 
@@ -320,7 +387,8 @@ pub(super) fn failed_before() -> io::Error {
     io::Error::other("the journal stopped after an earlier failed write")
 }
 
-/// Wraps an error as fatal, because the file's contents on disk are now unknown. The error kind is dropped so that not even a full disk looks recoverable.
+/// Wraps an error as fatal, because the file's contents on disk are now unknown. The error kind is
+/// dropped so that not even a full disk looks recoverable.
 fn fatal(error: io::Error) -> io::Error {
     io::Error::other(format!("{JOURNAL}: {error}"))
 }

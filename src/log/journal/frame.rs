@@ -1,21 +1,25 @@
 //! The journal's on-disk format: frames and the records in them.
 //!
-//! A frame consists of the magic `OTJF`, a CRC-32C of the remaining fields, the payload length, a sequence number and the payload. Integers are big-endian. Each frame is zero-padded to a multiple of 512 bytes, so that writing it never touches a sector of an earlier frame. Sequence numbers are consecutive.
+//! A frame consists of the magic `OTJF`, a CRC-32C of the remaining fields, the payload length, a
+//! sequence number and the payload. Integers are big-endian. Each frame is zero-padded to a
+//! multiple of 512 bytes, so that writing it never touches a sector of an earlier frame. Sequence
+//! numbers are consecutive.
 
 use std::io;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
+use ottla_base::ids::{LogId, PartitionId, PartitionIndex, TopicId};
+use ottla_base::sync::{holds, order};
+use ottla_protocol::batch::crc32c;
 
-use crate::ids::{LogId, PartitionId, PartitionIndex, TopicId};
-use crate::log::checkpoint::{Checkpoint, FlushedPoint, decode_id, encode_id};
-use crate::log::cleaned::manifest::Manifest;
-use crate::log::codec::{Malformed, Reader, put_bytes};
-use crate::log::disk::DiskFile;
-use crate::protocol::batch::crc32c;
-use crate::sync::{holds, order};
+use crate::checkpoint::{Checkpoint, FlushedPoint, decode_id, encode_id};
+use crate::cleaned::manifest::Manifest;
+use crate::codec::{Malformed, Reader, put_bytes};
+use crate::disk::DiskFile;
 
-/// The format version of journal, segment and index files. It is stored in the journal's first frame.
+/// The format version of journal, segment and index files. It is stored in the journal's first
+/// frame.
 pub const FORMAT_VERSION: u32 = 1;
 /// The alignment of frames in the file, in bytes.
 pub(super) const ALIGN: u64 = 512;
@@ -65,7 +69,10 @@ pub(super) enum FrameRead {
 
 impl Record {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        debug_assert!(!holds::<order::Journal>(), "records must not be encoded while the journal queue is locked");
+        debug_assert!(
+            !holds::<order::Journal>(),
+            "records must not be encoded while the journal queue is locked"
+        );
         let (tag, group) = match self {
             Self::Format(version) => {
                 out.put_u8(1);
@@ -101,7 +108,10 @@ impl Record {
         if !(2..=8).contains(&tag) {
             return Err(DecodeError::Newer(tag));
         }
-        let group = PartitionId { topic: TopicId(from.array()?), partition: PartitionIndex(from.i32()?) };
+        let group = PartitionId {
+            topic: TopicId(from.array()?),
+            partition: PartitionIndex(from.i32()?),
+        };
         let change = match tag {
             2 => Change::Vote(from.bytes()?),
             3 => Change::Committed(decode_id(from)?),
@@ -159,11 +169,20 @@ pub(super) fn read_frame(file: &dyn DiskFile, pos: u64, file_len: u64) -> io::Re
         return Ok(FrameRead::Nothing);
     }
     let next = (body + u64::from(len)).next_multiple_of(ALIGN);
-    Ok(FrameRead::Frame { seq, payload: payload.into(), next })
+    Ok(FrameRead::Frame {
+        seq,
+        payload: payload.into(),
+        next,
+    })
 }
 
 /// Returns whether there is a valid frame with a sequence number above `seq` at or after `pos`.
-pub(super) fn later_frame(file: &dyn DiskFile, pos: u64, file_len: u64, seq: u64) -> io::Result<bool> {
+pub(super) fn later_frame(
+    file: &dyn DiskFile,
+    pos: u64,
+    file_len: u64,
+    seq: u64,
+) -> io::Result<bool> {
     let mut pos = pos;
     while pos < file_len {
         if let FrameRead::Frame { seq: found, .. } = read_frame(file, pos, file_len)?

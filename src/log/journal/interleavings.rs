@@ -1,13 +1,14 @@
-//! Explores thread interleavings of the journal, checking that votes reported as durable survive a power failure.
+//! Explores thread interleavings of the journal, checking that votes reported as durable survive a
+//! power failure.
 
 #![allow(clippy::unwrap_used)]
 
+use ottla_base::ids::{PartitionIndex, RaftIndex, Term, TopicId};
+use ottla_base::sync::explore;
 use shuttle::thread;
 
 use super::*;
-use crate::ids::{PartitionIndex, RaftIndex, Term, TopicId};
-use crate::log::disk::mem_disk::MemDisk;
-use crate::sync::explore;
+use crate::disk::mem_disk::MemDisk;
 
 const VOTES: u8 = 3;
 
@@ -28,7 +29,10 @@ fn votes_are_kept(compact_above: Option<u64>) {
         if let Some(dead_bytes) = compact_above {
             journal.compact_above(dead_bytes);
         }
-        let group = |index| PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(index) };
+        let group = |index| PartitionId {
+            topic: TopicId([7; 16]),
+            partition: PartitionIndex(index),
+        };
         let voters = [0, 1].map(|index| {
             let (journal, id) = (Arc::clone(&journal), group(index));
             thread::spawn(move || {
@@ -40,13 +44,20 @@ fn votes_are_kept(compact_above: Option<u64>) {
                         let known = again.group(id).vote.unwrap()[0];
                         assert!(
                             known >= vote,
-                            "durable-before-named: vote {vote} was reported as durable, but the journal has vote {known}"
+                            "durable-before-named: vote {vote} was reported as durable, but the \
+                             journal has vote {known}"
                         );
                         let mut told = told.lock();
                         assert_eq!(*told + 1, vote, "votes complete in call order");
                         *told = vote;
                     };
-                    journal.put_committed(id, LogId { term: Term(1), index: RaftIndex(vote.into()) });
+                    journal.put_committed(
+                        id,
+                        LogId {
+                            term: Term(1),
+                            index: RaftIndex(vote.into()),
+                        },
+                    );
                     journal.put_vote(id, Bytes::copy_from_slice(&[vote]), Box::new(done));
                 }
                 while *newest.lock() < VOTES {

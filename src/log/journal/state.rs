@@ -1,22 +1,27 @@
-//! The journal's in-memory state for each group. Records are applied in the same way when they are written and when they are replayed.
+//! The journal's in-memory state for each group. Records are applied in the same way when they are
+//! written and when they are replayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, PartitionId, RaftIndex};
 
-use crate::ids::{LogId, Offset, PartitionId, RaftIndex};
-use crate::log::checkpoint::{Checkpoint, FlushedPoint};
-use crate::log::cleaned::manifest::Manifest;
-use crate::log::epochs::EpochTable;
-use crate::log::journal::frame::{Change, Record};
+use crate::checkpoint::{Checkpoint, FlushedPoint};
+use crate::cleaned::manifest::Manifest;
+use crate::epochs::EpochTable;
+use crate::journal::frame::{Change, Record};
 
-/// The minimum number of parts into which the retained roll checkpoints divide a log. A log can only be purged up to a retained checkpoint, so freeing disk space lags retention by at most one part.
+/// The minimum number of parts into which the retained roll checkpoints divide a log. A log can
+/// only be purged up to a retained checkpoint, so freeing disk space lags retention by at most one
+/// part.
 const PARTS: u64 = 8;
-/// The size budget for a log's roll checkpoints. A log with small checkpoints is divided into as many parts as this budget allows.
+/// The size budget for a log's roll checkpoints. A log with small checkpoints is divided into as
+/// many parts as this budget allows.
 const PARTS_BYTES: u64 = 32 << 10;
 
-/// For each segment of a log, in order: the index after its last entry, and the cumulative log size at that point.
+/// For each segment of a log, in order: the index after its last entry, and the cumulative log size
+/// at that point.
 pub(super) type SegmentSizes = [(RaftIndex, u64)];
 
 /// The state that the journal stores for one Raft group.
@@ -30,10 +35,12 @@ pub struct GroupState {
     pub purged: Option<LogId>,
     /// The flushed mark: a position up to which the log's files were synced.
     pub mark: Option<FlushedPoint>,
-    /// The retained checkpoints, sorted by index. Recovery starts from the newest. The others are roll checkpoints: the one that is currently sent to lagging followers, and some to send after the log start offset advances. Their number does not depend on the length of the log.
+    /// The retained checkpoints, sorted by index. Recovery starts from the newest. The others are
+    /// roll checkpoints: the one that is currently sent to lagging followers, and some to send
+    /// after the log start offset advances. Their number does not depend on the length of the log.
     pub checkpoints: Vec<Checkpoint>,
     /// The manifest of cleaned segments, if the log has ever been compacted.
-    pub(in crate::log) cleaned: Option<Arc<Manifest>>,
+    pub(crate) cleaned: Option<Arc<Manifest>>,
     /// The highest log start offset for which a snapshot has been requested.
     snapshot_log_start: Offset,
 }
@@ -46,26 +53,42 @@ impl GroupState {
     }
 
     /// Returns the newest checkpoint's epoch table and the last index that it covers.
-    pub(in crate::log) fn terms(&self) -> Option<(EpochTable, RaftIndex)> {
+    pub fn terms(&self) -> Option<(EpochTable, RaftIndex)> {
         let checkpoint = self.checkpoint()?;
-        Some((EpochTable::new(checkpoint.epochs.clone())?, checkpoint.id.index))
+        Some((
+            EpochTable::new(checkpoint.epochs.clone())?,
+            checkpoint.id.index,
+        ))
     }
 
-    /// Returns the last roll checkpoint at or below `log_start`, and protects it from pruning. See `Journal::snapshot`.
+    /// Returns the last roll checkpoint at or below `log_start`, and protects it from pruning. See
+    /// `Journal::snapshot`.
     pub(super) fn snapshot(&mut self, log_start: Offset) -> Option<&Checkpoint> {
         self.snapshot_log_start = self.snapshot_log_start.max(log_start);
-        self.checkpoints.iter().rev().find(|it| it.roll && it.next_offset <= log_start)
+        self.checkpoints
+            .iter()
+            .rev()
+            .find(|it| it.roll && it.next_offset <= log_start)
     }
 
-    /// Returns the id of the newest checkpoint, if that checkpoint is a snapshot received from another replica.
-    pub(in crate::log) fn received(&self) -> Option<LogId> {
-        self.checkpoint().filter(|it| it.place.is_none()).map(|it| it.id)
+    /// Returns the id of the newest checkpoint, if that checkpoint is a snapshot received from
+    /// another replica.
+    pub(crate) fn received(&self) -> Option<LogId> {
+        self.checkpoint()
+            .filter(|it| it.place.is_none())
+            .map(|it| it.id)
     }
 
-    /// Returns the effective purge point. A snapshot received from another replica also counts as a purge, because earlier entries may belong to a divergent history, and a crash may have occurred after the snapshot was recorded but before the purge was.
-    pub(in crate::log) fn purge_point(&self) -> Option<LogId> {
+    /// Returns the effective purge point. A snapshot received from another replica also counts as a
+    /// purge, because earlier entries may belong to a divergent history, and a crash may have
+    /// occurred after the snapshot was recorded but before the purge was.
+    pub(crate) fn purge_point(&self) -> Option<LogId> {
         let received = self.received();
-        if received.map(|id| id.index) > self.purged.map(|id| id.index) { received } else { self.purged }
+        if received.map(|id| id.index) > self.purged.map(|id| id.index) {
+            received
+        } else {
+            self.purged
+        }
     }
 
     pub(super) fn apply(&mut self, change: Change) {
@@ -81,9 +104,16 @@ impl GroupState {
     }
 
     fn add(&mut self, checkpoint: Checkpoint) {
-        let at = self.checkpoints.partition_point(|it| it.id.index < checkpoint.id.index);
-        match self.checkpoints.get_mut(at).filter(|it| it.id.index == checkpoint.id.index) {
-            // Preserve the `roll` flag when a checkpoint is replaced by another one for the same entry.
+        let at = self
+            .checkpoints
+            .partition_point(|it| it.id.index < checkpoint.id.index);
+        match self
+            .checkpoints
+            .get_mut(at)
+            .filter(|it| it.id.index == checkpoint.id.index)
+        {
+            // Preserve the `roll` flag when a checkpoint is replaced by another one for the same
+            // entry.
             Some(same) => {
                 let roll = same.roll || checkpoint.roll;
                 *same = Checkpoint { roll, ..checkpoint };
@@ -93,39 +123,59 @@ impl GroupState {
         self.prune();
     }
 
-    /// Returns the highest known log start offset. The newest checkpoint alone is not enough, because it may have been captured before the offset advanced.
+    /// Returns the highest known log start offset. The newest checkpoint alone is not enough,
+    /// because it may have been captured before the offset advanced.
     fn log_start(&self) -> Offset {
-        self.checkpoints.last().map_or(self.snapshot_log_start, |newest| newest.log_start.max(self.snapshot_log_start))
+        self.checkpoints
+            .last()
+            .map_or(self.snapshot_log_start, |newest| {
+                newest.log_start.max(self.snapshot_log_start)
+            })
     }
 
-    /// Returns the index of the roll checkpoint that is sent to a follower that needs deleted entries. The next purge goes up to this index.
+    /// Returns the index of the roll checkpoint that is sent to a follower that needs deleted
+    /// entries. The next purge goes up to this index.
     fn snapshot_roll(&self) -> Option<RaftIndex> {
         let (log_start, cut) = (self.log_start(), self.purged.map(|cut| cut.index));
         let is_below = |it: &&Checkpoint| it.next_offset <= log_start || Some(it.id.index) <= cut;
-        self.checkpoints.iter().rev().filter(|it| it.roll).find(is_below).map(|it| it.id.index)
+        self.checkpoints
+            .iter()
+            .rev()
+            .filter(|it| it.roll)
+            .find(is_below)
+            .map(|it| it.id.index)
     }
 
-    /// Drops all checkpoints except the newest one and the roll checkpoints from the current snapshot onward.
+    /// Drops all checkpoints except the newest one and the roll checkpoints from the current
+    /// snapshot onward.
     fn prune(&mut self) {
-        let Some(newest) = self.checkpoints.last() else { return };
+        let Some(newest) = self.checkpoints.last() else {
+            return;
+        };
         let (index, received) = (newest.id.index, newest.place.is_none());
         let (sent, cut) = (self.snapshot_roll(), self.purged.map(|cut| cut.index));
         self.checkpoints.retain(|it| {
-            // Also keep the checkpoint at the purge point, which recovery needs until the next purge is durable.
+            // Also keep the checkpoint at the purge point, which recovery needs until the next
+            // purge is durable.
             let may_be_sent = it.roll && (Some(it.id.index) >= sent || Some(it.id.index) == cut);
             it.id.index == index || (may_be_sent && !received)
         });
     }
 
     fn parts(&self) -> u64 {
-        self.checkpoints.last().map_or(PARTS, |newest| (PARTS_BYTES / newest.bytes()).max(PARTS))
+        self.checkpoints
+            .last()
+            .map_or(PARTS, |newest| (PARTS_BYTES / newest.bytes()).max(PARTS))
     }
 
     /// Drops each roll checkpoint whose neighbors are at most one part of the log apart.
     ///
-    /// Distance is measured in bytes, because retention frees bytes. Without `sizes` it is measured in offsets, and checkpoints are dropped only if there are far too many, as in a journal from an earlier version that kept them all.
+    /// Distance is measured in bytes, because retention frees bytes. Without `sizes` it is measured
+    /// in offsets, and checkpoints are dropped only if there are far too many, as in a journal from
+    /// an earlier version that kept them all.
     ///
-    /// Must not be called during replay, because a later record may set a purge point whose checkpoint is still needed.
+    /// Must not be called during replay, because a later record may set a purge point whose
+    /// checkpoint is still needed.
     pub(super) fn thin(&mut self, sizes: Option<&SegmentSizes>) {
         self.prune();
         let most = usize::try_from(2 * self.parts() + 2).unwrap_or(usize::MAX);
@@ -140,9 +190,21 @@ impl GroupState {
             }
             None => u64::try_from(it.next_offset.0).unwrap_or(0),
         };
-        let rolls: Vec<_> = self.checkpoints.iter().filter(|it| it.roll).map(|it| (it.id.index, before(it))).collect();
-        let (Some(newest), Some((_, first))) = (self.checkpoints.last(), rolls.first().copied()) else { return };
-        let begin = if sizes.is_some() { first } else { u64::try_from(self.log_start().0).unwrap_or(0) };
+        let rolls: Vec<_> = self
+            .checkpoints
+            .iter()
+            .filter(|it| it.roll)
+            .map(|it| (it.id.index, before(it)))
+            .collect();
+        let (Some(newest), Some((_, first))) = (self.checkpoints.last(), rolls.first().copied())
+        else {
+            return;
+        };
+        let begin = if sizes.is_some() {
+            first
+        } else {
+            u64::try_from(self.log_start().0).unwrap_or(0)
+        };
         let apart = before(newest).saturating_sub(begin) / self.parts();
 
         let (mut kept, mut gone, sent) = (first, BTreeSet::new(), self.snapshot_roll());
@@ -163,17 +225,29 @@ impl GroupState {
         let committed = self.committed.map(Change::Committed);
         let purged = self.purged.map(Change::Purged);
         let mark = self.mark.map(Change::Mark);
-        let checkpoints = self.checkpoints.iter().cloned().map(|it| Change::Checkpoint(Box::new(it)));
-        let changes = vote.into_iter().chain(committed).chain(purged).chain(mark).chain(checkpoints);
+        let checkpoints = self
+            .checkpoints
+            .iter()
+            .cloned()
+            .map(|it| Change::Checkpoint(Box::new(it)));
+        let changes = vote
+            .into_iter()
+            .chain(committed)
+            .chain(purged)
+            .chain(mark)
+            .chain(checkpoints);
         let changes = changes.chain(self.cleaned.clone().map(Change::Cleaned));
-        changes.map(move |change| Record::Group(group, change)).collect()
+        changes
+            .map(move |change| Record::Group(group, change))
+            .collect()
     }
 }
 
 /// A point-in-time view of the states of all groups.
 pub(super) type GroupsSnapshot = Vec<(PartitionId, Arc<GroupState>)>;
 
-/// The states of all groups in a data directory. Each is behind an `Arc`, so taking a snapshot is cheap.
+/// The states of all groups in a data directory. Each is behind an `Arc`, so taking a snapshot is
+/// cheap.
 #[derive(Debug, Default)]
 pub(super) struct Groups(pub(super) BTreeMap<PartitionId, Arc<GroupState>>);
 
@@ -184,7 +258,9 @@ impl Groups {
             Record::Group(group, Change::Removed) => {
                 self.0.remove(&group);
             }
-            Record::Group(group, change) => Arc::make_mut(self.0.entry(group).or_default()).apply(change),
+            Record::Group(group, change) => {
+                Arc::make_mut(self.0.entry(group).or_default()).apply(change)
+            }
         }
     }
 
@@ -194,11 +270,15 @@ impl Groups {
         }
     }
 
-    /// Thins out the checkpoints of all groups after replay. Also copies the retained bytes, which are slices that would otherwise keep entire frames in memory.
+    /// Thins out the checkpoints of all groups after replay. Also copies the retained bytes, which
+    /// are slices that would otherwise keep entire frames in memory.
     pub(super) fn thin_all(&mut self) {
         for state in self.0.values_mut().map(Arc::make_mut) {
             state.thin(None);
-            let checkpoints = state.checkpoints.iter_mut().flat_map(|it| [&mut it.membership, &mut it.machine]);
+            let checkpoints = state
+                .checkpoints
+                .iter_mut()
+                .flat_map(|it| [&mut it.membership, &mut it.machine]);
             for bytes in state.vote.iter_mut().chain(checkpoints) {
                 *bytes = Bytes::copy_from_slice(bytes);
             }
@@ -206,11 +286,15 @@ impl Groups {
     }
 
     pub(super) fn share(&self) -> GroupsSnapshot {
-        self.0.iter().map(|(group, state)| (*group, Arc::clone(state))).collect()
+        self.0
+            .iter()
+            .map(|(group, state)| (*group, Arc::clone(state)))
+            .collect()
     }
 }
 
-/// Values that are written with the next frame but do not trigger one. Only the latest value of each kind is kept per group.
+/// Values that are written with the next frame but do not trigger one. Only the latest value of
+/// each kind is kept per group.
 #[derive(Debug, Default)]
 pub(super) struct DeferredUpdates(BTreeMap<PartitionId, PendingValues>);
 
@@ -257,7 +341,12 @@ impl DeferredUpdates {
                 waiting.mark.map(Change::Mark),
                 waiting.committed.map(Change::Committed),
             ];
-            records.extend(changes.into_iter().flatten().map(|change| Record::Group(group, change)));
+            records.extend(
+                changes
+                    .into_iter()
+                    .flatten()
+                    .map(|change| Record::Group(group, change)),
+            );
         }
         records
     }

@@ -1,19 +1,23 @@
-//! Reads by Raft index: complete entries for replication, summaries for the state machine, and positions for checkpoints.
+//! Reads by Raft index: complete entries for replication, summaries for the state machine, and
+//! positions for checkpoints.
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, RaftIndex};
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
-use crate::ids::{LogId, Offset, RaftIndex};
-use crate::log::checkpoint::FilePosition;
-use crate::log::entry::{EntrySummary, EntryFault, SegmentPoint, RaftEntryKind, StoredEntry, body_of, kind_of, size_of, term_of};
-use crate::log::epochs::EpochStart;
-use crate::log::error::LogError;
-use crate::log::partition_log::Log;
-use crate::log::segment::entry_reader::EntryReader;
-use crate::log::segment::{CorruptSpan, Segment};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
+use crate::checkpoint::FilePosition;
+use crate::entry::{
+    EntryFault, EntrySummary, RaftEntryKind, SegmentPoint, StoredEntry, body_of, kind_of, size_of,
+    term_of,
+};
+use crate::epochs::EpochStart;
+use crate::error::LogError;
+use crate::partition_log::Log;
+use crate::segment::entry_reader::EntryReader;
+use crate::segment::{CorruptSpan, Segment};
 
 /// A boundary between two log entries, with the data needed to take a checkpoint there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,19 +35,25 @@ pub struct LogPoint {
 }
 
 /// An entry visited during a scan of the log.
-pub(in crate::log) struct ScannedEntry<'a> {
-    pub(in crate::log) at: SegmentPoint,
-    pub(in crate::log) header: BatchHeader,
-    pub(in crate::log) next: SegmentPoint,
-    pub(in crate::log) bytes: &'a [u8],
+pub(crate) struct ScannedEntry<'a> {
+    pub(crate) at: SegmentPoint,
+    pub(crate) header: BatchHeader,
+    pub(crate) next: SegmentPoint,
+    pub(crate) bytes: &'a [u8],
 }
 
 impl Log {
-    /// Reads and verifies complete entries from the start of `range`: at least one, and more while they fit in `max_bytes`. Blocks if the entries are not cached.
+    /// Reads and verifies complete entries from the start of `range`: at least one, and more while
+    /// they fit in `max_bytes`. Blocks if the entries are not cached.
     ///
     /// # Errors
-    /// [`LogError::NoSuchEntries`] if part of the range is not in the log, or [`LogError::Damaged`] if the first entry is corrupt.
-    pub fn read_entries(&self, range: Range<RaftIndex>, max_bytes: u64) -> Result<Vec<StoredEntry>, LogError> {
+    /// [`LogError::NoSuchEntries`] if part of the range is not in the log, or [`LogError::Damaged`]
+    /// if the first entry is corrupt.
+    pub fn read_entries(
+        &self,
+        range: Range<RaftIndex>,
+        max_bytes: u64,
+    ) -> Result<Vec<StoredEntry>, LogError> {
         if let Some(found) = self.cached_entries(&range, max_bytes)? {
             return Ok(found);
         }
@@ -56,15 +66,23 @@ impl Log {
                 return Ok(false);
             }
             left = left.saturating_sub(size);
-            let id = LogId { term: term_of(&met.header), index: met.at.index };
+            let id = LogId {
+                term: term_of(&met.header),
+                index: met.at.index,
+            };
             let body = body_of(&met.header, Bytes::copy_from_slice(met.bytes));
-            entries.push(StoredEntry { id, base_offset: met.at.offset, body });
+            entries.push(StoredEntry {
+                id,
+                base_offset: met.at.offset,
+                body,
+            });
             Ok(true)
         })?;
         Ok(entries)
     }
 
-    /// Like [`Log::read_entries`], but does not block, and returns `None` if the entries are not cached. A leader caches entries until they are applied.
+    /// Like [`Log::read_entries`], but does not block, and returns `None` if the entries are not
+    /// cached. A leader caches entries until they are applied.
     ///
     /// # Errors
     /// [`LogError::NoSuchEntries`] if part of the range is not in the log.
@@ -93,22 +111,33 @@ impl Log {
         Ok(size)
     }
 
-    /// Reads the summaries of up to `max_entries` entries from the start of `range`. Blocks unless the entries were appended recently. All entries before the range must already be applied, because this call may evict them from the cache.
+    /// Reads the summaries of up to `max_entries` entries from the start of `range`. Blocks unless
+    /// the entries were appended recently. All entries before the range must already be applied,
+    /// because this call may evict them from the cache.
     ///
     /// # Errors
     /// Returns the same errors as [`Log::read_entries`].
-    pub fn summaries(&self, range: Range<RaftIndex>, max_entries: usize) -> Result<Vec<EntrySummary>, LogError> {
+    pub fn summaries(
+        &self,
+        range: Range<RaftIndex>,
+        max_entries: usize,
+    ) -> Result<Vec<EntrySummary>, LogError> {
         if let Some(found) = self.cached_summaries(&range, max_entries) {
             return Ok(found);
         }
 
-        let wanted = usize::try_from(range.end.0.saturating_sub(range.start.0)).unwrap_or(usize::MAX).min(max_entries);
+        let wanted = usize::try_from(range.end.0.saturating_sub(range.start.0))
+            .unwrap_or(usize::MAX)
+            .min(max_entries);
         let mut found = Vec::new();
         self.walk(range, false, |_, met| {
             let body = |kind| (kind, Bytes::copy_from_slice(&met.bytes[HEADER_BYTES..]));
             let raft_body = kind_of(&met.header).map(body);
             found.push(EntrySummary {
-                id: LogId { term: term_of(&met.header), index: met.at.index },
+                id: LogId {
+                    term: term_of(&met.header),
+                    index: met.at.index,
+                },
                 header: met.header,
                 size_bytes: u32::try_from(size_of(&met.header)).expect("an entry is at most 2 GiB"),
                 raft_body,
@@ -119,29 +148,47 @@ impl Log {
         Ok(found)
     }
 
-    /// Like [`Log::summaries`], but does not block, and returns `None` if the entries are not cached.
+    /// Like [`Log::summaries`], but does not block, and returns `None` if the entries are not
+    /// cached.
     #[must_use]
-    pub fn cached_summaries(&self, range: &Range<RaftIndex>, max_entries: usize) -> Option<Vec<EntrySummary>> {
-        let wanted = usize::try_from(range.end.0.saturating_sub(range.start.0)).unwrap_or(usize::MAX).min(max_entries);
+    pub fn cached_summaries(
+        &self,
+        range: &Range<RaftIndex>,
+        max_entries: usize,
+    ) -> Option<Vec<EntrySummary>> {
+        let wanted = usize::try_from(range.end.0.saturating_sub(range.start.0))
+            .unwrap_or(usize::MAX)
+            .min(max_entries);
         if wanted == 0 {
             return Some(Vec::new());
         }
         let mut shared = self.shared_mut();
         let inside = range.start >= shared.first_index() && Some(range.end) <= shared.next_index();
-        let found = shared.recent.summaries(range.start, wanted).filter(|_| inside)?;
+        let found = shared
+            .recent
+            .summaries(range.start, wanted)
+            .filter(|_| inside)?;
         shared.recent.applied(range.start);
         Some(found)
     }
 
-    /// Returns the ids and payloads of the last `max` membership entries in `range`, newest first. Blocks.
+    /// Returns the ids and payloads of the last `max` membership entries in `range`, newest first.
+    /// Blocks.
     ///
     /// # Errors
     /// Returns the same errors as [`Log::read_entries`].
-    pub fn memberships(&self, range: Range<RaftIndex>, max: usize) -> Result<Vec<(LogId, Bytes)>, LogError> {
+    pub fn memberships(
+        &self,
+        range: Range<RaftIndex>,
+        max: usize,
+    ) -> Result<Vec<(LogId, Bytes)>, LogError> {
         let mut found = Vec::new();
         self.walk(range, false, |_, met| {
             if kind_of(&met.header) == Some(RaftEntryKind::Membership) {
-                let id = LogId { term: term_of(&met.header), index: met.at.index };
+                let id = LogId {
+                    term: term_of(&met.header),
+                    index: met.at.index,
+                };
                 found.push((id, Bytes::copy_from_slice(&met.bytes[HEADER_BYTES..])));
             }
             Ok(true)
@@ -158,11 +205,17 @@ impl Log {
         if let Some(purged) = shared.purged.filter(|purged| purged.index >= index) {
             return Some(purged).filter(|purged| purged.index == index);
         }
-        let inside = shared.last.is_some_and(|last| index <= last.index) && index >= shared.first_index();
-        shared.epochs.term_at(index).filter(|_| inside).map(|term| LogId { term, index })
+        let inside =
+            shared.last.is_some_and(|last| index <= last.index) && index >= shared.first_index();
+        shared
+            .epochs
+            .term_at(index)
+            .filter(|_| inside)
+            .map(|term| LogId { term, index })
     }
 
-    /// Returns the id of the last entry of each term in `range`, oldest first, without disk access. Returns `None` if any of the terms is unknown.
+    /// Returns the id of the last entry of each term in `range`, oldest first, without disk access.
+    /// Returns `None` if any of the terms is unknown.
     #[must_use]
     pub fn last_ids(&self, range: RangeInclusive<RaftIndex>) -> Option<Vec<LogId>> {
         self.shared().epochs.last_ids(range)
@@ -174,21 +227,29 @@ impl Log {
         self.shared().epochs.starts().to_vec()
     }
 
-    /// Returns the boundary after the entry at `index`, for taking a checkpoint. Blocks unless the entry was appended recently.
+    /// Returns the boundary after the entry at `index`, for taking a checkpoint. Blocks unless the
+    /// entry was appended recently.
     ///
     /// # Errors
-    /// [`LogError::NoSuchEntries`] if the entry is not in the log, or [`LogError::Damaged`] if it is corrupt.
+    /// [`LogError::NoSuchEntries`] if the entry is not in the log, or [`LogError::Damaged`] if it
+    /// is corrupt.
     pub fn point_at(&self, index: RaftIndex) -> Result<LogPoint, LogError> {
         let recent = {
             let shared = self.shared();
-            shared.recent.end_of_entry(index).map(|(id, segment, next)| (id, Arc::clone(segment), next))
+            shared
+                .recent
+                .end_of_entry(index)
+                .map(|(id, segment, next)| (id, Arc::clone(segment), next))
         };
         let (id, segment, next) = match recent {
             Some(found) => found,
             None => {
                 let mut found = None;
                 self.walk(index..index.next(), false, |segment, met| {
-                    let id = LogId { term: term_of(&met.header), index };
+                    let id = LogId {
+                        term: term_of(&met.header),
+                        index,
+                    };
                     found = Some((id, Arc::clone(segment), met.next));
                     Ok(false)
                 })?;
@@ -204,13 +265,18 @@ impl Log {
             id,
             next_offset: next.offset,
             epochs: self.shared().epochs.upto(index),
-            place: FilePosition { segment: segment.name, position: next.pos },
+            place: FilePosition {
+                segment: segment.name,
+                position: next.pos,
+            },
             ends_segment,
         })
     }
 
-    /// Calls `each` for every entry in `range` until it returns `false`. Record batches are read in full only if `whole` is set. Returns an error if the first entry is corrupt, and stops early if a later entry is.
-    pub(in crate::log) fn walk(
+    /// Calls `each` for every entry in `range` until it returns `false`. Record batches are read in
+    /// full only if `whole` is set. Returns an error if the first entry is corrupt, and stops early
+    /// if a later entry is.
+    pub(crate) fn walk(
         &self,
         range: Range<RaftIndex>,
         whole: bool,
@@ -225,10 +291,17 @@ impl Log {
         while index < range.end {
             let segment = {
                 let shared = self.shared();
-                shared.segment_of_index(index).cloned().ok_or_else(|| no_such(&range, shared.first_index(), index))?
+                shared
+                    .segment_of_index(index)
+                    .cloned()
+                    .ok_or_else(|| no_such(&range, shared.first_index(), index))?
             };
             let (mut at, end) = self.seek_index(&segment, index)?;
-            let mut walker = if whole { segment.entries(end.pos) } else { segment.headers(end.pos) };
+            let mut walker = if whole {
+                segment.entries(end.pos)
+            } else {
+                segment.headers(end.pos)
+            };
             while at.pos < end.pos && at.index < range.end {
                 let wanted = (at.index >= index).then_some(whole);
                 let (header, next) = match self.scan_entry(&segment, &mut walker, at, wanted)? {
@@ -238,12 +311,26 @@ impl Log {
                         continue;
                     }
                     Err(_) if index > range.start => return Ok(()),
-                    Err(bad) => return Err(LogError::Damaged(Box::new(segment.corrupt_range(bad)))),
+                    Err(bad) => {
+                        return Err(LogError::Damaged(Box::new(segment.corrupt_range(bad))));
+                    }
                 };
                 if at.index >= index {
-                    let wanted = if whole || has_body(&header) { header.size_bytes() } else { HEADER_BYTES };
+                    let wanted = if whole || has_body(&header) {
+                        header.size_bytes()
+                    } else {
+                        HEADER_BYTES
+                    };
                     let bytes = walker.bytes(at.pos, wanted)?;
-                    if !each(&segment, &ScannedEntry { at, header, next, bytes })? {
+                    if !each(
+                        &segment,
+                        &ScannedEntry {
+                            at,
+                            header,
+                            next,
+                            bytes,
+                        },
+                    )? {
                         return Ok(());
                     }
                     index = next.index;
@@ -263,14 +350,19 @@ impl Log {
                 };
             }
             let shared = self.shared();
-            if shared.segment_of_index(index).is_none_or(|next| Arc::ptr_eq(next, &segment)) {
+            if shared
+                .segment_of_index(index)
+                .is_none_or(|next| Arc::ptr_eq(next, &segment))
+            {
                 return Err(no_such(&range, shared.first_index(), index));
             }
         }
         Ok(())
     }
 
-    /// Reads the entry at `at` and records any corruption. `wanted` is `None` if the entry is only being skipped, `Some(true)` to read it in full, and `Some(false)` to read it without its records.
+    /// Reads the entry at `at` and records any corruption. `wanted` is `None` if the entry is only
+    /// being skipped, `Some(true)` to read it in full, and `Some(false)` to read it without its
+    /// records.
     fn scan_entry(
         &self,
         segment: &Arc<Segment>,
@@ -292,7 +384,8 @@ impl Log {
         }
     }
 
-    /// Reads the entry at `at` and verifies its term. Also verifies the CRC if `whole` is set or the entry's body is read anyway.
+    /// Reads the entry at `at` and verifies its term. Also verifies the CRC if `whole` is set or
+    /// the entry's body is read anyway.
     fn read_verified(
         &self,
         walker: &mut EntryReader<'_>,
@@ -303,14 +396,19 @@ impl Log {
             Ok((header, _)) if whole || has_body(&header) => walker.entry(at)?,
             other => other,
         };
-        Ok(found.and_then(|(header, next)| match self.shared().epochs.term_at(at.index) {
-            Some(term) if term != term_of(&header) => Err(EntryFault::Epoch(header.leader_epoch)),
-            Some(_) | None => Ok((header, next)),
-        }))
+        Ok(found.and_then(
+            |(header, next)| match self.shared().epochs.term_at(at.index) {
+                Some(term) if term != term_of(&header) => {
+                    Err(EntryFault::Epoch(header.leader_epoch))
+                }
+                Some(_) | None => Ok((header, next)),
+            },
+        ))
     }
 
-    /// Returns the position from which to scan for the entry at `index`, and the end of the segment.
-    pub(in crate::log) fn seek_index(
+    /// Returns the position from which to scan for the entry at `index`, and the end of the
+    /// segment.
+    pub(crate) fn seek_index(
         &self,
         segment: &Arc<Segment>,
         index: RaftIndex,
@@ -323,12 +421,17 @@ impl Log {
             return Ok((seek.from, seek.end));
         }
         if index == segment.name.first_index {
-            // Raft reads this entry at every startup, so avoid loading the index, which could require scanning all headers in the segment.
+            // Raft reads this entry at every startup, so avoid loading the index, which could
+            // require scanning all headers in the segment.
             return Ok((SegmentPoint::start_of(segment.name), end));
         }
         self.load_index(segment)?;
         let state = segment.lock();
-        Ok(state.seek_index(index).map_or((SegmentPoint::start_of(segment.name), state.end), |seek| (seek.from, seek.end)))
+        Ok(state
+            .seek_index(index)
+            .map_or((SegmentPoint::start_of(segment.name), state.end), |seek| {
+                (seek.from, seek.end)
+            }))
     }
 
     fn check_range(&self, range: &Range<RaftIndex>) -> Result<(), LogError> {
@@ -341,11 +444,15 @@ impl Log {
     }
 }
 
-/// Returns whether an entry's body is read along with its header. This is true for Raft-internal entries other than lost-entry placeholders.
+/// Returns whether an entry's body is read along with its header. This is true for Raft-internal
+/// entries other than lost-entry placeholders.
 fn has_body(header: &BatchHeader) -> bool {
     kind_of(header).is_some_and(|kind| kind != RaftEntryKind::Lost)
 }
 
 fn no_such(asked: &Range<RaftIndex>, first: RaftIndex, end: RaftIndex) -> LogError {
-    LogError::NoSuchEntries { asked: asked.clone(), has: first..end }
+    LogError::NoSuchEntries {
+        asked: asked.clone(),
+        has: first..end,
+    }
 }

@@ -1,25 +1,29 @@
 //! Reads by offset, for Fetch requests.
 //!
-//! [`Log::read`] never touches mapped memory or waits for the disk, and returns only bytes that have been verified since they were last loaded from disk. For other bytes it returns [`Reading::NeedsDevice`]. The caller then runs [`Log::warm`], which blocks, and retries the read.
+//! [`Log::read`] never touches mapped memory or waits for the disk, and returns only bytes that
+//! have been verified since they were last loaded from disk. For other bytes it returns
+//! [`LogReadOutcome::NeedsDevice`]. The caller then runs [`Log::warm`], which blocks, and retries
+//! the read.
 
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::Offset;
 
-use crate::ids::Offset;
-use crate::log::entry::{SegmentPoint, RaftEntryKind, kind_of};
-use crate::log::error::{CorruptRange, ReadError};
-use crate::log::index::ByteRange;
-use crate::log::partition_log::Log;
-use crate::log::pooled;
-use crate::log::segment::entry_reader::EntryReader;
-use crate::log::segment::{CorruptSpan, ScanRange, Segment};
+use crate::entry::{RaftEntryKind, SegmentPoint, kind_of};
+use crate::error::{CorruptRange, ReadError};
+use crate::index::ByteRange;
+use crate::partition_log::Log;
+use crate::pooled;
+use crate::segment::entry_reader::EntryReader;
+use crate::segment::{CorruptSpan, ScanRange, Segment};
 
 /// Complete record batches read from a log, in the format that clients fetch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchedBatches {
-    /// The bytes of the batches, in order. These are mapped views of segment files, which must be passed to the kernel and not accessed directly (see [`crate::log::disk::DiskFile::view`]).
+    /// The bytes of the batches, in order. These are mapped views of segment files, which must be
+    /// passed to the kernel and not accessed directly (see [`crate::disk::DiskFile::view`]).
     pub slices: Vec<Bytes>,
     /// The total size of the batches in bytes.
     pub bytes: usize,
@@ -30,9 +34,11 @@ pub struct FetchedBatches {
 /// The result of a non-blocking read.
 #[derive(Debug)]
 pub enum LogReadOutcome {
-    /// The batches, starting with the one that contains the requested offset. Empty if the offset is the visible end offset.
+    /// The batches, starting with the one that contains the requested offset. Empty if the offset
+    /// is the visible end offset.
     Fetched(FetchedBatches),
-    /// The batch is not in the page cache or is not verified yet. Call [`Log::warm`] on a thread that may block, then retry the read.
+    /// The batch is not in the page cache or is not verified yet. Call [`Log::warm`] on a thread
+    /// that may block, then retry the read.
     NeedsDevice(ColdRange),
 }
 
@@ -46,21 +52,33 @@ pub struct ColdRange {
 
 /// The result of reading from one segment.
 enum SegmentRead {
-    Spans { spans: Vec<ByteRange>, next_offset: Offset },
+    Spans {
+        spans: Vec<ByteRange>,
+        next_offset: Offset,
+    },
     Cold(ColdRange),
     Bad(CorruptSpan),
 }
 
 impl Log {
-    /// Reads complete batches, starting with the one that contains `offset`. Returns at least that batch, and more up to `max_bytes`, but none at or above `visible_end`. Skips Raft-internal entries. Does not block.
+    /// Reads complete batches, starting with the one that contains `offset`. Returns at least that
+    /// batch, and more up to `max_bytes`, but none at or above `visible_end`. Skips Raft-internal
+    /// entries. Does not block.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`] if the offset is not stored or not visible, or [`ReadError::Corrupt`] if its batch is corrupt.
-    pub fn read(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<LogReadOutcome, ReadError> {
+    /// [`ReadError::OutOfRange`] if the offset is not stored or not visible, or
+    /// [`ReadError::Corrupt`] if its batch is corrupt.
+    pub fn read(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        visible_end: Offset,
+    ) -> Result<LogReadOutcome, ReadError> {
         self.read_as(offset, max_bytes, visible_end, false)
     }
 
-    /// Like [`Log::read`], but if `is_copied` is set, returns copies of the cached bytes, which the caller may access directly.
+    /// Like [`Log::read`], but if `is_copied` is set, returns copies of the cached bytes, which the
+    /// caller may access directly.
     ///
     /// # Errors
     /// Returns the same errors as [`Log::read`].
@@ -71,7 +89,11 @@ impl Log {
         visible_end: Offset,
         is_copied: bool,
     ) -> Result<LogReadOutcome, ReadError> {
-        let mut fetched = FetchedBatches { slices: Vec::new(), bytes: 0, next_offset: offset };
+        let mut fetched = FetchedBatches {
+            slices: Vec::new(),
+            bytes: 0,
+            next_offset: offset,
+        };
         let mut left = u64::try_from(max_bytes).unwrap_or(u64::MAX);
         for segment in self.segments_from(offset, visible_end)? {
             let from = fetched.next_offset;
@@ -87,9 +109,12 @@ impl Log {
             match self.read_segment(&segment, from, left, visible_end, first)? {
                 SegmentRead::Spans { spans, next_offset } => {
                     for span in &spans {
-                        let len = usize::try_from(span.to - span.from).expect("a part of what fits into memory");
+                        let len = usize::try_from(span.to - span.from)
+                            .expect("a part of what fits into memory");
                         match is_copied {
-                            true => pooled::copy(&*segment.file, span.from, len, &mut fetched.slices)?,
+                            true => {
+                                pooled::copy(&*segment.file, span.from, len, &mut fetched.slices)?
+                            }
                             false => fetched.slices.push(segment.file.view(span.from, len)?),
                         }
                         fetched.bytes += len;
@@ -101,14 +126,18 @@ impl Log {
                     }
                 }
                 SegmentRead::Cold(cold) if first => return Ok(LogReadOutcome::NeedsDevice(cold)),
-                SegmentRead::Bad(bad) if first => return Err(ReadError::Corrupt(Box::new(segment.corrupt_range(bad)))),
+                SegmentRead::Bad(bad) if first => {
+                    return Err(ReadError::Corrupt(Box::new(segment.corrupt_range(bad))));
+                }
                 SegmentRead::Cold(_) | SegmentRead::Bad(_) => break,
             }
         }
         Ok(LogReadOutcome::Fetched(fetched))
     }
 
-    /// Loads a cold range from disk and verifies it, so that [`Log::read`] can serve it. Returns newly found corrupt ranges, which later reads also report. Blocks, so call it inside [`crate::log::disk::Disk::offload`].
+    /// Loads a cold range from disk and verifies it, so that [`Log::read`] can serve it. Returns
+    /// newly found corrupt ranges, which later reads also report. Blocks, so call it inside
+    /// [`crate::disk::Disk::offload`].
     ///
     /// # Errors
     /// If a disk operation fails.
@@ -123,12 +152,22 @@ impl Log {
         Ok(found)
     }
 
-    /// Like [`Log::read`], but blocks and returns verified copies. Used by callers that access the bytes directly, and by readers whose pages are evicted faster than they can be served.
+    /// Like [`Log::read`], but blocks and returns verified copies. Used by callers that access the
+    /// bytes directly, and by readers whose pages are evicted faster than they can be served.
     ///
     /// # Errors
     /// Returns the same errors as [`Log::read`].
-    pub fn read_copy(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<FetchedBatches, ReadError> {
-        let mut fetched = FetchedBatches { slices: Vec::new(), bytes: 0, next_offset: offset };
+    pub fn read_copy(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        visible_end: Offset,
+    ) -> Result<FetchedBatches, ReadError> {
+        let mut fetched = FetchedBatches {
+            slices: Vec::new(),
+            bytes: 0,
+            next_offset: offset,
+        };
         for segment in self.segments_from(offset, visible_end)? {
             let mut at = self.find_offset(&segment, fetched.next_offset)?;
             let end = segment.lock().end;
@@ -140,12 +179,15 @@ impl Log {
                     None => match walker.entry(at)? {
                         Ok((header, next)) => {
                             let size = header.size_bytes();
-                            let full = fetched.bytes > 0 && fetched.bytes.saturating_add(size) > max_bytes;
+                            let full =
+                                fetched.bytes > 0 && fetched.bytes.saturating_add(size) > max_bytes;
                             if full || next.offset > visible_end {
                                 return Ok(fetched);
                             }
                             if kind_of(&header).is_none() {
-                                fetched.slices.push(Bytes::copy_from_slice(walker.bytes(at.pos, size)?));
+                                fetched
+                                    .slices
+                                    .push(Bytes::copy_from_slice(walker.bytes(at.pos, size)?));
                                 fetched.bytes += size;
                             }
                             fetched.next_offset = next.offset;
@@ -164,22 +206,35 @@ impl Log {
         Ok(fetched)
     }
 
-    pub(super) fn segments_from(&self, offset: Offset, visible_end: Offset) -> Result<Vec<Arc<Segment>>, ReadError> {
+    pub(super) fn segments_from(
+        &self,
+        offset: Offset,
+        visible_end: Offset,
+    ) -> Result<Vec<Arc<Segment>>, ReadError> {
         let shared = self.shared();
         let visible_end = visible_end.min(shared.next_offset);
         let first = shared.first_offset();
         if offset < first || offset > visible_end {
-            return Err(ReadError::OutOfRange { offset, first, end: visible_end });
+            return Err(ReadError::OutOfRange {
+                offset,
+                first,
+                end: visible_end,
+            });
         }
         if offset == visible_end {
             return Ok(Vec::new());
         }
 
         let visible = |segment: &&Arc<Segment>| segment.name.first_offset < visible_end;
-        Ok(shared.readable_from(offset).take_while(visible).cloned().collect())
+        Ok(shared
+            .readable_from(offset)
+            .take_while(visible)
+            .cloned()
+            .collect())
     }
 
-    /// Reads from one segment, starting at offset `from`. If `whole` is set, the first batch is returned even if it is larger than `max`.
+    /// Reads from one segment, starting at offset `from`. If `whole` is set, the first batch is
+    /// returned even if it is larger than `max`.
     fn read_segment(
         &self,
         segment: &Arc<Segment>,
@@ -188,61 +243,115 @@ impl Log {
         visible_end: Offset,
         whole: bool,
     ) -> io::Result<SegmentRead> {
-        let recent =
-            self.shared().recent.find_offset(from).filter(|it| Arc::ptr_eq(it.0, segment)).map(|it| (it.1, it.2));
+        let recent = self
+            .shared()
+            .recent
+            .find_offset(from)
+            .filter(|it| Arc::ptr_eq(it.0, segment))
+            .map(|it| (it.1, it.2));
         let (seek, end) = {
             let state = segment.lock();
             let seek = match recent {
-                Some((at, _)) => Some(ScanRange { from: at, end: state.end }),
+                Some((at, _)) => Some(ScanRange {
+                    from: at,
+                    end: state.end,
+                }),
                 None => state.seek_offset(from),
             };
             (seek, state.end)
         };
 
-        let cold = |bytes| SegmentRead::Cold(ColdRange { segment: Arc::clone(segment), bytes });
-        let Some(seek) = seek else { return Ok(cold(None)) };
-        let wanted = seek.from.pos.saturating_add(max).saturating_add(1).min(end.pos);
+        let cold = |bytes| {
+            SegmentRead::Cold(ColdRange {
+                segment: Arc::clone(segment),
+                bytes,
+            })
+        };
+        let Some(seek) = seek else {
+            return Ok(cold(None));
+        };
+        let wanted = seek
+            .from
+            .pos
+            .saturating_add(max)
+            .saturating_add(1)
+            .min(end.pos);
         let trusted = segment.trusted_until(seek.from.pos, wanted)?;
 
-        // Scan headers from the indexed position to the requested batch, using only verified bytes in the page cache.
-        let mut walk = HeaderScan { segment, trusted, end, walker: segment.headers(end.pos) };
+        // Scan headers from the indexed position to the requested batch, using only verified bytes
+        // in the page cache.
+        let mut walk = HeaderScan {
+            segment,
+            trusted,
+            end,
+            walker: segment.headers(end.pos),
+        };
         let (mut at, mut from, mut passed) = (seek.from, from, false);
         let first = loop {
             match walk.next(at)? {
                 HeaderScanStep::To(next) if next.offset > from => break next,
                 HeaderScanStep::To(next) => at = next,
                 HeaderScanStep::Lost(next) if next.offset > visible_end => {
-                    return Ok(SegmentRead::Spans { spans: Vec::new(), next_offset: from });
+                    return Ok(SegmentRead::Spans {
+                        spans: Vec::new(),
+                        next_offset: from,
+                    });
                 }
                 // The requested offset was lost, so start the read at the next batch.
-                HeaderScanStep::Lost(next) if next.offset > from => (at, from, passed) = (next, next.offset, true),
+                HeaderScanStep::Lost(next) if next.offset > from => {
+                    (at, from, passed) = (next, next.offset, true)
+                }
                 HeaderScanStep::Lost(next) => at = next,
                 HeaderScanStep::Cold => {
                     let to = wanted.max(walk.trusted + 1).min(end.pos).max(at.pos + 1);
                     return Ok(cold(Some((at.pos, to))));
                 }
-                HeaderScanStep::Bad(bad) if bad.to.offset > from || bad.to.pos >= end.pos => return Ok(SegmentRead::Bad(bad)),
+                HeaderScanStep::Bad(bad) if bad.to.offset > from || bad.to.pos >= end.pos => {
+                    return Ok(SegmentRead::Bad(bad));
+                }
                 HeaderScanStep::Bad(bad) => at = bad.to,
-                HeaderScanStep::End if passed => return Ok(SegmentRead::Spans { spans: Vec::new(), next_offset: from }),
+                HeaderScanStep::End if passed => {
+                    return Ok(SegmentRead::Spans {
+                        spans: Vec::new(),
+                        next_offset: from,
+                    });
+                }
                 HeaderScanStep::End => return Ok(SegmentRead::Bad(missing(at, end))),
             }
         };
 
         if first.offset > visible_end || (!whole && first.pos - at.pos > max) {
-            return Ok(SegmentRead::Spans { spans: Vec::new(), next_offset: from });
+            return Ok(SegmentRead::Spans {
+                spans: Vec::new(),
+                next_offset: from,
+            });
         }
         let last = walk.last_within(first, at.pos.saturating_add(max), visible_end)?;
         let spans = segment.spans(at.pos, last.pos);
-        Ok(spans.map_or_else(|| cold(None), |spans| SegmentRead::Spans { spans, next_offset: last.offset }))
+        Ok(spans.map_or_else(
+            || cold(None),
+            |spans| SegmentRead::Spans {
+                spans,
+                next_offset: last.offset,
+            },
+        ))
     }
 
-    /// Returns the start of the batch that contains `offset`, or the end of the segment if there is no such batch. Blocks.
-    pub(in crate::log) fn find_offset(&self, segment: &Arc<Segment>, offset: Offset) -> Result<SegmentPoint, ReadError> {
+    /// Returns the start of the batch that contains `offset`, or the end of the segment if there is
+    /// no such batch. Blocks.
+    pub(crate) fn find_offset(
+        &self,
+        segment: &Arc<Segment>,
+        offset: Offset,
+    ) -> Result<SegmentPoint, ReadError> {
         self.load_index(segment)?;
         let (mut at, end) = {
             let state = segment.lock();
             let seek = state.seek_offset(offset);
-            (seek.map_or(SegmentPoint::start_of(segment.name), |seek| seek.from), state.end)
+            (
+                seek.map_or(SegmentPoint::start_of(segment.name), |seek| seek.from),
+                state.end,
+            )
         };
         let mut walker = segment.headers(end.pos);
         while at.pos < end.pos {
@@ -296,14 +405,23 @@ impl HeaderScan<'_> {
         }
         match self.walker.header(at)? {
             Ok((header, next)) if self.within(next.pos)? => {
-                Ok(if kind_of(&header) == Some(RaftEntryKind::Lost) { HeaderScanStep::Lost(next) } else { HeaderScanStep::To(next) })
+                Ok(if kind_of(&header) == Some(RaftEntryKind::Lost) {
+                    HeaderScanStep::Lost(next)
+                } else {
+                    HeaderScanStep::To(next)
+                })
             }
             Ok(_) => Ok(HeaderScanStep::Cold),
-            Err(fault) => Ok(HeaderScanStep::Bad(CorruptSpan { from: at, to: self.end, fault })),
+            Err(fault) => Ok(HeaderScanStep::Bad(CorruptSpan {
+                from: at,
+                to: self.end,
+                fault,
+            })),
         }
     }
 
-    /// Returns whether the bytes up to `to` are verified and in the page cache. Extends the trusted range if a large batch requires it.
+    /// Returns whether the bytes up to `to` are verified and in the page cache. Extends the trusted
+    /// range if a large batch requires it.
     fn within(&mut self, to: u64) -> io::Result<bool> {
         if to > self.trusted {
             self.trusted = self.segment.trusted_until(self.trusted, to)?;
@@ -311,8 +429,14 @@ impl HeaderScan<'_> {
         Ok(to <= self.trusted)
     }
 
-    /// Returns the last entry boundary at or after `at` that is within `limit` and `visible_end`. Stops at the first cold or corrupt byte.
-    fn last_within(&mut self, at: SegmentPoint, limit: u64, visible_end: Offset) -> io::Result<SegmentPoint> {
+    /// Returns the last entry boundary at or after `at` that is within `limit` and `visible_end`.
+    /// Stops at the first cold or corrupt byte.
+    fn last_within(
+        &mut self,
+        at: SegmentPoint,
+        limit: u64,
+        visible_end: Offset,
+    ) -> io::Result<SegmentPoint> {
         let limit = limit.min(self.trusted);
         let mut at = at;
         {
@@ -326,14 +450,23 @@ impl HeaderScan<'_> {
                 let (by_pos, by_offset) = (index.seek_pos(limit)?, index.seek_offset(visible_end)?);
                 Some(by_pos.min(by_offset))
             });
-            if let Some(jump) = jump.filter(|jump| jump.pos > at.pos && jump.offset <= visible_end) {
+            if let Some(jump) = jump.filter(|jump| jump.pos > at.pos && jump.offset <= visible_end)
+            {
                 at = jump;
             }
         }
         while at.pos < limit {
             match self.next(at)? {
-                HeaderScanStep::To(next) | HeaderScanStep::Lost(next) if next.pos <= limit && next.offset <= visible_end => at = next,
-                HeaderScanStep::To(_) | HeaderScanStep::Lost(_) | HeaderScanStep::Cold | HeaderScanStep::Bad(_) | HeaderScanStep::End => break,
+                HeaderScanStep::To(next) | HeaderScanStep::Lost(next)
+                    if next.pos <= limit && next.offset <= visible_end =>
+                {
+                    at = next
+                }
+                HeaderScanStep::To(_)
+                | HeaderScanStep::Lost(_)
+                | HeaderScanStep::Cold
+                | HeaderScanStep::Bad(_)
+                | HeaderScanStep::End => break,
             }
         }
         Ok(at)
@@ -341,14 +474,23 @@ impl HeaderScan<'_> {
 }
 
 impl Segment {
-    /// Returns the parts of `from..to` that remain after removing Raft-internal entries. Returns `None` if the index, which records their positions, is not loaded.
+    /// Returns the parts of `from..to` that remain after removing Raft-internal entries. Returns
+    /// `None` if the index, which records their positions, is not loaded.
     fn spans(&self, from: u64, to: u64) -> Option<Vec<ByteRange>> {
-        let gaps = self.lock().index.as_ref().filter(|index| index.from().pos <= from)?.gaps(from, to);
+        let gaps = self
+            .lock()
+            .index
+            .as_ref()
+            .filter(|index| index.from().pos <= from)?
+            .gaps(from, to);
         let mut spans = Vec::with_capacity(gaps.len() + 1);
         let mut at = from;
         for gap in gaps {
             if gap.from > at {
-                spans.push(ByteRange { from: at, to: gap.from });
+                spans.push(ByteRange {
+                    from: at,
+                    to: gap.from,
+                });
             }
             at = gap.to;
         }
@@ -360,5 +502,9 @@ impl Segment {
 }
 
 fn missing(from: SegmentPoint, to: SegmentPoint) -> CorruptSpan {
-    CorruptSpan { from, to, fault: crate::log::entry::EntryFault::Missing }
+    CorruptSpan {
+        from,
+        to,
+        fault: crate::entry::EntryFault::Missing,
+    }
 }

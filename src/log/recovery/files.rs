@@ -1,15 +1,17 @@
-//! Classifies the files in a log's directory during recovery as live, superseded, or to be set aside.
+//! Classifies the files in a log's directory during recovery as live, superseded, or to be set
+//! aside.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use crate::ids::{LogId, RaftIndex};
-use crate::log::checkpoint::{Checkpoint, FlushedPoint};
-use crate::log::disk::{Disk, DiskFile, Open};
-use crate::log::journal::GroupState;
-use crate::log::name::{CUT, INDEXES, LOG, SegmentName};
-use crate::log::segment::path;
+use ottla_base::ids::{LogId, RaftIndex};
+
+use crate::checkpoint::{Checkpoint, FlushedPoint};
+use crate::disk::{Disk, DiskFile, Open};
+use crate::journal::GroupState;
+use crate::name::{CUT, INDEXES, LOG, SegmentName};
+use crate::segment::path;
 
 /// The number of `.cut` files, which hold truncated bytes, to keep.
 const CUT_FILES: usize = 4;
@@ -18,47 +20,56 @@ const CUT_BYTES: u64 = 16 << 20;
 const COPY_BYTES: usize = 1 << 20;
 
 /// A live segment file.
-pub(in crate::log) struct LiveFile {
-    pub(in crate::log) name: SegmentName,
-    pub(in crate::log) file: Arc<dyn DiskFile>,
-    pub(in crate::log) len: u64,
+pub(crate) struct LiveFile {
+    pub(crate) name: SegmentName,
+    pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) len: u64,
     /// The first index that a file of a later generation supersedes, if any.
-    pub(in crate::log) superseded_from: Option<RaftIndex>,
+    pub(crate) superseded_from: Option<RaftIndex>,
 }
 
 /// The segment files found in a log's directory.
-pub(in crate::log) struct SegmentFiles {
+pub(crate) struct SegmentFiles {
     /// The files that are part of the log, oldest first.
-    pub(in crate::log) live: Vec<LiveFile>,
+    pub(crate) live: Vec<LiveFile>,
     /// The highest generation of any segment file in the directory.
-    pub(in crate::log) generation: u32,
+    pub(crate) generation: u32,
     /// Whether files were created, renamed or removed, so that the directory must be synced.
-    pub(in crate::log) changed: bool,
+    pub(crate) changed: bool,
     /// The live segments that have index files.
     indexes: BTreeSet<SegmentName>,
 }
 
 impl SegmentFiles {
-    /// Lists a log's directory and removes the files that are not part of the log: superseded segments, fully purged segments left by an interrupted deletion, and index files without a segment.
-    pub(in crate::log) fn open(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
+    /// Lists a log's directory and removes the files that are not part of the log: superseded
+    /// segments, fully purged segments left by an interrupted deletion, and index files without a
+    /// segment.
+    pub(crate) fn open(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
         let (files, gone) = Self::list(disk, dir, cut, Open::Existing)?;
         gone.iter().try_for_each(|path| remove(disk, path))?;
         Ok(files)
     }
 
     /// Lists a log's directory without modifying it.
-    pub(in crate::log) fn inspect(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
+    pub(crate) fn inspect(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
         Self::list(disk, dir, cut, Open::ReadOnly).map(|(files, _)| files)
     }
 
     /// Returns the files that are part of the log, and the paths of the obsolete files.
-    fn list(disk: &dyn Disk, dir: &str, purged: Option<LogId>, how: Open) -> io::Result<(Self, Vec<String>)> {
+    fn list(
+        disk: &dyn Disk,
+        dir: &str,
+        purged: Option<LogId>,
+        how: Open,
+    ) -> io::Result<(Self, Vec<String>)> {
         let (mut names, mut indexes) = (BTreeSet::new(), BTreeSet::new());
         for entry in disk.list(dir)?.into_iter().filter(|entry| !entry.is_dir) {
             if let Some(name) = entry.name.strip_suffix(LOG).and_then(SegmentName::parse) {
                 names.insert(name);
-            } else if let Some(name) =
-                INDEXES.iter().find_map(|it| entry.name.strip_suffix(it)).and_then(SegmentName::parse)
+            } else if let Some(name) = INDEXES
+                .iter()
+                .find_map(|it| entry.name.strip_suffix(it))
+                .and_then(SegmentName::parse)
             {
                 indexes.insert(name);
             }
@@ -67,7 +78,11 @@ impl SegmentFiles {
         let generation = names.iter().map(|name| name.generation).max().unwrap_or(0);
         let mut gone: BTreeSet<SegmentName> = BTreeSet::new();
         let superseded_from = |name: &SegmentName| {
-            names.iter().filter(|it| it.generation > name.generation).map(|it| it.first_index).min()
+            names
+                .iter()
+                .filter(|it| it.generation > name.generation)
+                .map(|it| it.first_index)
+                .min()
         };
         let mut live: Vec<(SegmentName, Option<RaftIndex>)> = Vec::new();
         for name in &names {
@@ -77,26 +92,50 @@ impl SegmentFiles {
             }
         }
 
-        // The purge point is at or below the log start offset or the cleaned end offset, so no reader needs a fully purged file. Always keep the last file, because it records where the log continues.
-        let below = |next: &SegmentName| purged.is_some_and(|purged| next.first_index.0 <= purged.index.0 + 1);
+        // The purge point is at or below the log start offset or the cleaned end offset, so no
+        // reader needs a fully purged file. Always keep the last file, because it records where the
+        // log continues.
+        let below = |next: &SegmentName| {
+            purged.is_some_and(|purged| next.first_index.0 <= purged.index.0 + 1)
+        };
         let dropped = live.windows(2).take_while(|pair| below(&pair[1].0)).count();
         gone.extend(live.drain(..dropped).map(|(name, _)| name));
-        let stray = indexes.iter().filter(|name| gone.contains(name) || !names.contains(name));
+        let stray = indexes
+            .iter()
+            .filter(|name| gone.contains(name) || !names.contains(name));
         let stray = stray.flat_map(|name| INDEXES.map(|suffix| path(dir, *name, suffix)));
-        let removed: Vec<String> = gone.iter().map(|name| path(dir, *name, LOG)).chain(stray).collect();
+        let removed: Vec<String> = gone
+            .iter()
+            .map(|name| path(dir, *name, LOG))
+            .chain(stray)
+            .collect();
         indexes.retain(|name| names.contains(name) && !gone.contains(name));
 
         let live = live.into_iter().map(|(name, superseded_from)| {
             let file = disk.open(&path(dir, name, LOG), how)?;
             let len = file.len()?;
-            Ok(LiveFile { name, file, len, superseded_from })
+            Ok(LiveFile {
+                name,
+                file,
+                len,
+                superseded_from,
+            })
         });
         let live = live.collect::<io::Result<_>>()?;
-        Ok((Self { live, generation, changed: !gone.is_empty(), indexes }, removed))
+        Ok((
+            Self {
+                live,
+                generation,
+                changed: !gone.is_empty(),
+                indexes,
+            },
+            removed,
+        ))
     }
 
-    /// Returns the last entry that a flushed mark proves to be durable, excluding entries that later files have superseded.
-    pub(in crate::log) fn durable_by(&self, mark: &FlushedPoint) -> Option<RaftIndex> {
+    /// Returns the last entry that a flushed mark proves to be durable, excluding entries that
+    /// later files have superseded.
+    pub(crate) fn durable_by(&self, mark: &FlushedPoint) -> Option<RaftIndex> {
         let index = mark.id.index;
         match self.superseded_from(mark.place.segment.generation) {
             Some(from) if from <= index => Some(RaftIndex(from.0.checked_sub(1)?)),
@@ -105,29 +144,48 @@ impl SegmentFiles {
     }
 
     /// Returns the last entry that the journal proves to be durable.
-    pub(in crate::log) fn durable(&self, group: &GroupState) -> Option<RaftIndex> {
-        let marks = group.mark.into_iter().chain(group.checkpoint().and_then(Checkpoint::mark));
+    pub(crate) fn durable(&self, group: &GroupState) -> Option<RaftIndex> {
+        let marks = group
+            .mark
+            .into_iter()
+            .chain(group.checkpoint().and_then(Checkpoint::mark));
         let durable = marks.filter_map(|mark| self.durable_by(&mark)).max();
-        // If the log is reset to a received snapshot, earlier entries are not needed and may all be missing.
+        // If the log is reset to a received snapshot, earlier entries are not needed and may all be
+        // missing.
         durable.filter(|durable| Some(*durable) > group.received().map(|id| id.index))
     }
 
-    /// Removes the index files of the segments from `live[from]` onward, because their indexed entries may have been lost and may be replaced by different ones. Returns whether any index file was removed.
-    pub(in crate::log) fn remove_indexes(&self, disk: &dyn Disk, dir: &str, from: usize) -> io::Result<bool> {
+    /// Removes the index files of the segments from `live[from]` onward, because their indexed
+    /// entries may have been lost and may be replaced by different ones. Returns whether any index
+    /// file was removed.
+    pub(crate) fn remove_indexes(
+        &self,
+        disk: &dyn Disk,
+        dir: &str,
+        from: usize,
+    ) -> io::Result<bool> {
         let mut removed = false;
-        for file in self.live[from..].iter().filter(|file| self.indexes.contains(&file.name)) {
+        for file in self.live[from..]
+            .iter()
+            .filter(|file| self.indexes.contains(&file.name))
+        {
             remove_indexes_of(disk, dir, file.name)?;
             removed = true;
         }
         Ok(removed)
     }
 
-    /// Returns the lowest first index of any file with a later generation. Entries of `generation` are superseded from that index onward.
-    pub(in crate::log) fn superseded_from(&self, generation: u32) -> Option<RaftIndex> {
-        self.live.iter().filter(|it| it.name.generation > generation).map(|it| it.name.first_index).min()
+    /// Returns the lowest first index of any file with a later generation. Entries of `generation`
+    /// are superseded from that index onward.
+    pub(crate) fn superseded_from(&self, generation: u32) -> Option<RaftIndex> {
+        self.live
+            .iter()
+            .filter(|it| it.name.generation > generation)
+            .map(|it| it.name.first_index)
+            .min()
     }
 
-    pub(in crate::log) fn clear(&mut self, disk: &dyn Disk, dir: &str) -> io::Result<()> {
+    pub(crate) fn clear(&mut self, disk: &dyn Disk, dir: &str) -> io::Result<()> {
         for file in self.live.drain(..) {
             disk.remove_file(&path(dir, file.name, LOG))?;
             remove_indexes_of(disk, dir, file.name)?;
@@ -137,20 +195,34 @@ impl SegmentFiles {
     }
 
     /// Adds an empty file before the first one.
-    pub(in crate::log) fn begin_with(&mut self, disk: &dyn Disk, dir: &str, name: SegmentName) -> io::Result<()> {
+    pub(crate) fn begin_with(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &str,
+        name: SegmentName,
+    ) -> io::Result<()> {
         let file = disk.open(&path(dir, name, LOG), Open::New)?;
         let superseded_from = self.live.first().and_then(|first| first.superseded_from);
-        self.live.insert(0, LiveFile { name, file, len: 0, superseded_from });
+        self.live.insert(
+            0,
+            LiveFile {
+                name,
+                file,
+                len: 0,
+                superseded_from,
+            },
+        );
         self.changed = true;
         Ok(())
     }
 
-    /// Removes the files from `live[from]` onward from the log by renaming them. Returns their total size.
-    pub(in crate::log) fn put_aside(&mut self, disk: &dyn Disk, dir: &str, from: usize) -> io::Result<u64> {
+    /// Removes the files from `live[from]` onward from the log by renaming them. Returns their
+    /// total size.
+    pub(crate) fn put_aside(&mut self, disk: &dyn Disk, dir: &str, from: usize) -> io::Result<u64> {
         let mut bytes = 0;
         for file in self.live.drain(from..) {
             bytes += file.len;
-            crate::log::set_aside::rename(disk, &path(dir, file.name, LOG), &path(dir, file.name, CUT))?;
+            crate::set_aside::rename(disk, &path(dir, file.name, LOG), &path(dir, file.name, CUT))?;
             remove_indexes_of(disk, dir, file.name)?;
             self.changed = true;
         }
@@ -159,12 +231,20 @@ impl SegmentFiles {
 }
 
 fn remove_indexes_of(disk: &dyn Disk, dir: &str, name: SegmentName) -> io::Result<()> {
-    INDEXES.iter().try_for_each(|suffix| remove(disk, &path(dir, name, suffix)))
+    INDEXES
+        .iter()
+        .try_for_each(|suffix| remove(disk, &path(dir, name, suffix)))
 }
 
 impl LiveFile {
-    /// Copies the bytes from `pos` onward to a `.cut` file, unless they are all zeros. Returns the number of bytes and the path of the copy, which is `None` if there was no space for it.
-    pub(in crate::log) fn copy_tail(&self, disk: &dyn Disk, dir: &str, pos: u64) -> io::Result<(u64, Option<String>)> {
+    /// Copies the bytes from `pos` onward to a `.cut` file, unless they are all zeros. Returns the
+    /// number of bytes and the path of the copy, which is `None` if there was no space for it.
+    pub(crate) fn copy_tail(
+        &self,
+        disk: &dyn Disk,
+        dir: &str,
+        pos: u64,
+    ) -> io::Result<(u64, Option<String>)> {
         let (mut buf, mut used) = (vec![0; COPY_BYTES], None);
         let mut at = pos;
         while at < self.len {
@@ -178,7 +258,9 @@ impl LiveFile {
             at += u64::try_from(read).expect("a length");
         }
 
-        let Some(end) = used else { return Ok((0, None)) };
+        let Some(end) = used else {
+            return Ok((0, None));
+        };
         let to = format!("{dir}/{}-{pos:020}{CUT}", self.name);
         match self.copy(disk, &to, pos, end.min(pos + CUT_BYTES)) {
             Ok(()) => Ok((end - pos, Some(to))),
@@ -193,22 +275,30 @@ impl LiveFile {
         let mut buf = vec![0; COPY_BYTES];
         let (mut at, mut out) = (from, 0);
         while at < end {
-            let want = usize::try_from(end - at).unwrap_or(usize::MAX).min(COPY_BYTES);
+            let want = usize::try_from(end - at)
+                .unwrap_or(usize::MAX)
+                .min(COPY_BYTES);
             let read = self.file.read_at(at, &mut buf[..want])?;
             if read == 0 {
                 break;
             }
             copy.write_at(out, &[io::IoSlice::new(&buf[..read])])?;
-            (at, out) = (at + u64::try_from(read).expect("a length"), out + u64::try_from(read).expect("a length"));
+            (at, out) = (
+                at + u64::try_from(read).expect("a length"),
+                out + u64::try_from(read).expect("a length"),
+            );
         }
         copy.sync()
     }
 }
 
 /// Removes all but the last [`CUT_FILES`] `.cut` files.
-pub(in crate::log) fn prune_cuts(disk: &dyn Disk, dir: &str) -> io::Result<()> {
+pub(crate) fn prune_cuts(disk: &dyn Disk, dir: &str) -> io::Result<()> {
     let entries = disk.list(dir)?;
-    let cuts: Vec<_> = entries.iter().filter(|entry| entry.name.ends_with(CUT)).collect();
+    let cuts: Vec<_> = entries
+        .iter()
+        .filter(|entry| entry.name.ends_with(CUT))
+        .collect();
     for entry in &cuts[..cuts.len().saturating_sub(CUT_FILES)] {
         disk.remove_file(&format!("{dir}/{}", entry.name))?;
     }

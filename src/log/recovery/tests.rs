@@ -1,25 +1,30 @@
-//! Regression tests for recovery. Each covers a bug found by the crash test, in which a restart lost, resurrected or misinterpreted entries.
+//! Regression tests for recovery. Each covers a bug found by the crash test, in which a restart
+//! lost, resurrected or misinterpreted entries.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, PartitionId, PartitionIndex, RaftIndex, Term};
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, stamp_crc};
 
-use crate::ids::{LogId, Offset, PartitionId, PartitionIndex, RaftIndex, Term};
-use crate::log::disk::Disk;
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::entry::{EntryBody, RaftEntryKind};
-use crate::log::name::INDEX;
-use crate::log::test_kit::{Kit, PARTITION, batch, stamped};
-use crate::log::*;
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES, stamp_crc};
+use crate::disk::Disk;
+use crate::disk::mem_disk::MemDisk;
+use crate::entry::{EntryBody, RaftEntryKind};
+use crate::name::INDEX;
+use crate::test_kit::{Kit, PARTITION, batch, stamped};
+use crate::*;
 
 const SEGMENT_BYTES: u64 = 1000;
 
 fn id(term: u64, index: u64) -> LogId {
-    LogId { term: Term(term), index: RaftIndex(index) }
+    LogId {
+        term: Term(term),
+        index: RaftIndex(index),
+    }
 }
 
-/// Creates a log of a few segments with one record per entry, so that each entry's index equals its offset.
+/// Creates a log of a few segments with one record per entry, so that each entry's index equals its
+/// offset.
 fn filled(terms: &[u64]) -> Kit {
     let kit = Kit::new(SEGMENT_BYTES);
     for (number, term) in (0..).zip(terms) {
@@ -28,7 +33,8 @@ fn filled(terms: &[u64]) -> Kit {
     kit
 }
 
-/// Like `filled`, but flushes the log and uses a disk that queues background jobs, so that no file is removed.
+/// Like `filled`, but flushes the log and uses a disk that queues background jobs, so that no file
+/// is removed.
 fn queued(seed: u64, terms: &[u64]) -> Kit {
     let disk = MemDisk::queued().seeded(seed);
     journal::Journal::create(Arc::new(disk.clone())).expect("a new disk");
@@ -47,7 +53,11 @@ fn received(at: LogId, next_offset: i64) -> Checkpoint {
         membership: Bytes::new(),
         next_offset: Offset(next_offset),
         log_start: Offset(next_offset),
-        epochs: vec![epochs::EpochStart { term: at.term, index: RaftIndex(0), offset: Offset(0) }],
+        epochs: vec![epochs::EpochStart {
+            term: at.term,
+            index: RaftIndex(0),
+            offset: Offset(0),
+        }],
         machine: Bytes::new(),
         place: None,
         roll: true,
@@ -55,7 +65,11 @@ fn received(at: LogId, next_offset: i64) -> Checkpoint {
 }
 
 fn put(kit: &Kit, checkpoint: Checkpoint) {
-    kit.journal.put_checkpoint(PARTITION, checkpoint, Box::new(|result| result.expect("the disk works")));
+    kit.journal.put_checkpoint(
+        PARTITION,
+        checkpoint,
+        Box::new(|result| result.expect("the disk works")),
+    );
 }
 
 #[test]
@@ -64,9 +78,15 @@ fn entries_that_are_kept_keep_their_terms_when_segments_before_them_are_deleted(
     kit.flush();
     kit.log.purge(id(2, 4)).expect("in the log");
     assert!(kit.log.delete_before(Offset(i64::MAX)).segments > 0);
-    assert_eq!(kit.log.end_offset_for_epoch(Term(2)), Some((Term(2), Offset(6))));
+    assert_eq!(
+        kit.log.end_offset_for_epoch(Term(2)),
+        Some((Term(2), Offset(6)))
+    );
     for index in 5..10 {
-        assert!(kit.log.id_at(RaftIndex(index)).is_some(), "the term at {index}");
+        assert!(
+            kit.log.id_at(RaftIndex(index)).is_some(),
+            "the term at {index}"
+        );
     }
     kit.log.truncate_from(RaftIndex(8)).expect("not committed");
     assert_eq!(kit.log.state().last, Some(id(3, 7)), "the log is not empty");
@@ -78,7 +98,11 @@ fn what_was_truncated_does_not_come_back_whatever_ends_the_process() {
     for seed in 0..60 {
         let kit = queued(seed, &[1; 10]);
         kit.log.truncate_from(RaftIndex(4)).expect("not committed");
-        let disk = if seed % 3 == 0 { kit.disk.crash_process() } else { kit.disk.after_power_cut() };
+        let disk = if seed % 3 == 0 {
+            kit.disk.crash_process()
+        } else {
+            kit.disk.after_power_cut()
+        };
         truncated_at_four(&Kit::open(disk, SEGMENT_BYTES, false));
     }
     let kit = filled(&[1; 10]);
@@ -89,7 +113,11 @@ fn what_was_truncated_does_not_come_back_whatever_ends_the_process() {
 
 fn truncated_at_four(kit: &Kit) {
     assert_eq!(kit.log.state().last, Some(id(1, 3)));
-    assert!(!kit.recovered.forgotten && kit.recovered.damage.is_empty(), "{:?}", kit.recovered);
+    assert!(
+        !kit.recovered.forgotten && kit.recovered.damage.is_empty(),
+        "{:?}",
+        kit.recovered
+    );
 }
 
 #[test]
@@ -101,7 +129,11 @@ fn an_empty_file_at_a_clean_stop_keeps_its_name_when_entries_have_come_to_it() {
         let kit = kit.stop_and_start(SEGMENT_BYTES);
         let last = kit.append(2, batch(9, 1, 10));
         kit.flush();
-        let kit = Kit::open(kit.disk.clone().seeded(seed).after_power_cut(), SEGMENT_BYTES, false);
+        let kit = Kit::open(
+            kit.disk.clone().seeded(seed).after_power_cut(),
+            SEGMENT_BYTES,
+            false,
+        );
         assert_eq!(kit.log.state().last, Some(last), "seed {seed}");
     }
 }
@@ -116,15 +148,29 @@ fn a_log_whose_every_entry_was_truncated_begins_anew_and_has_not_forgotten() {
     let mut kit = kit.stop_and_start(SEGMENT_BYTES);
     for _ in 0..3 {
         assert_eq!(kit.log.state().last, None);
-        assert!(!kit.recovered.forgotten, "the entries below the flushed mark were truncated, not lost");
+        assert!(
+            !kit.recovered.forgotten,
+            "the entries below the flushed mark were truncated, not lost"
+        );
         kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
     }
-    assert_eq!(kit.append_at(2, 0, EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() }), id(2, 0));
+    assert_eq!(
+        kit.append_at(
+            2,
+            0,
+            EntryBody::Raft {
+                kind: RaftEntryKind::Blank,
+                body: Bytes::new()
+            }
+        ),
+        id(2, 0)
+    );
 }
 
 #[test]
 fn a_later_file_does_not_join_a_history_that_its_generation_has_ended() {
-    // The entries have the same sizes before and after the truncation, so only the new generation's first file distinguishes the two histories.
+    // The entries have the same sizes before and after the truncation, so only the new generation's
+    // first file distinguishes the two histories.
     for seed in 0..100 {
         let kit = queued(seed, &[1; 12]);
         kit.log.truncate_from(RaftIndex(2)).expect("not committed");
@@ -132,10 +178,18 @@ fn a_later_file_does_not_join_a_history_that_its_generation_has_ended() {
             kit.append(9, batch(index, 1, 300));
         }
         let kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
-        let last = kit.log.state().last.expect("two entries were durable and kept");
-        let terms: Vec<u64> =
-            (0..=last.index.0).map(|at| kit.log.id_at(RaftIndex(at)).expect("there").term.0).collect();
-        assert!(terms[..2] == [1, 1] && terms[2..].iter().all(|term| *term == 9), "seed {seed}: {terms:?}");
+        let last = kit
+            .log
+            .state()
+            .last
+            .expect("two entries were durable and kept");
+        let terms: Vec<u64> = (0..=last.index.0)
+            .map(|at| kit.log.id_at(RaftIndex(at)).expect("there").term.0)
+            .collect();
+        assert!(
+            terms[..2] == [1, 1] && terms[2..].iter().all(|term| *term == 9),
+            "seed {seed}: {terms:?}"
+        );
         assert!(!kit.recovered.forgotten, "seed {seed}");
     }
 }
@@ -158,7 +212,11 @@ fn what_stood_before_a_received_checkpoint_is_gone_even_if_the_cut_was_not_recor
     let kit = Kit::open(fresh.disk.crash_process(), SEGMENT_BYTES, false);
     assert_eq!(kit.log.state().purged, Some(id(3, 20)));
     assert_eq!(kit.log.state().last, Some(id(3, 21)));
-    assert_eq!(kit.log.local_log_start_offset(), Offset(20), "no entry from before the snapshot remains");
+    assert_eq!(
+        kit.log.local_log_start_offset(),
+        Offset(20),
+        "no entry from before the snapshot remains"
+    );
     assert_eq!(kit.read(20, 99, 21).expect("there"), stamped(&one, 20, 3));
     // Recovery has recorded the purge point, so it survives a later checkpoint.
     kit.checkpoint(20);
@@ -172,7 +230,8 @@ fn copy(from: &Kit, to: &Kit, path: &str) {
     let mut bytes = vec![0; usize::try_from(source.len().expect("a length")).expect("small")];
     source.read_at(0, &mut bytes).expect("read");
     let copy = to.disk.open(path, disk::Open::New).expect("not there yet");
-    copy.write_at(0, &[std::io::IoSlice::new(&bytes)]).expect("the disk works");
+    copy.write_at(0, &[std::io::IoSlice::new(&bytes)])
+        .expect("the disk works");
     copy.sync().expect("the disk works");
 }
 
@@ -188,7 +247,10 @@ fn a_log_that_began_anew_has_not_forgotten_what_it_had_before() {
         assert!(!kit.recovered.forgotten, "{:?}", kit.recovered);
         kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
     }
-    assert!(kit.files(".log").is_empty(), "the old segment files are removed");
+    assert!(
+        kit.files(".log").is_empty(),
+        "the old segment files are removed"
+    );
 }
 
 #[test]
@@ -201,11 +263,17 @@ fn an_index_of_entries_that_were_cut_is_not_used_for_those_that_come_in_their_pl
         kit.append(1, batch(number, 1, 20_000));
     }
     kit.log.close_cleanly().expect("the disk works");
-    let (path, indexes) = (format!("{}/{}", directory(PARTITION), kit.files(".log")[1]), kit.files(INDEX).len());
+    let (path, indexes) = (
+        format!("{}/{}", directory(PARTITION), kit.files(".log")[1]),
+        kit.files(INDEX).len(),
+    );
     assert_eq!(indexes, 2);
     let disk = kit.disk.crash_process();
     // Lose the bytes that were never reported as durable, but keep their index file.
-    disk.open(&path, disk::Open::Existing).expect("there").set_len(0).expect("the disk works");
+    disk.open(&path, disk::Open::Existing)
+        .expect("there")
+        .set_len(0)
+        .expect("the disk works");
     let kit = Kit::open(disk, LARGE, false);
     assert_eq!(kit.log.state().last, Some(id(1, 0)));
     let value = |offset: i64| batch(u64::try_from(offset).expect("small"), 1, 1500);
@@ -215,7 +283,10 @@ fn an_index_of_entries_that_were_cut_is_not_used_for_those_that_come_in_their_pl
     kit.checkpoint(0);
     let kit = kit.restart(LARGE);
     for offset in 1..200 {
-        assert_eq!(kit.read(offset, 1, 200).expect("there"), stamped(&value(offset), offset, 2));
+        assert_eq!(
+            kit.read(offset, 1, 200).expect("there"),
+            stamped(&value(offset), offset, 2)
+        );
     }
 }
 
@@ -225,14 +296,30 @@ fn what_a_recovery_puts_aside_is_not_removed_for_older_cuts_with_higher_names() 
     kit.flush();
     for number in 0..9 {
         let path = format!("{}/{:020}-0.cut", directory(PARTITION), 1000 + number);
-        kit.disk.open(&path, disk::Open::New).expect("not there yet");
+        kit.disk
+            .open(&path, disk::Open::New)
+            .expect("not there yet");
     }
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[1]);
     let file = kit.disk.open(&path, disk::Open::Existing).expect("there");
-    file.write_at(file.len().expect("a length"), &[std::io::IoSlice::new(&[7; 50])]).expect("the disk works");
+    file.write_at(
+        file.len().expect("a length"),
+        &[std::io::IoSlice::new(&[7; 50])],
+    )
+    .expect("the disk works");
     let kit = kit.restart(SEGMENT_BYTES);
-    let kept = kit.recovered.cut.as_ref().expect("the garbage tail is truncated").kept_as.clone().expect("there is space");
-    assert!(kit.disk.open(&kept, disk::Open::ReadOnly).is_ok(), "{kept} is kept");
+    let kept = kit
+        .recovered
+        .cut
+        .as_ref()
+        .expect("the garbage tail is truncated")
+        .kept_as
+        .clone()
+        .expect("there is space");
+    assert!(
+        kit.disk.open(&kept, disk::Open::ReadOnly).is_ok(),
+        "{kept} is kept"
+    );
     assert_eq!(kit.files(".cut").len(), 5);
 }
 
@@ -263,23 +350,58 @@ fn of_a_newer_version(base_offset: i64) -> Vec<u8> {
 fn what_a_newer_version_wrote_is_neither_cut_nor_passed_over() {
     let kit = filled(&[1; 3]);
     kit.flush();
-    let path = format!("{}/{}", directory(PARTITION), kit.files(".log").pop().expect("a file"));
-    let end = kit.disk.open(&path, disk::Open::ReadOnly).expect("there").len().expect("a length");
+    let path = format!(
+        "{}/{}",
+        directory(PARTITION),
+        kit.files(".log").pop().expect("a file")
+    );
+    let end = kit
+        .disk
+        .open(&path, disk::Open::ReadOnly)
+        .expect("there")
+        .len()
+        .expect("a length");
     let newer = of_a_newer_version(3);
     let file = kit.disk.open(&path, disk::Open::Existing).expect("there");
-    file.write_at(end, &[std::io::IoSlice::new(&newer)]).expect("the disk works");
+    file.write_at(end, &[std::io::IoSlice::new(&newer)])
+        .expect("the disk works");
     let disk = kit.disk.crash_process();
     let journal = journal::Journal::open(Arc::new(disk.clone())).expect("a whole journal");
-    let config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
-    let refused = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, PreviousShutdown { clean: false });
-    let why = refused.expect_err("the entry may have been acknowledged").to_string();
-    assert!(why.contains("kind 9: a newer version of Ottla wrote it"), "{why}");
-    let left = disk.open(&path, disk::Open::ReadOnly).expect("there").len().expect("a length");
-    assert_eq!(left, end + u64::try_from(newer.len()).expect("small"), "nothing is truncated");
+    let config = LogConfig {
+        segment_bytes: SEGMENT_BYTES,
+        ..LogConfig::default()
+    };
+    let refused = Log::open(
+        Arc::new(disk.clone()),
+        journal,
+        PARTITION,
+        config,
+        PreviousShutdown { clean: false },
+    );
+    let why = refused
+        .expect_err("the entry may have been acknowledged")
+        .to_string();
+    assert!(
+        why.contains("kind 9: a newer version of Ottla wrote it"),
+        "{why}"
+    );
+    let left = disk
+        .open(&path, disk::Open::ReadOnly)
+        .expect("there")
+        .len()
+        .expect("a length");
+    assert_eq!(
+        left,
+        end + u64::try_from(newer.len()).expect("small"),
+        "nothing is truncated"
+    );
     // With one bit flipped, the entry looks like a torn write and is truncated.
     disk.flip_bit(&path, left - 1, 0).expect("there");
     let kit = Kit::open(disk.crash_process(), SEGMENT_BYTES, false);
-    assert_eq!(kit.recovered.cut.as_ref().map(|cut| cut.position), Some(end));
+    assert_eq!(
+        kit.recovered.cut.as_ref().map(|cut| cut.position),
+        Some(end)
+    );
 }
 
 /// The broker relies on `LogError::Sync` to decide whether the process must stop.
@@ -291,11 +413,23 @@ fn each_sync_of_a_recovery_that_fails_is_told_as_one() {
         let journal = journal::Journal::open(Arc::new(disk.clone())).expect("a whole journal");
         let before = disk.counters().syncs;
         disk.fail_sync_at(before + nth);
-        let config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
-        let opened = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, PreviousShutdown { clean: false });
+        let config = LogConfig {
+            segment_bytes: SEGMENT_BYTES,
+            ..LogConfig::default()
+        };
+        let opened = Log::open(
+            Arc::new(disk.clone()),
+            journal,
+            PARTITION,
+            config,
+            PreviousShutdown { clean: false },
+        );
         match opened {
             Ok(_) => {
-                assert!(disk.counters().syncs == before + nth && nth >= 5, "only {nth} syncs");
+                assert!(
+                    disk.counters().syncs == before + nth && nth >= 5,
+                    "only {nth} syncs"
+                );
                 return;
             }
             Err(error) => assert!(matches!(error, LogError::Sync(_)), "sync {nth}: {error}"),
@@ -316,15 +450,29 @@ impl StartingProcess {
     }
 
     fn id(partition: i32) -> PartitionId {
-        PartitionId { partition: PartitionIndex(partition), ..PARTITION }
+        PartitionId {
+            partition: PartitionIndex(partition),
+            ..PARTITION
+        }
     }
 
     /// Opens a log and returns the number of syncs that this required.
     fn open(&self, partition: i32, clean: bool) -> Result<u64, LogError> {
-        let (before, config) =
-            (self.disk.counters().syncs, LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() });
+        let (before, config) = (
+            self.disk.counters().syncs,
+            LogConfig {
+                segment_bytes: SEGMENT_BYTES,
+                ..LogConfig::default()
+            },
+        );
         let disk = Arc::new(self.disk.clone());
-        Log::open(disk, Arc::clone(&self.journal), Self::id(partition), config, PreviousShutdown { clean })?;
+        Log::open(
+            disk,
+            Arc::clone(&self.journal),
+            Self::id(partition),
+            config,
+            PreviousShutdown { clean },
+        )?;
         Ok(self.disk.counters().syncs - before)
     }
 }
@@ -337,8 +485,14 @@ fn what_is_above_the_logs_of_a_topic_is_synced_once_after_a_kill() {
         first.open(partition, false).unwrap();
     }
     let again = StartingProcess::of(first.disk.crash_process());
-    let syncs: Vec<u64> = (0..3).map(|partition| again.open(partition, false).unwrap()).collect();
-    assert_eq!((syncs[1] + 3, syncs[2] + 3), (syncs[0], syncs[0]), "the three ancestor directories are synced once");
+    let syncs: Vec<u64> = (0..3)
+        .map(|partition| again.open(partition, false).unwrap())
+        .collect();
+    assert_eq!(
+        (syncs[1] + 3, syncs[2] + 3),
+        (syncs[0], syncs[0]),
+        "the three ancestor directories are synced once"
+    );
 }
 
 #[test]
@@ -350,14 +504,24 @@ fn a_log_that_was_made_has_a_durable_name_whatever_was_synced_before() {
         let starting = StartingProcess::of(disk.crash_process());
         starting.open(0, clean).unwrap();
         starting.open(1, clean).unwrap();
-        // Simulate an earlier attempt that created the directory and then ran out of file descriptors before syncing it.
-        starting.journal.parents().will_create(StartingProcess::id(2));
-        starting.disk.create_dir_all(&directory(StartingProcess::id(2))).unwrap();
+        // Simulate an earlier attempt that created the directory and then ran out of file
+        // descriptors before syncing it.
+        starting
+            .journal
+            .parents()
+            .will_create(StartingProcess::id(2));
+        starting
+            .disk
+            .create_dir_all(&directory(StartingProcess::id(2)))
+            .unwrap();
         starting.open(2, clean).unwrap();
         let left = starting.disk.after_power_cut();
         for partition in 0..3 {
             let dir = directory(StartingProcess::id(partition));
-            assert!(left.list(&dir).is_ok(), "seed {seed}, clean {clean}: {dir} is gone");
+            assert!(
+                left.list(&dir).is_ok(),
+                "seed {seed}, clean {clean}: {dir} is gone"
+            );
         }
     }
 }

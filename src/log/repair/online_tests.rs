@@ -1,23 +1,26 @@
-//! Tests that online repair fixes every kind of corruption with another replica's entries, and rejects entries that do not match.
+//! Tests that online repair fixes every kind of corruption with another replica's entries, and
+//! rejects entries that do not match.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, Offset, RaftIndex};
+use ottla_base::sync::Mutex;
 
-use crate::ids::{LogId, Offset, RaftIndex};
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::disk::{Disk, Open};
-use crate::log::entry::RaftEntryKind;
-use crate::log::partition_log::CorruptionHandler;
-use crate::log::repair::online::OnlineRepairError;
-use crate::log::test_kit::{Kit, PARTITION, batch};
-use crate::log::*;
-use crate::sync::Mutex;
+use crate::disk::mem_disk::MemDisk;
+use crate::disk::{Disk, Open};
+use crate::entry::RaftEntryKind;
+use crate::partition_log::CorruptionHandler;
+use crate::repair::online::OnlineRepairError;
+use crate::test_kit::{Kit, PARTITION, batch};
+use crate::*;
 
 const SEGMENT_BYTES: u64 = 2500;
 
-/// Creates a fully flushed log with several segments and terms, and Raft-internal entries between the batches. Every third seed also gets a checkpoint. Logs with the same seed differ only in their segment boundaries.
+/// Creates a fully flushed log with several segments and terms, and Raft-internal entries between
+/// the batches. Every third seed also gets a checkpoint. Logs with the same seed differ only in
+/// their segment boundaries.
 fn replica(seed: u64, segment_bytes: u64) -> Kit {
     let kit = Kit::new(segment_bytes);
     kit.append_raft(1, RaftEntryKind::Membership, b"three voters");
@@ -26,7 +29,14 @@ fn replica(seed: u64, segment_bytes: u64) -> Kit {
         match number % 6 {
             0 => drop(kit.append_raft(term, RaftEntryKind::Blank, b"")),
             4 => drop(kit.append_raft(term, RaftEntryKind::Command, b"a command")),
-            size => drop(kit.append(term, batch(seed * 100 + number, 1 + usize::try_from(size).expect("small"), 150))),
+            size => drop(kit.append(
+                term,
+                batch(
+                    seed * 100 + number,
+                    1 + usize::try_from(size).expect("small"),
+                    150,
+                ),
+            )),
         }
         if number == 13 && seed.is_multiple_of(3) {
             kit.checkpoint(0);
@@ -41,13 +51,22 @@ fn replica(seed: u64, segment_bytes: u64) -> Kit {
 fn logs(disk: &MemDisk) -> BTreeMap<String, Vec<u8>> {
     let dir = directory(PARTITION);
     let read = |name: String| {
-        let file = disk.open(&format!("{dir}/{name}"), Open::ReadOnly).expect("there");
+        let file = disk
+            .open(&format!("{dir}/{name}"), Open::ReadOnly)
+            .expect("there");
         let mut bytes = vec![0; usize::try_from(file.len().expect("a length")).expect("small")];
         file.read_at(0, &mut bytes).expect("read");
         (name, bytes)
     };
-    let names = disk.list(&dir).expect("there").into_iter().map(|entry| entry.name);
-    names.filter(|name| name.ends_with(".log")).map(read).collect()
+    let names = disk
+        .list(&dir)
+        .expect("there")
+        .into_iter()
+        .map(|entry| entry.name);
+    names
+        .filter(|name| name.ends_with(".log"))
+        .map(read)
+        .collect()
 }
 
 fn path(name: &str) -> String {
@@ -71,16 +90,20 @@ fn repair_from(log: &Log, from: &Log) -> Result<(), OnlineRepairError> {
     }
 }
 
-/// Returns a log's entries as read by index, its bytes as fetched by a consumer, and its epoch table.
+/// Returns a log's entries as read by index, its bytes as fetched by a consumer, and its epoch
+/// table.
 fn contents(kit: &Kit) -> (Vec<entry::StoredEntry>, Vec<u8>, Vec<epochs::EpochStart>) {
     let state = kit.log.state();
     let end = state.last.expect("there are entries").index.next();
-    let stored = kit.log.read_entries(RaftIndex(0)..end, u64::MAX).expect("all can be read");
+    let stored = kit
+        .log
+        .read_entries(RaftIndex(0)..end, u64::MAX)
+        .expect("all can be read");
     let (mut at, mut fetched) = (0, Vec::new());
     while at < state.log_end_offset.0 {
         let bytes = kit.read(at, 600, state.log_end_offset.0).expect("served");
         let mut rest = &bytes[..];
-        while let Ok(header) = crate::protocol::batch::BatchHeader::parse(rest) {
+        while let Ok(header) = ottla_protocol::batch::BatchHeader::parse(rest) {
             at = header.next_offset();
             rest = &rest[header.size_bytes()..];
         }
@@ -93,19 +116,42 @@ fn contents(kit: &Kit) -> (Vec<entry::StoredEntry>, Vec<u8>, Vec<epochs::EpochSt
 fn assert_same(one: &Kit, other: &Kit, what: &str) {
     let (one, other) = (contents(one), contents(other));
     let differ = one.0.iter().zip(&other.0).find(|(one, other)| one != other);
-    assert!(differ.is_none() && one.0.len() == other.0.len(), "{what}: entry {:?}", differ.map(|(one, _)| one.id));
+    assert!(
+        differ.is_none() && one.0.len() == other.0.len(),
+        "{what}: entry {:?}",
+        differ.map(|(one, _)| one.id)
+    );
     assert_eq!(one.2, other.2, "{what}");
-    assert!(one.1 == other.1, "{what}: the fetched data differs ({} and {} bytes)", one.1.len(), other.1.len());
+    assert!(
+        one.1 == other.1,
+        "{what}: the fetched data differs ({} and {} bytes)",
+        one.1.len(),
+        other.1.len()
+    );
 }
 
-/// Asserts that a log has no corruption, and that its files match `before` up to the end of the data.
+/// Asserts that a log has no corruption, and that its files match `before` up to the end of the
+/// data.
 fn assert_whole(kit: &Kit, before: &BTreeMap<String, Vec<u8>>, what: &str) {
-    assert!(kit.log.damage().is_empty(), "{what}: {:?}", kit.log.damage());
+    assert!(
+        kit.log.damage().is_empty(),
+        "{what}: {:?}",
+        kit.log.damage()
+    );
     for (name, bytes) in before {
         let now = &logs(&kit.disk)[name];
         let shorter = now.len().min(bytes.len());
-        assert!(now[..shorter] == bytes[..shorter], "{what}: {name} has its original contents");
-        assert!(now[shorter..].iter().chain(&bytes[shorter..]).all(|byte| *byte == 0), "{what}: {name}");
+        assert!(
+            now[..shorter] == bytes[..shorter],
+            "{what}: {name} has its original contents"
+        );
+        assert!(
+            now[shorter..]
+                .iter()
+                .chain(&bytes[shorter..])
+                .all(|byte| *byte == 0),
+            "{what}: {name}"
+        );
     }
 }
 
@@ -122,22 +168,32 @@ fn any_flipped_bit_is_mended_and_nothing_else_changes() {
             .nth(usize::try_from(seed).expect("small") % before.len())
             .expect("some");
         let pos = (seed * 7919) % u64::try_from(len).expect("small");
-        disk.flip_bit(&path(name), pos, u32::try_from(seed % 8).expect("small")).expect("there");
+        disk.flip_bit(&path(name), pos, u32::try_from(seed % 8).expect("small"))
+            .expect("there");
         let kit = Kit::open(disk, SEGMENT_BYTES, seed % 2 == 0);
         // The scrub finds corruption in the parts that recovery does not scan.
         let mut place = None;
         loop {
-            place = kit.log.scrub(place, 300, false).expect("the disk works").next;
+            place = kit
+                .log
+                .scrub(place, 300, false)
+                .expect("the disk works")
+                .next;
             if place.is_none() {
                 break;
             }
         }
         found += u64::from(!kit.log.damage().is_empty());
-        repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}, {name} at {pos}: {error}"));
+        repair_from(&kit.log, &peer.log)
+            .unwrap_or_else(|error| panic!("seed {seed}, {name} at {pos}: {error}"));
         assert_whole(&kit, &before, &format!("seed {seed}"));
         assert_same(&kit, &peer, &format!("seed {seed}"));
         let kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
-        assert!(!kit.recovered.forgotten && kit.recovered.damage.is_empty(), "seed {seed}: {:?}", kit.recovered);
+        assert!(
+            !kit.recovered.forgotten && kit.recovered.damage.is_empty(),
+            "seed {seed}: {:?}",
+            kit.recovered
+        );
         assert_same(&kit, &peer, &format!("seed {seed}"));
     }
     assert!(found > 250, "corruption was detected in only {found} runs");
@@ -153,24 +209,38 @@ fn several_damages_are_mended_together() {
         for (number, (name, bytes)) in (0..).zip(&before) {
             for part in 1..4 {
                 let len = u64::try_from(bytes.len()).expect("small");
-                disk.flip_bit(&path(name), (seed * 613 + number * 37 + part * len / 4) % len, 3).expect("there");
+                disk.flip_bit(
+                    &path(name),
+                    (seed * 613 + number * 37 + part * len / 4) % len,
+                    3,
+                )
+                .expect("there");
             }
         }
         let kit = Kit::open(disk, SEGMENT_BYTES, false);
         if kit.recovered.forgotten {
-            // The tail is too corrupt to identify its original entries, so the replica would have to be rebuilt.
+            // The tail is too corrupt to identify its original entries, so the replica would have
+            // to be rebuilt.
             forgotten += 1;
             continue;
         }
         let mut place = None;
-        while let Some(next) = kit.log.scrub(place, 300, false).expect("the disk works").next {
+        while let Some(next) = kit
+            .log
+            .scrub(place, 300, false)
+            .expect("the disk works")
+            .next
+        {
             place = Some(next);
         }
         repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_whole(&kit, &before, &format!("seed {seed}"));
         assert_same(&kit, &peer, &format!("seed {seed}"));
     }
-    assert!(forgotten <= 5, "{forgotten} of 100 logs report lost entries");
+    assert!(
+        forgotten <= 5,
+        "{forgotten} of 100 logs report lost entries"
+    );
 }
 
 #[test]
@@ -182,19 +252,31 @@ fn files_that_are_too_short_are_filled() {
         let sealed: Vec<_> = before.iter().take(before.len() - 1).collect();
         let (name, bytes) = sealed[usize::try_from(seed).expect("small") % sealed.len()];
         let len = u64::try_from(bytes.len()).expect("small");
-        disk.open(&path(name), Open::Existing).expect("there").set_len((seed * 131) % len).expect("the disk works");
+        disk.open(&path(name), Open::Existing)
+            .expect("there")
+            .set_len((seed * 131) % len)
+            .expect("the disk works");
         let kit = Kit::open(disk, SEGMENT_BYTES, false);
         if kit.recovered.forgotten {
             continue;
         }
         let mut place = None;
-        while let Some(next) = kit.log.scrub(place, 3000, false).expect("the disk works").next {
+        while let Some(next) = kit
+            .log
+            .scrub(place, 3000, false)
+            .expect("the disk works")
+            .next
+        {
             place = Some(next);
         }
         repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_same(&kit, &peer, &format!("seed {seed}"));
         let kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
-        assert!(kit.recovered.damage.is_empty(), "seed {seed}: {:?}", kit.recovered);
+        assert!(
+            kit.recovered.damage.is_empty(),
+            "seed {seed}: {:?}",
+            kit.recovered
+        );
         assert_same(&kit, &peer, &format!("seed {seed}"));
     }
 }
@@ -227,9 +309,17 @@ fn a_mending_that_is_cut_short_is_finished_by_the_next() {
                 false => kit.disk.kill_at(op),
             }
             assert!(repair_from(&kit.log, &peer.log).is_err());
-            let disk = if cut { kit.disk.after_power_cut() } else { kit.disk.crash_process() };
+            let disk = if cut {
+                kit.disk.after_power_cut()
+            } else {
+                kit.disk.crash_process()
+            };
             let kit = Kit::open(disk, SEGMENT_BYTES, false);
-            assert!(!kit.recovered.forgotten && kit.recovered.cut.is_none(), "cut at {op}: {:?}", kit.recovered);
+            assert!(
+                !kit.recovered.forgotten && kit.recovered.cut.is_none(),
+                "cut at {op}: {:?}",
+                kit.recovered
+            );
             repair_from(&kit.log, &peer.log).expect("the disk works");
             assert_whole(&kit, &before, &format!("cut at {op}"));
             assert_same(&kit, &peer, "repaired");
@@ -243,10 +333,16 @@ fn nothing_is_taken_that_did_not_stand_there() {
     let (kit, _) = damaged(0);
     let unchanged = logs(&kit.disk);
     let mut gap = kit.log.gaps().expect("the disk works").gaps.remove(0);
-    let good = peer.log.read_for_repair(gap.wanted(), gap.witness, u64::MAX).expect("it has them");
+    let good = peer
+        .log
+        .read_for_repair(gap.wanted(), gap.witness, u64::MAX)
+        .expect("it has them");
     let mut refused = |lent: Bytes, what: &str| {
         let error = kit.log.repair_range(&mut gap, &lent).expect_err(what);
-        assert!(matches!(error, OnlineRepairError::Unfit { .. }), "{what}: {error}");
+        assert!(
+            matches!(error, OnlineRepairError::Unfit { .. }),
+            "{what}: {error}"
+        );
         assert_eq!(logs(&kit.disk), unchanged, "{what}");
     };
     refused(Bytes::new(), "nothing");
@@ -258,7 +354,10 @@ fn nothing_is_taken_that_did_not_stand_there() {
         bad[at] ^= 4;
         refused(bad.into(), "a flipped bit");
     }
-    refused([&good[..], &good[..]].concat().into(), "more entries than requested");
+    refused(
+        [&good[..], &good[..]].concat().into(),
+        "more entries than requested",
+    );
     assert!(kit.log.repair_range(&mut gap, &good).expect("it fits"));
 }
 
@@ -270,13 +369,23 @@ fn a_replica_with_another_history_lends_nothing() {
     for number in 0..40 {
         other.append(9, batch(number, 1, 100));
     }
-    let refused = other.log.read_for_repair(gap.wanted(), gap.witness, u64::MAX);
-    assert!(matches!(refused, Err(LogError::NoSuchEntries { .. })), "{refused:?}");
-    let beyond = LogId { index: RaftIndex(gap.wanted().start.0), ..gap.witness };
+    let refused = other
+        .log
+        .read_for_repair(gap.wanted(), gap.witness, u64::MAX);
+    assert!(
+        matches!(refused, Err(LogError::NoSuchEntries { .. })),
+        "{refused:?}"
+    );
+    let beyond = LogId {
+        index: RaftIndex(gap.wanted().start.0),
+        ..gap.witness
+    };
     let peer = replica(1, SEGMENT_BYTES);
     if gap.wanted().end.0 > beyond.index.0 + 1 {
         assert!(
-            peer.log.read_for_repair(gap.wanted(), beyond, u64::MAX).is_err(),
+            peer.log
+                .read_for_repair(gap.wanted(), beyond, u64::MAX)
+                .is_err(),
             "a witness before the range proves nothing"
         );
     }
@@ -284,7 +393,8 @@ fn a_replica_with_another_history_lends_nothing() {
 
 #[test]
 fn an_entry_that_can_be_read_is_never_changed() {
-    // Without an index to locate the next entry, one corrupt entry makes the entire segment count as corrupt.
+    // Without an index to locate the next entry, one corrupt entry makes the entire segment count
+    // as corrupt.
     let kit = replica(2, SEGMENT_BYTES);
     let disk = kit.disk.crash_process();
     let before = logs(&disk);
@@ -296,7 +406,11 @@ fn an_entry_that_can_be_read_is_never_changed() {
         }
     }
     let kit = Kit::open(disk, SEGMENT_BYTES, true);
-    let first: i64 = name.split('-').nth(1).and_then(|part| part.parse().ok()).expect("an offset");
+    let first: i64 = name
+        .split('-')
+        .nth(1)
+        .and_then(|part| part.parse().ok())
+        .expect("an offset");
     let end = kit.log.state().log_end_offset;
     assert!(kit.read(first, 99, end.0).is_err());
     let bytes_before = kit.disk.counters().bytes_written;
@@ -304,7 +418,10 @@ fn an_entry_that_can_be_read_is_never_changed() {
     repair_from(&kit.log, &peer.log).expect("the disk works");
     assert_whole(&kit, &before, "repaired");
     let written = kit.disk.counters().bytes_written - bytes_before;
-    assert!(written < 1200, "one entry was written, not all: {written} bytes");
+    assert!(
+        written < 1200,
+        "one entry was written, not all: {written} bytes"
+    );
     assert_same(&kit, &peer, "repaired");
 }
 
@@ -343,7 +460,10 @@ fn the_scrub_finds_what_no_client_reads_and_tells_it_once() {
     scrub();
     let found = told.lock().clone();
     assert_eq!(found.len(), 1, "{found:?}");
-    assert!(found[0].path.ends_with(&name) && found[0].position.contains(&900), "{found:?}");
+    assert!(
+        found[0].path.ends_with(&name) && found[0].position.contains(&900),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -365,7 +485,10 @@ fn what_is_whole_in_memory_is_written_again() {
     let disk = kit.disk.after_power_cut();
     for (name, bytes) in before {
         let now = &logs(&disk)[&name];
-        assert!(now.starts_with(&bytes[..now.len().min(bytes.len())]), "{name} has its original contents on disk");
+        assert!(
+            now.starts_with(&bytes[..now.len().min(bytes.len())]),
+            "{name} has its original contents on disk"
+        );
     }
     let kit = Kit::open(disk, SEGMENT_BYTES, false);
     assert!(kit.recovered.damage.is_empty() && kit.log.state().log_end_offset > Offset(0));
@@ -375,11 +498,17 @@ fn what_is_whole_in_memory_is_written_again() {
 fn a_log_that_has_ended_is_neither_mended_nor_written_again() {
     let (kit, peer) = (damaged(0).0, replica(1, SEGMENT_BYTES));
     let mut gap = kit.log.gaps().expect("the disk works").gaps.remove(0);
-    let lent = peer.log.read_for_repair(gap.wanted(), gap.witness, u64::MAX).expect("it has them");
+    let lent = peer
+        .log
+        .read_for_repair(gap.wanted(), gap.witness, u64::MAX)
+        .expect("it has them");
     kit.log.close();
     let ops = kit.disk.ops();
     let mended = kit.log.repair_range(&mut gap, &lent);
-    assert!(matches!(mended, Err(OnlineRepairError::Log(LogError::Closed))), "{mended:?}");
+    assert!(
+        matches!(mended, Err(OnlineRepairError::Log(LogError::Closed))),
+        "{mended:?}"
+    );
     assert_eq!(kit.disk.ops(), ops, "a closed log must not touch its files");
 
     let name = peer.files(".log")[1].clone();
@@ -404,9 +533,17 @@ fn damage_that_a_start_does_not_read_is_known_again_if_it_was_before() {
     disk.flip_bit(&path(&name), 900, 5).expect("there");
     let open = || Kit::open(disk.clone(), SEGMENT_BYTES, false);
     let first = open();
-    assert!(first.recovered.damage.is_empty(), "recovery does not scan below the checkpoint");
+    assert!(
+        first.recovered.damage.is_empty(),
+        "recovery does not scan below the checkpoint"
+    );
     let end = first.log.state().last.expect("there are entries").index;
-    assert!(first.log.read_entries(RaftIndex(0)..end, u64::MAX).is_ok_and(|stored| stored.len() < 10));
+    assert!(
+        first
+            .log
+            .read_entries(RaftIndex(0)..end, u64::MAX)
+            .is_ok_and(|stored| stored.len() < 10)
+    );
     let met = first.log.damage();
     assert_eq!(met.len(), 1);
     let again = open();
@@ -421,14 +558,24 @@ fn damage_that_a_start_does_not_read_is_known_again_if_it_was_before() {
 #[test]
 fn the_scrub_reads_what_rests_to_its_end() {
     let kit = replica(1, 1 << 20);
-    let [name] = &kit.files(".log")[..] else { panic!("one segment") };
+    let [name] = &kit.files(".log")[..] else {
+        panic!("one segment")
+    };
     kit.disk.rot_bit(&path(name), 900, 5).expect("there");
     let busy = kit.log.scrub(None, 1 << 20, false).expect("the disk works");
-    assert_eq!((busy.bytes, busy.rewritten), (0, 0), "the tail of an active log is skipped");
+    assert_eq!(
+        (busy.bytes, busy.rewritten),
+        (0, 0),
+        "the tail of an active log is skipped"
+    );
     let at_rest = kit.log.scrub(None, 1 << 20, true).expect("the disk works");
     assert_eq!(at_rest.rewritten, 1, "{at_rest:?}");
     let again = kit.log.scrub(None, 1 << 20, true).expect("the disk works");
-    assert_eq!((again.rewritten, again.bytes), (0, kit.log.size_bytes()), "the entire log is intact");
+    assert_eq!(
+        (again.rewritten, again.bytes),
+        (0, kit.log.size_bytes()),
+        "the entire log is intact"
+    );
 }
 
 #[test]
@@ -441,17 +588,35 @@ fn a_log_without_its_first_file_serves_the_rest_and_gets_it_back() {
         let names: Vec<String> = logs(&disk).into_keys().collect();
         disk.remove_file(&path(&names[0])).expect("there");
         let kit = Kit::open(disk, SEGMENT_BYTES, clean);
-        assert!(!kit.recovered.forgotten && kit.recovered.cut.is_none(), "{what}: {:?}", kit.recovered);
-        let [lost] = &kit.log.damage()[..] else { panic!("{what}: {:?}", kit.log.damage()) };
+        assert!(
+            !kit.recovered.forgotten && kit.recovered.cut.is_none(),
+            "{what}: {:?}",
+            kit.recovered
+        );
+        let [lost] = &kit.log.damage()[..] else {
+            panic!("{what}: {:?}", kit.log.damage())
+        };
         assert_eq!(lost.indexes.start, RaftIndex(0), "{what}");
         let end = kit.log.state().log_end_offset;
         assert_eq!(end, peer.log.state().log_end_offset, "{what}");
-        assert!(matches!(kit.read(0, 99, end.0), Err(ReadError::Corrupt(_))), "{what}");
-        assert!(!kit.read(lost.offsets.end.0, 99, end.0).expect("served").is_empty(), "{what}");
+        assert!(
+            matches!(kit.read(0, 99, end.0), Err(ReadError::Corrupt(_))),
+            "{what}"
+        );
+        assert!(
+            !kit.read(lost.offsets.end.0, 99, end.0)
+                .expect("served")
+                .is_empty(),
+            "{what}"
+        );
         repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("{what}: {error}"));
         assert_same(&kit, &peer, &what);
         let kit = kit.restart(SEGMENT_BYTES);
-        assert!(kit.recovered.damage.is_empty(), "{what}: {:?}", kit.recovered);
+        assert!(
+            kit.recovered.damage.is_empty(),
+            "{what}: {:?}",
+            kit.recovered
+        );
         assert_same(&kit, &peer, &what);
     }
 }

@@ -1,15 +1,17 @@
-//! The scrub: incrementally verifies a log's bytes on disk, to find corruption in data that is not being read.
+//! The scrub: incrementally verifies a log's bytes on disk, to find corruption in data that is not
+//! being read.
 
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use crate::log::entry::{EntryFault, SegmentPoint, term_of};
-use crate::log::error::LogError;
-use crate::log::partition_log::Log;
-use crate::log::segment::Segment;
-use crate::log::segment::entry_reader::EntryReader;
+use crate::entry::{EntryFault, SegmentPoint, term_of};
+use crate::error::LogError;
+use crate::partition_log::Log;
+use crate::segment::Segment;
+use crate::segment::entry_reader::EntryReader;
 
-/// How far the scrub stays behind the tail of an active log, because the kernel must write dirty pages back before it can read them directly from the device.
+/// How far the scrub stays behind the tail of an active log, because the kernel must write dirty
+/// pages back before it can read them directly from the device.
 const TAIL_SKIP_BYTES: u64 = 1 << 20;
 
 /// The position at which a scrub resumes.
@@ -26,18 +28,29 @@ pub struct ScrubResult {
     pub next: Option<ScrubPosition>,
     /// The number of bytes read.
     pub bytes: u64,
-    /// The number of entries that were corrupt on disk but intact in the page cache, and were rewritten from the cache.
+    /// The number of entries that were corrupt on disk but intact in the page cache, and were
+    /// rewritten from the cache.
     pub rewritten: u64,
 }
 
 impl Log {
-    /// Reads and verifies about `max_bytes` bytes, starting at `from` or at the start of the log. Corruption is recorded and reported as if a reader had found it. If `rests` is set, the partition is hibernating and receives no appends, so its log is scrubbed up to the end. Blocks.
+    /// Reads and verifies about `max_bytes` bytes, starting at `from` or at the start of the log.
+    /// Corruption is recorded and reported as if a reader had found it. If `rests` is set, the
+    /// partition is hibernating and receives no appends, so its log is scrubbed up to the end.
+    /// Blocks.
     ///
     /// # Errors
     /// [`LogError::Closed`] if the log is closed, or a disk error.
-    pub fn scrub(&self, from: Option<ScrubPosition>, max_bytes: u64, rests: bool) -> Result<ScrubResult, LogError> {
+    pub fn scrub(
+        &self,
+        from: Option<ScrubPosition>,
+        max_bytes: u64,
+        rests: bool,
+    ) -> Result<ScrubResult, LogError> {
         let mut done = ScrubResult::default();
-        let Some(ScrubPosition { segment, mut at }) = self.scrub_from(from) else { return Ok(done) };
+        let Some(ScrubPosition { segment, mut at }) = self.scrub_from(from) else {
+            return Ok(done);
+        };
         if at.pos == 0
             && !segment.lock().corrupt_spans().is_empty()
             && let Some(damage_handler) = self.damage_handler.get()
@@ -48,7 +61,14 @@ impl Log {
         let (end, upto) = {
             let state = segment.lock();
             let left_out = if rests { 0 } else { TAIL_SKIP_BYTES };
-            (state.end, if state.sealed { state.end.pos } else { state.synced.saturating_sub(left_out) })
+            (
+                state.end,
+                if state.sealed {
+                    state.end.pos
+                } else {
+                    state.synced.saturating_sub(left_out)
+                },
+            )
         };
         let mut walker = EntryReader::direct(segment.file.as_ref(), end.pos);
         while at.pos < upto && done.bytes < max_bytes {
@@ -77,10 +97,21 @@ impl Log {
         }
 
         let is_over = at.pos >= end.pos;
-        if is_over && at.index < end.index && !segment.lock().corrupt_spans().iter().any(|bad| bad.from == at) {
+        if is_over
+            && at.index < end.index
+            && !segment
+                .lock()
+                .corrupt_spans()
+                .iter()
+                .any(|bad| bad.from == at)
+        {
             self.note_missing(&segment, at, end);
         }
-        done.next = if at.pos < upto { Some(ScrubPosition { segment, at }) } else { self.scrub_after(Some(&segment)) };
+        done.next = if at.pos < upto {
+            Some(ScrubPosition { segment, at })
+        } else {
+            self.scrub_after(Some(&segment))
+        };
         Ok(done)
     }
 
@@ -91,17 +122,36 @@ impl Log {
         }
     }
 
-    /// Returns the start of the segment after `segment`, or of the first segment if `segment` is `None`. Cleaned segments come before the Raft log segments.
+    /// Returns the start of the segment after `segment`, or of the first segment if `segment` is
+    /// `None`. Cleaned segments come before the Raft log segments.
     fn scrub_after(&self, segment: Option<&Segment>) -> Option<ScrubPosition> {
-        let place = |it: &Segment| (it.cleaned.is_none(), it.name.first_index, it.name.first_offset);
+        let place = |it: &Segment| {
+            (
+                it.cleaned.is_none(),
+                it.name.first_index,
+                it.name.first_offset,
+            )
+        };
         let shared = self.shared();
-        let next =
-            shared.cleaned.segments.iter().chain(&shared.segments).find(|it| Some(place(it)) > segment.map(place))?;
-        Some(ScrubPosition { segment: Arc::clone(next), at: SegmentPoint::start_of(next.name) })
+        let next = shared
+            .cleaned
+            .segments
+            .iter()
+            .chain(&shared.segments)
+            .find(|it| Some(place(it)) > segment.map(place))?;
+        Some(ScrubPosition {
+            segment: Arc::clone(next),
+            at: SegmentPoint::start_of(next.name),
+        })
     }
 
-    /// Rewrites an entry that is corrupt on disk from its copy in the page cache. Returns the position after the entry, or `None` if the cached copy is also corrupt.
-    fn rewrite(&self, segment: &Arc<Segment>, at: SegmentPoint) -> Result<Option<SegmentPoint>, LogError> {
+    /// Rewrites an entry that is corrupt on disk from its copy in the page cache. Returns the
+    /// position after the entry, or `None` if the cached copy is also corrupt.
+    fn rewrite(
+        &self,
+        segment: &Arc<Segment>,
+        at: SegmentPoint,
+    ) -> Result<Option<SegmentPoint>, LogError> {
         let next = {
             let writer = self.writer();
             self.check_writable(&writer)?;
@@ -109,8 +159,13 @@ impl Log {
             if at.pos >= end.pos || !self.is_live(segment) {
                 return Ok(Some(end));
             }
-            let Some((bytes, next)) = self.read_intact(segment, at, end)? else { return Ok(None) };
-            segment.file.write_at(at.pos, &[IoSlice::new(&bytes)]).map_err(|error| self.fail_unless_full(error.into()))?;
+            let Some((bytes, next)) = self.read_intact(segment, at, end)? else {
+                return Ok(None);
+            };
+            segment
+                .file
+                .write_at(at.pos, &[IoSlice::new(&bytes)])
+                .map_err(|error| self.fail_unless_full(error.into()))?;
             next
         };
         self.sync_if_live(segment)?;

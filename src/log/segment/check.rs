@@ -1,20 +1,29 @@
-//! Verifies segment data before it is served, every time the data is loaded from disk (`corrupt-served`).
+//! Verifies segment data before it is served, every time the data is loaded from disk
+//! (`corrupt-served`).
 
 use std::io;
+
+use ottla_base::ids::{RaftIndex, Term};
 
 use super::checked_chunks::{CHUNK_BYTES, chunks};
 use super::entry_reader::{EntryReader, ReadWatcher};
 use super::resync::resync;
 use super::{CorruptSpan, Segment};
-use crate::ids::{RaftIndex, Term};
-use crate::log::entry::{EntryFault, SegmentPoint};
-use crate::log::error::CorruptRange;
+use crate::entry::{EntryFault, SegmentPoint};
+use crate::error::CorruptRange;
 
 impl ReadWatcher for Segment {
-    /// Marks chunks that were evicted from the page cache as unverified. This must happen before the read, which loads them again and would hide the eviction from a later fetch.
+    /// Marks chunks that were evicted from the page cache as unverified. This must happen before
+    /// the read, which loads them again and would hide the eviction from a later fetch.
     fn will_read(&self, from: u64, to: u64) {
         for chunk in chunks(from, to) {
-            if self.trusted_until(from.max(chunk * CHUNK_BYTES), to.min((chunk + 1) * CHUNK_BYTES)).is_err() {
+            if self
+                .trusted_until(
+                    from.max(chunk * CHUNK_BYTES),
+                    to.min((chunk + 1) * CHUNK_BYTES),
+                )
+                .is_err()
+            {
                 self.lock().checked.set(chunk, false);
             }
         }
@@ -23,19 +32,21 @@ impl ReadWatcher for Segment {
 
 impl Segment {
     /// Returns a reader for the entry headers before position `end`.
-    pub(in crate::log) fn headers(&self, end: u64) -> EntryReader<'_> {
+    pub(crate) fn headers(&self, end: u64) -> EntryReader<'_> {
         EntryReader::headers(self.file.as_ref(), end).watched(self)
     }
 
     /// Returns a reader for the complete entries before position `end`.
-    pub(in crate::log) fn entries(&self, end: u64) -> EntryReader<'_> {
+    pub(crate) fn entries(&self, end: u64) -> EntryReader<'_> {
         EntryReader::entries(self.file.as_ref(), end).watched(self)
     }
 
-    /// Reads `from..to` from disk and verifies each entry in it, so that the range can be served. Returns newly found corrupt ranges. Blocks.
+    /// Reads `from..to` from disk and verifies each entry in it, so that the range can be served.
+    /// Returns newly found corrupt ranges. Blocks.
     ///
-    /// The segment index must be loaded. `term_at` looks up the expected term in the log's epoch table.
-    pub(in crate::log) fn check(
+    /// The segment index must be loaded. `term_at` looks up the expected term in the log's epoch
+    /// table.
+    pub(crate) fn check(
         &self,
         from: u64,
         to: u64,
@@ -45,7 +56,11 @@ impl Segment {
         let (first_byte, last_byte) = (range.start * CHUNK_BYTES, range.end * CHUNK_BYTES);
         let (mut at, end, mended) = {
             let state = self.lock();
-            let Some(at) = state.index.as_ref().and_then(|index| index.seek_pos(first_byte)) else {
+            let Some(at) = state
+                .index
+                .as_ref()
+                .and_then(|index| index.seek_pos(first_byte))
+            else {
                 return Ok(Vec::new());
             };
             (at, state.end, state.mended)
@@ -61,7 +76,10 @@ impl Segment {
             }
             let entry = match walker.header(at)? {
                 Ok((_, next)) if next.pos <= first_byte => Ok(next),
-                Ok((header, _)) if term_at(at.index).is_some_and(|term| term.0 != epoch(header.leader_epoch)) => {
+                Ok((header, _))
+                    if term_at(at.index)
+                        .is_some_and(|term| term.0 != epoch(header.leader_epoch)) =>
+                {
                     Err((EntryFault::Epoch(header.leader_epoch), None))
                 }
                 Ok((_, next)) => match walker.entry(at)? {
@@ -74,8 +92,14 @@ impl Segment {
                 Ok(next) => next,
                 Err((fault, next)) => {
                     let mut state = self.lock();
-                    let to = next.or_else(|| state.index.as_ref()?.after(at.pos)).unwrap_or(state.end);
-                    let bad = CorruptSpan { from: at, to, fault };
+                    let to = next
+                        .or_else(|| state.index.as_ref()?.after(at.pos))
+                        .unwrap_or(state.end);
+                    let bad = CorruptSpan {
+                        from: at,
+                        to,
+                        fault,
+                    };
                     if state.mended == mended && state.add_corruption(bad) {
                         found.push(self.corrupt_range(bad));
                     }
@@ -89,14 +113,23 @@ impl Segment {
             return Ok(found);
         }
         // The last entry was verified to its end, which may be past the requested range.
-        (range.start..range.end.max(at.pos / CHUNK_BYTES)).for_each(|chunk| state.checked.set(chunk, true));
+        (range.start..range.end.max(at.pos / CHUNK_BYTES))
+            .for_each(|chunk| state.checked.set(chunk, true));
         Ok(found)
     }
 
     /// Finds the end of the corrupt range that starts at `at`. Blocks.
     ///
-    /// If the entry's header is still valid and another entry follows it, the range covers only this entry. Otherwise it ends at the first position from which intact entries with a term of at least `floor` lead to `known`.
-    pub(in crate::log) fn corruption_end(&self, at: SegmentPoint, fault: EntryFault, known: SegmentPoint, floor: Term) -> io::Result<SegmentPoint> {
+    /// If the entry's header is still valid and another entry follows it, the range covers only
+    /// this entry. Otherwise it ends at the first position from which intact entries with a term of
+    /// at least `floor` lead to `known`.
+    pub(crate) fn corruption_end(
+        &self,
+        at: SegmentPoint,
+        fault: EntryFault,
+        known: SegmentPoint,
+        floor: Term,
+    ) -> io::Result<SegmentPoint> {
         if known.pos <= at.pos || known.index <= at.index {
             return Ok(known);
         }
@@ -111,16 +144,21 @@ impl Segment {
         resync(self.file.as_ref(), at, known, floor)
     }
 
-    /// Returns the position up to which `from..to` is verified and in the page cache, and can therefore be served without blocking.
-    pub(in crate::log) fn trusted_until(&self, from: u64, to: u64) -> io::Result<u64> {
+    /// Returns the position up to which `from..to` is verified and in the page cache, and can
+    /// therefore be served without blocking.
+    pub(crate) fn trusted_until(&self, from: u64, to: u64) -> io::Result<u64> {
         let mut until = from;
         for chunk in chunks(from, to) {
-            let (first, last) = (from.max(chunk * CHUNK_BYTES), to.min((chunk + 1) * CHUNK_BYTES));
+            let (first, last) = (
+                from.max(chunk * CHUNK_BYTES),
+                to.min((chunk + 1) * CHUNK_BYTES),
+            );
             if !self.lock().checked.is_set(chunk) {
                 return Ok(until);
             }
             if !self.file.resident(first, last - first)? {
-                // The chunk was evicted, so it must be verified again when it is reloaded from disk.
+                // The chunk was evicted, so it must be verified again when it is reloaded from
+                // disk.
                 self.lock().checked.set(chunk, false);
                 return Ok(until);
             }

@@ -1,12 +1,13 @@
-//! Tracks which 1 MiB chunks of a segment can be served without verification. A chunk qualifies if this process wrote or verified it and it has stayed in the page cache since.
+//! Tracks which 1 MiB chunks of a segment can be served without verification. A chunk qualifies if
+//! this process wrote or verified it and it has stayed in the page cache since.
 
-pub(in crate::log) const CHUNK_BYTES: u64 = 1 << 20;
+pub const CHUNK_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
-pub(in crate::log) struct CheckedChunks(Vec<u64>);
+pub(crate) struct CheckedChunks(Vec<u64>);
 
 impl CheckedChunks {
-    pub(in crate::log) fn set(&mut self, chunk: u64, checked: bool) {
+    pub(crate) fn set(&mut self, chunk: u64, checked: bool) {
         let (word, bit) = Self::word_and_bit(chunk);
         if checked {
             if self.0.len() <= word {
@@ -18,25 +19,29 @@ impl CheckedChunks {
         }
     }
 
-    pub(in crate::log) fn is_set(&self, chunk: u64) -> bool {
+    pub fn is_set(&self, chunk: u64) -> bool {
         let (word, bit) = Self::word_and_bit(chunk);
         self.0.get(word).is_some_and(|word| word & bit != 0)
     }
 
-    /// Records an append of `from..to`. Chunks that were empty before are marked as verified, and other chunks keep their status.
-    pub(in crate::log) fn appended(&mut self, from: u64, to: u64) {
+    /// Records an append of `from..to`. Chunks that were empty before are marked as verified, and
+    /// other chunks keep their status.
+    pub(crate) fn appended(&mut self, from: u64, to: u64) {
         for chunk in from.div_ceil(CHUNK_BYTES)..to.div_ceil(CHUNK_BYTES) {
             self.set(chunk, true);
         }
     }
 
     fn word_and_bit(chunk: u64) -> (usize, u64) {
-        (usize::try_from(chunk / 64).expect("the bitmap index fits in usize"), 1 << (chunk % 64))
+        (
+            usize::try_from(chunk / 64).expect("the bitmap index fits in usize"),
+            1 << (chunk % 64),
+        )
     }
 }
 
 /// Returns the numbers of the chunks that contain the bytes `from..to`.
-pub(in crate::log) fn chunks(from: u64, to: u64) -> std::ops::Range<u64> {
+pub(crate) fn chunks(from: u64, to: u64) -> std::ops::Range<u64> {
     from / CHUNK_BYTES..to.div_ceil(CHUNK_BYTES)
 }
 

@@ -1,29 +1,73 @@
-//! Runs a fixed workload on three logs and the WAL, injects a fault at each disk operation in turn, and compares the recovered logs with a model.
+//! Runs a fixed workload on three logs and the WAL, injects a fault at each disk operation in turn,
+//! and compares the recovered logs with a model.
 //!
-//! `OTTLA_WAL_SEEDS` sets how many times each crash point is tried. Different sectors and directory entries survive with each seed.
+//! `OTTLA_WAL_SEEDS` sets how many times each crash point is tried. Different sectors and directory
+//! entries survive with each seed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::test_kit::Step::{Append, BeginFlush, Drain, EndFlush, Erase, Mark, Recycle, Remake, Roll, Truncate, Write};
+use ottla_base::flaws::{Flaw, Flaws};
+
+use super::test_kit::Step::{
+    Append, BeginFlush, Drain, EndFlush, Erase, Mark, Recycle, Remake, Roll, Truncate, Write,
+};
 use super::test_kit::{ALL, Model, Outcome, Process, Step};
-use crate::flaws::{Flaw, Flaws};
-use crate::log::disk::Disk;
-use crate::log::disk::mem_disk::MemDisk;
+use crate::disk::Disk;
+use crate::disk::mem_disk::MemDisk;
 
 const LARGE_BYTES: usize = 33 << 10;
 
 const RUN: [&[Step]; 6] = [
-    // New segment files are synced directly, as is a small append that follows a large one. The first WAL file fills up.
-    &[Write(ALL), Write(ALL), Write(&[1]), Append(0, LARGE_BYTES), Write(&[0, 1]), Write(ALL), Mark],
-    // Write to the second WAL file, and roll a segment whose latest entries are durable only in the WAL.
-    &[Write(&[2]), Recycle, Write(&[0, 2]), Roll(0), Write(&[0]), Write(&[0, 2])],
+    // New segment files are synced directly, as is a small append that follows a large one. The
+    // first WAL file fills up.
+    &[
+        Write(ALL),
+        Write(ALL),
+        Write(&[1]),
+        Append(0, LARGE_BYTES),
+        Write(&[0, 1]),
+        Write(ALL),
+        Mark,
+    ],
+    // Write to the second WAL file, and roll a segment whose latest entries are durable only in the
+    // WAL.
+    &[
+        Write(&[2]),
+        Recycle,
+        Write(&[0, 2]),
+        Roll(0),
+        Write(&[0]),
+        Write(&[0, 2]),
+    ],
     // Truncate durable entries while a flush is in progress. The first WAL file is reused.
-    &[Append(2, 600), BeginFlush, Truncate(2, 2), EndFlush, Append(2, 3000), Write(&[2]), Write(ALL)],
+    &[
+        Append(2, 600),
+        BeginFlush,
+        Truncate(2, 2),
+        EndFlush,
+        Append(2, 3000),
+        Write(&[2]),
+        Write(ALL),
+    ],
     // Write a two-block frame, then continue until both WAL files are full.
-    &[Append(0, 5000), Write(&[1]), Write(&[1]), Write(&[0, 1]), Recycle],
-    // Remove a segment that has records in the WAL. Then re-create a log so that it overwrites the positions of its old records.
-    &[Truncate(2, 3), Write(&[1, 2]), Remake(1), Append(1, 3000), Write(&[1]), Write(&[1, 2])],
+    &[
+        Append(0, 5000),
+        Write(&[1]),
+        Write(&[1]),
+        Write(&[0, 1]),
+        Recycle,
+    ],
+    // Remove a segment that has records in the WAL. Then re-create a log so that it overwrites the
+    // positions of its old records.
+    &[
+        Truncate(2, 3),
+        Write(&[1, 2]),
+        Remake(1),
+        Append(1, 3000),
+        Write(&[1]),
+        Write(&[1, 2]),
+    ],
     &[Drain, Write(&[0, 1])],
 ];
 
@@ -48,7 +92,8 @@ fn watch_syncs(disk: &MemDisk) -> Arc<AtomicBool> {
 }
 
 impl Fault {
-    /// Schedules the fault to occur after `after` more disk operations, or syncs in the case of `FailedSync`.
+    /// Schedules the fault to occur after `after` more disk operations, or syncs in the case of
+    /// `FailedSync`.
     fn arm(self, disk: &MemDisk, after: u64) {
         match self {
             Self::PowerCut => disk.cut_power_at(disk.ops() + after),
@@ -57,7 +102,8 @@ impl Fault {
         }
     }
 
-    /// Injects the fault into `work`, then restarts and verifies the logs. Returns `false` if `work` finished before the fault occurred.
+    /// Injects the fault into `work`, then restarts and verifies the logs. Returns `false` if
+    /// `work` finished before the fault occurred.
     fn check(
         self,
         disk: &MemDisk,
@@ -74,10 +120,14 @@ impl Fault {
 
         let next = match self {
             Self::PowerCut => disk.after_power_cut(),
-            // No later sync makes that directory's entries durable, so do not follow up with a power failure.
-            Self::FailedSync if is_of_directory.is_some_and(|it| it.load(Ordering::Relaxed)) => disk.crash_process(),
+            // No later sync makes that directory's entries durable, so do not follow up with a
+            // power failure.
+            Self::FailedSync if is_of_directory.is_some_and(|it| it.load(Ordering::Relaxed)) => {
+                disk.crash_process()
+            }
             Self::Kill | Self::FailedSync => {
-                // Follow up with a power failure, because the page cache would hide anything that this recovery fails to make durable.
+                // Follow up with a power failure, because the page cache would hide anything that
+                // this recovery fails to make durable.
                 let mut process = Process::recover(&disk.crash_process(), model)?;
                 process.run(&[Write(&[1])], model)?;
                 process.lose_unsynced()
@@ -86,11 +136,14 @@ impl Fault {
         Process::recover(&next, model).map(|_| true)
     }
 
-    /// Calls `attempt` with crash points 0, 1, 2 and so on, each with a seed, until the fault no longer occurs.
+    /// Calls `attempt` with crash points 0, 1, 2 and so on, each with a seed, until the fault no
+    /// longer occurs.
     fn sweep(self, attempt: impl Fn(u64, u64) -> Outcome<bool>) -> Outcome {
         for seed in 0..std::env::var("OTTLA_WAL_SEEDS").map_or(Ok(1_u64), |seeds| seeds.parse())? {
             let mut at = 0;
-            while attempt(at, (seed << 32) + at).map_err(|error| format!("{self:?} at {at}, seed {seed}: {error}"))? {
+            while attempt(at, (seed << 32) + at)
+                .map_err(|error| format!("{self:?} at {at}, seed {seed}: {error}"))?
+            {
                 at += 1;
             }
             assert!(at > 10, "{self:?} did not occur at {at}");
@@ -101,7 +154,9 @@ impl Fault {
     fn throughout_the_run(self, flaws: Flaws) -> Outcome {
         self.sweep(|at, seed| {
             let (mut process, mut model) = Process::first(seed, flaws)?;
-            self.check(&process.disk.clone(), at, &mut model, |model| process.run(&RUN.concat(), model))
+            self.check(&process.disk.clone(), at, &mut model, |model| {
+                process.run(&RUN.concat(), model)
+            })
         })
     }
 }
@@ -111,7 +166,12 @@ fn the_run_goes_through_the_wal_and_past_it() -> Outcome {
     let (mut process, mut model) = Process::first(0, Flaws::NONE)?;
     process.run(&RUN.concat(), &mut model)?;
     assert_eq!(process.frames, (14, 1));
-    assert!(Process::recover(&process.lose_unsynced(), &mut model)?.replayed.bytes > 0);
+    assert!(
+        Process::recover(&process.lose_unsynced(), &mut model)?
+            .replayed
+            .bytes
+            > 0
+    );
     Ok(())
 }
 
@@ -136,8 +196,17 @@ fn an_erasure_that_ends_at_any_operation_loses_nothing_acknowledged() -> Outcome
         fault.sweep(|at, seed| {
             let (mut process, mut model) = Process::first(seed, Flaws::NONE)?;
             process.run(RUN[0], &mut model)?;
-            let steps = [Write(ALL), Write(&[1]), Erase, Write(ALL), Erase, Write(&[2])];
-            fault.check(&process.disk.clone(), at, &mut model, |model| process.run(&steps, model))
+            let steps = [
+                Write(ALL),
+                Write(&[1]),
+                Erase,
+                Write(ALL),
+                Erase,
+                Write(&[2]),
+            ];
+            fault.check(&process.disk.clone(), at, &mut model, |model| {
+                process.run(&steps, model)
+            })
         })?;
     }
     Ok(())
@@ -150,7 +219,9 @@ fn a_replay_that_ends_at_any_operation_is_repeated() -> Outcome {
     for fault in [Fault::PowerCut, Fault::Kill, Fault::FailedSync] {
         fault.sweep(|at, seed| {
             let (disk, mut model) = (process.lose_unsynced().seeded(seed), model.clone());
-            fault.check(&disk, at, &mut model, |model| Process::start(&disk, model).map(drop))
+            fault.check(&disk, at, &mut model, |model| {
+                Process::start(&disk, model).map(drop)
+            })
         })?;
     }
     Ok(())
@@ -158,7 +229,12 @@ fn a_replay_that_ends_at_any_operation_is_repeated() -> Outcome {
 
 #[test]
 fn planted_bugs_are_caught() {
-    for flaw in [Flaw::WalStaleFrameTaken, Flaw::WalReusedEarly, Flaw::WalOvertakes, Flaw::WalOverTruncation] {
+    for flaw in [
+        Flaw::WalStaleFrameTaken,
+        Flaw::WalReusedEarly,
+        Flaw::WalOvertakes,
+        Flaw::WalOverTruncation,
+    ] {
         let Err(why) = Fault::PowerCut.throughout_the_run(Flaws::plant(flaw)) else {
             panic!("{flaw:?} was not caught")
         };

@@ -1,4 +1,5 @@
-//! The format of a WAL file: two copies of the file header, followed by frames. Each starts on a block boundary, so that a write never touches durable data.
+//! The format of a WAL file: two copies of the file header, followed by frames. Each starts on a
+//! block boundary, so that a write never touches durable data.
 //!
 //! | | Fields, big-endian |
 //! |---|---|
@@ -8,11 +9,11 @@
 //! | record location | partition, log position after the record, record length, record CRC |
 
 use bytes::{BufMut, Bytes};
+use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
+use ottla_protocol::batch::crc32c;
 
-use crate::ids::{PartitionId, PartitionIndex, TopicId};
-use crate::log::checkpoint::FlushedPoint;
-use crate::log::codec::{Malformed, Reader, put_count};
-use crate::protocol::batch::crc32c;
+use crate::checkpoint::FlushedPoint;
+use crate::codec::{Malformed, Reader, put_count};
 
 pub(super) const BLOCK_BYTES: usize = 4096;
 /// The position of the first frame in a file.
@@ -31,7 +32,8 @@ pub(super) struct RecordLocation {
     crc: u32,
 }
 
-/// A frame header. It describes its own frame and the previous frame, which was durable before this one was written.
+/// A frame header. It describes its own frame and the previous frame, which was durable before this
+/// one was written.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct FrameHeader {
     pub(super) epoch: u64,
@@ -51,7 +53,12 @@ pub(super) struct Frame {
 
 impl RecordLocation {
     pub(super) fn new(partition: PartitionId, end: FlushedPoint, bytes: &[u8]) -> Self {
-        Self { partition, end, len: u32::try_from(bytes.len()).expect("a record is small"), crc: crc32c(&[bytes]) }
+        Self {
+            partition,
+            end,
+            len: u32::try_from(bytes.len()).expect("a record is small"),
+            crc: crc32c(&[bytes]),
+        }
     }
 
     /// Returns the position of the record's first byte in its segment.
@@ -71,13 +78,27 @@ impl RecordLocation {
     }
 
     fn decode_all(from: &mut Reader) -> Result<Vec<Self>, Malformed> {
-        (0..from.count(PLACE_BYTES)?).map(|_| Self::decode(from)).collect()
+        (0..from.count(PLACE_BYTES)?)
+            .map(|_| Self::decode(from))
+            .collect()
     }
 
     fn decode(from: &mut Reader) -> Result<Self, Malformed> {
-        let partition = PartitionId { topic: TopicId(from.array()?), partition: PartitionIndex(from.i32()?) };
-        let place = Self { partition, end: FlushedPoint::decode(from)?, len: from.u32()?, crc: from.u32()? };
-        if place.end.place.position < u64::from(place.len) { Err(Malformed) } else { Ok(place) }
+        let partition = PartitionId {
+            topic: TopicId(from.array()?),
+            partition: PartitionIndex(from.i32()?),
+        };
+        let place = Self {
+            partition,
+            end: FlushedPoint::decode(from)?,
+            len: from.u32()?,
+            crc: from.u32()?,
+        };
+        if place.end.place.position < u64::from(place.len) {
+            Err(Malformed)
+        } else {
+            Ok(place)
+        }
     }
 }
 
@@ -85,7 +106,13 @@ impl FrameHeader {
     /// Returns the header of the next frame, assuming that it goes to the same file.
     pub(super) fn next(&self, places: Vec<RecordLocation>) -> Self {
         let (epoch, number) = (self.epoch, self.number + 1);
-        Self { epoch, number, places, previous_epoch: epoch, previous_places: self.places.clone() }
+        Self {
+            epoch,
+            number,
+            places,
+            previous_epoch: epoch,
+            previous_places: self.places.clone(),
+        }
     }
 
     fn bytes(&self) -> usize {
@@ -117,7 +144,8 @@ impl FrameHeader {
 }
 
 impl Frame {
-    /// Decodes the frame at the start of `bytes`. Fails unless the header is intact and `counts` accepts its epoch.
+    /// Decodes the frame at the start of `bytes`. Fails unless the header is intact and `counts`
+    /// accepts its epoch.
     pub(super) fn decode(bytes: &Bytes, counts: impl Fn(u64) -> bool) -> Result<Self, Malformed> {
         let mut from = Reader::new(bytes.clone());
         let (crc, head) = (from.u32()?, from.bytes()?);
@@ -127,14 +155,22 @@ impl Frame {
             return Err(Malformed);
         }
         let (number, places) = (from.u64()?, RecordLocation::decode_all(&mut from)?);
-        let head =
-            FrameHeader { epoch, number, places, previous_epoch: from.u64()?, previous_places: RecordLocation::decode_all(&mut from)? };
+        let head = FrameHeader {
+            epoch,
+            number,
+            places,
+            previous_epoch: from.u64()?,
+            previous_places: RecordLocation::decode_all(&mut from)?,
+        };
 
         let (mut records, mut at) = (Vec::new(), head.bytes());
         for place in &head.places {
             let range = at..at + place.len as usize;
             at = range.end;
-            if bytes.get(range.clone()).is_some_and(|record| crc32c(&[record]) == place.crc) {
+            if bytes
+                .get(range.clone())
+                .is_some_and(|record| crc32c(&[record]) == place.crc)
+            {
                 records.push((*place, bytes.slice(range)));
             }
         }
@@ -154,7 +190,8 @@ pub(super) fn encode_headers(epoch: u64) -> Vec<u8> {
     block.repeat(2)
 }
 
-/// Returns a file's epoch. If a power failure left the two headers with different epochs, either is valid: the old frames were no longer needed, and no new frame had been written.
+/// Returns a file's epoch. If a power failure left the two headers with different epochs, either is
+/// valid: the old frames were no longer needed, and no new frame had been written.
 pub(super) fn decode_headers(file: &[u8]) -> Option<u64> {
     file.chunks(BLOCK_BYTES).take(2).find_map(|block| {
         let epoch = u64::from_be_bytes(*block.get(8..)?.first_chunk()?);

@@ -1,27 +1,29 @@
-//! A test fixture with three logs and a WAL on an in-memory disk, and a model of the appended and acknowledged entries.
+//! A test fixture with three logs and a WAL on an in-memory disk, and a model of the appended and
+//! acknowledged entries.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::{LogId, PartitionId, PartitionIndex, RaftIndex};
 
-use super::{FILES, WalReplayReport, Wal, replay};
-use crate::flaws::Flaws;
-use crate::ids::{LogId, PartitionId, PartitionIndex, RaftIndex};
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::disk::{Disk, Open};
-use crate::log::entry::EntryBody;
-use crate::log::journal::Journal;
-use crate::log::name::{directory, parents};
-use crate::log::test_kit::{PARTITION, batch, entry};
-use crate::log::{FlushPlan, Log, LogConfig, PreviousShutdown, LogRecoveryReport};
+use super::{FILES, Wal, WalReplayReport, replay};
+use crate::disk::mem_disk::MemDisk;
+use crate::disk::{Disk, Open};
+use crate::entry::EntryBody;
+use crate::journal::Journal;
+use crate::name::{directory, parents};
+use crate::test_kit::{PARTITION, batch, entry};
+use crate::{FlushPlan, Log, LogConfig, LogRecoveryReport, PreviousShutdown};
 
 pub(super) type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 /// A WAL file size that fits the headers and four one-block frames.
 pub(super) const TINY_FILE_BYTES: u64 = 24 << 10;
 pub(super) const ALL: &[usize] = &[0, 1, 2];
-/// The length of the batch prefix that contains the offset and epoch. The bytes after it are stored unchanged.
+/// The length of the batch prefix that contains the offset and epoch. The bytes after it are stored
+/// unchanged.
 const STAMP_BYTES: usize = 16;
 
 /// An action of the simulated broker. Logs are identified by number.
@@ -45,7 +47,8 @@ pub(super) enum Step {
     Erase,
 }
 
-/// The expected contents of a log after a crash: a prefix of `entries` that is at least `acked` long.
+/// The expected contents of a log after a crash: a prefix of `entries` that is at least `acked`
+/// long.
 #[derive(Clone, Default)]
 pub(super) struct Expected {
     entries: Vec<(LogId, Bytes)>,
@@ -55,15 +58,24 @@ pub(super) struct Expected {
 }
 
 impl Expected {
-    /// Verifies a recovered log against the expected entries. All recovered entries count as durable from then on.
+    /// Verifies a recovered log against the expected entries. All recovered entries count as
+    /// durable from then on.
     pub(super) fn check(&mut self, log: &Log) -> Outcome {
         let (id, held) = (log.id(), count(log.state().last));
         if !(self.acked..=self.entries.len()).contains(&held) {
-            return Err(format!("{id} has {held} entries of {}, {} were acked", self.entries.len(), self.acked).into());
+            return Err(format!(
+                "{id} has {held} entries of {}, {} were acked",
+                self.entries.len(),
+                self.acked
+            )
+            .into());
         }
         let mut stored = Vec::new();
         while stored.len() < held {
-            stored.extend(log.read_entries(RaftIndex(stored.len() as u64)..RaftIndex(held as u64), u64::MAX)?);
+            stored.extend(log.read_entries(
+                RaftIndex(stored.len() as u64)..RaftIndex(held as u64),
+                u64::MAX,
+            )?);
         }
         for (stored, (entry, given)) in stored.iter().zip(&self.entries) {
             let is_same = matches!(&stored.body, EntryBody::Records(it) if it[STAMP_BYTES..] == given[STAMP_BYTES..]);
@@ -108,7 +120,10 @@ pub(super) fn count(last: Option<LogId>) -> usize {
 }
 
 pub(super) fn partition(log: usize) -> PartitionId {
-    PartitionId { partition: PartitionIndex(i32::try_from(log).expect("small")), ..PARTITION }
+    PartitionId {
+        partition: PartitionIndex(i32::try_from(log).expect("small")),
+        ..PARTITION
+    }
 }
 
 pub(super) fn contents(disk: &MemDisk, path: &str) -> Outcome<Vec<u8>> {
@@ -121,21 +136,46 @@ pub(super) fn contents(disk: &MemDisk, path: &str) -> Outcome<Vec<u8>> {
 impl Process {
     /// Starts the first process on a new disk.
     pub(super) fn first(seed: u64, flaws: Flaws) -> Outcome<(Self, Model)> {
-        let (disk, mut model) = (MemDisk::queued().seeded(seed), Model { flaws, ..Model::default() });
+        let (disk, mut model) = (
+            MemDisk::queued().seeded(seed),
+            Model {
+                flaws,
+                ..Model::default()
+            },
+        );
         Journal::create(Arc::new(disk.clone()))?;
         Ok((Self::start(&disk, &mut model)?, model))
     }
 
-    /// Starts a process in the same order as a broker: replays the WAL, opens it empty, then opens the logs.
+    /// Starts a process in the same order as a broker: replays the WAL, opens it empty, then opens
+    /// the logs.
     pub(super) fn start(disk: &MemDisk, model: &mut Model) -> Outcome<Self> {
         let journal = Journal::open(Arc::new(disk.clone()))?;
-        let replayed = if model.uses_wal { replay(disk, &journal, model.flaws)? } else { WalReplayReport::default() };
+        let replayed = if model.uses_wal {
+            replay(disk, &journal, model.flaws)?
+        } else {
+            WalReplayReport::default()
+        };
         (model.uses_wal, model.starts) = (false, model.starts + 1);
-        let wal = Wal::open(Arc::new(disk.clone()), TINY_FILE_BYTES, model.starts << 32, model.flaws)?;
+        let wal = Wal::open(
+            Arc::new(disk.clone()),
+            TINY_FILE_BYTES,
+            model.starts << 32,
+            model.flaws,
+        )?;
         model.uses_wal = true;
 
         let (logs, recovered, flushes) = (Vec::new(), Vec::new(), Vec::new());
-        let mut this = Self { disk: disk.clone(), journal, wal, logs, replayed, recovered, flushes, frames: (0, 0) };
+        let mut this = Self {
+            disk: disk.clone(),
+            journal,
+            wal,
+            logs,
+            replayed,
+            recovered,
+            flushes,
+            frames: (0, 0),
+        };
         for log in ALL {
             let (log, recovered) = this.open(*log, model)?;
             this.logs.push(log);
@@ -144,11 +184,20 @@ impl Process {
         Ok(this)
     }
 
-    /// Starts a process, and verifies that the logs match the model and that no corruption is reported.
+    /// Starts a process, and verifies that the logs match the model and that no corruption is
+    /// reported.
     pub(super) fn recover(disk: &MemDisk, model: &mut Model) -> Outcome<Self> {
         let this = Self::start(disk, model)?;
-        this.logs.iter().zip(&mut model.logs).try_for_each(|(log, expected)| expected.check(log))?;
-        if this.recovered.iter().any(|it| it.forgotten || !it.damage.is_empty()) || !this.replayed.damage.is_empty() {
+        this.logs
+            .iter()
+            .zip(&mut model.logs)
+            .try_for_each(|(log, expected)| expected.check(log))?;
+        if this
+            .recovered
+            .iter()
+            .any(|it| it.forgotten || !it.damage.is_empty())
+            || !this.replayed.damage.is_empty()
+        {
             return Err(format!("a false alarm: {:?}, {:?}", this.replayed, this.recovered).into());
         }
         Ok(this)
@@ -167,14 +216,24 @@ impl Process {
             model.logs[log] = Expected::default();
         }
         let (disk, journal) = (Arc::new(self.disk.clone()), Arc::clone(&self.journal));
-        let (log, recovered) = Log::open(disk, journal, id, LogConfig::default(), PreviousShutdown { clean: false })?;
+        let (log, recovered) = Log::open(
+            disk,
+            journal,
+            id,
+            LogConfig::default(),
+            PreviousShutdown { clean: false },
+        )?;
         log.allow_small_flushes(true, model.flaws);
         Ok((log, recovered))
     }
 
     fn run_jobs(&self) -> io::Result<()> {
         self.disk.run_all();
-        if self.journal.has_failed() { Err(io::Error::other("the journal has failed")) } else { Ok(()) }
+        if self.journal.has_failed() {
+            Err(io::Error::other("the journal has failed"))
+        } else {
+            Ok(())
+        }
     }
 
     /// Runs the steps, stopping at the first error.
@@ -189,12 +248,16 @@ impl Process {
     fn step(&mut self, step: Step, model: &mut Model) -> Outcome {
         match step {
             Step::Write(logs) => {
-                logs.iter().try_for_each(|log| self.append(*log, 20 + model.batches * 67 % 300, model))?;
+                logs.iter()
+                    .try_for_each(|log| self.append(*log, 20 + model.batches * 67 % 300, model))?;
                 self.run(&[Step::BeginFlush, Step::EndFlush], model)?;
             }
             Step::Append(log, bytes) => self.append(log, bytes, model)?,
             Step::BeginFlush => {
-                self.flushes = ALL.iter().filter_map(|log| Some((*log, self.logs[*log].begin_flush()?))).collect();
+                self.flushes = ALL
+                    .iter()
+                    .filter_map(|log| Some((*log, self.logs[*log].begin_flush()?)))
+                    .collect();
             }
             Step::EndFlush => self.end_flushes(model)?,
             Step::Roll(log) => self.logs[log].roll()?,
@@ -230,15 +293,25 @@ impl Process {
 
     fn append(&self, log: usize, bytes: usize, model: &mut Model) -> Outcome {
         model.batches += 1;
-        let (batch, entries) = (batch(model.batches as u64, 1, bytes), &mut model.logs[log].entries);
-        let new = entry(1 + model.truncations, entries.len() as u64, EntryBody::Records(batch.clone()));
+        let (batch, entries) = (
+            batch(model.batches as u64, 1, bytes),
+            &mut model.logs[log].entries,
+        );
+        let new = entry(
+            1 + model.truncations,
+            entries.len() as u64,
+            EntryBody::Records(batch.clone()),
+        );
         entries.push((new.id, batch));
         self.logs[log].append(&[new])?;
         Ok(())
     }
 
     fn end_flushes(&mut self, model: &mut Model) -> Outcome {
-        let (mut small, large): (Vec<_>, Vec<_>) = self.flushes.drain(..).partition(|(_, plan)| plan.is_small());
+        let (mut small, large): (Vec<_>, Vec<_>) = self
+            .flushes
+            .drain(..)
+            .partition(|(_, plan)| plan.is_small());
         let mut plans: Vec<_> = small.iter_mut().map(|(_, plan)| plan).collect();
         let is_written = !plans.is_empty() && self.wal.write(&mut plans)?;
         self.frames.0 += u32::from(is_written);
@@ -250,7 +323,10 @@ impl Process {
             model.logs[log].acked = count(self.logs[log].end_flush(plan)?);
         }
         for name in FILES {
-            assert!(self.disk.open(name, Open::ReadOnly)?.len()? <= TINY_FILE_BYTES, "{name} has grown past its size");
+            assert!(
+                self.disk.open(name, Open::ReadOnly)?.len()? <= TINY_FILE_BYTES,
+                "{name} has grown past its size"
+            );
         }
         Ok(())
     }

@@ -3,18 +3,20 @@
 use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
 
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::Offset;
+
 use super::frame::{BLOCK_BYTES, Frame, HEADERS_BYTES};
 use super::test_kit::Step::{Append, Drain, Erase, Recycle, Roll, Truncate, Write};
 use super::test_kit::{ALL, Model, Outcome, Process, TINY_FILE_BYTES, contents, count, partition};
 use super::{FILES, Wal};
-use crate::flaws::Flaws;
-use crate::ids::Offset;
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::disk::{Disk, Open};
-use crate::log::name::directory;
-use crate::log::test_kit::{assert_golden, batch, checkpoint_at, stamped};
+use crate::disk::mem_disk::MemDisk;
+use crate::disk::{Disk, Open};
+use crate::name::directory;
+use crate::test_kit::{assert_golden, batch, checkpoint_at, stamped};
 
-/// Starts a process whose segment files are already synced, so that the next flushes can use the WAL.
+/// Starts a process whose segment files are already synced, so that the next flushes can use the
+/// WAL.
 fn begun() -> Outcome<(Process, Model)> {
     let (mut process, mut model) = Process::first(0, Flaws::NONE)?;
     process.run(&[Write(ALL)], &mut model)?;
@@ -23,7 +25,10 @@ fn begun() -> Outcome<(Process, Model)> {
 
 /// Returns the length of a block without its trailing zeros.
 fn used(block: &[u8]) -> usize {
-    block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+    block
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map_or(0, |last| last + 1)
 }
 
 fn fill(disk: &MemDisk) -> Outcome {
@@ -37,7 +42,17 @@ fn the_format_is_the_golden_one() -> Outcome {
     let (mut process, mut model) = begun()?;
     // Make every field of a record location non-zero.
     process.run(&[Append(2, 1), Truncate(2, 1), Write(&[2])], &mut model)?;
-    process.run(&[Append(1, 3), Append(2, 4), Write(&[]), Append(2, 5), Append(2, 6), Write(&[])], &mut model)?;
+    process.run(
+        &[
+            Append(1, 3),
+            Append(2, 4),
+            Write(&[]),
+            Append(2, 5),
+            Append(2, 6),
+            Write(&[]),
+        ],
+        &mut model,
+    )?;
     assert_golden("wal", &contents(&process.disk, FILES[0])?);
     Ok(())
 }
@@ -77,7 +92,12 @@ fn a_closed_wal_is_empty_and_stays_so() -> Outcome {
     process.wal.close()?;
     process.run(&[Write(&[0])], &mut model)?;
     assert!(process.wal.is_empty());
-    assert_eq!(Process::recover(&process.lose_unsynced(), &mut model)?.replayed.bytes, 0);
+    assert_eq!(
+        Process::recover(&process.lose_unsynced(), &mut model)?
+            .replayed
+            .bytes,
+        0
+    );
     Ok(())
 }
 
@@ -103,7 +123,10 @@ fn a_wal_that_has_no_room_to_open_says_so() {
         let disk = MemDisk::inline();
         disk.set_capacity(Some(blocks * BLOCK_BYTES as u64));
         let open = || Wal::open(Arc::new(disk.clone()), TINY_FILE_BYTES, 1, Flaws::NONE);
-        assert_eq!(open().err().map(|error| error.kind()), Some(ErrorKind::StorageFull));
+        assert_eq!(
+            open().err().map(|error| error.kind()),
+            Some(ErrorKind::StorageFull)
+        );
         disk.set_capacity(None);
         open().expect("there is space now");
     }
@@ -112,10 +135,14 @@ fn a_wal_that_has_no_room_to_open_says_so() {
 #[test]
 fn no_frame_is_whole_with_any_bit_flipped() -> Outcome {
     let (mut process, mut model) = begun()?;
-    process.run(&[Write(&[0]), Append(1, 9), Append(2, 9), Write(&[])], &mut model)?;
+    process.run(
+        &[Write(&[0]), Append(1, 9), Append(2, 9), Write(&[])],
+        &mut model,
+    )?;
     let file = contents(&process.disk, FILES[0])?;
     let frame = &file[HEADERS_BYTES + BLOCK_BYTES..][..BLOCK_BYTES];
-    let is_whole = |bytes: Vec<u8>| Frame::decode(&bytes.into(), |_| true).is_ok_and(|frame| frame.is_whole());
+    let is_whole =
+        |bytes: Vec<u8>| Frame::decode(&bytes.into(), |_| true).is_ok_and(|frame| frame.is_whole());
     assert!(is_whole(frame.to_vec()));
     for bit in 0..used(frame) * 8 {
         let mut flipped = frame.to_vec();
@@ -127,13 +154,24 @@ fn no_frame_is_whole_with_any_bit_flipped() -> Outcome {
 
 /// Restarts, and returns whether any log reports missing entries. All other logs must be intact.
 fn shows_loss(disk: &MemDisk, model: &mut Model) -> Outcome<bool> {
-    // Crash right after the first startup, to check that the losses it detected are persisted for the next one.
+    // Crash right after the first startup, to check that the losses it detected are persisted for
+    // the next one.
     let first = Process::start(disk, model)?;
     let process = Process::start(&first.lose_unsynced(), model)?;
     let mut shows = false;
-    for ((log, recovered), expected) in process.logs.iter().zip(&process.recovered).zip(&mut model.logs) {
-        if recovered.forgotten || (!recovered.damage.is_empty() && count(log.state().last) == expected.acked) {
-            assert!(!first.replayed.damage.is_empty(), "the replay reports the corruption");
+    for ((log, recovered), expected) in process
+        .logs
+        .iter()
+        .zip(&process.recovered)
+        .zip(&mut model.logs)
+    {
+        if recovered.forgotten
+            || (!recovered.damage.is_empty() && count(log.state().last) == expected.acked)
+        {
+            assert!(
+                !first.replayed.damage.is_empty(),
+                "the replay reports the corruption"
+            );
             shows = true;
         } else {
             expected.check(log)?;
@@ -145,20 +183,37 @@ fn shows_loss(disk: &MemDisk, model: &mut Model) -> Outcome<bool> {
 #[test]
 fn a_flipped_bit_before_the_last_frame_cuts_nothing_silently() -> Outcome {
     let (mut process, mut model) = begun()?;
-    // Log 2's last record is in the middle of the first WAL file, and is followed by an empty segment. Log 1's last record is at the end of that file.
-    let steps = [Write(ALL), Write(&[2]), Roll(2), Write(&[0]), Write(&[0, 1]), Write(&[0]), Write(&[0])];
+    // Log 2's last record is in the middle of the first WAL file, and is followed by an empty
+    // segment. Log 1's last record is at the end of that file.
+    let steps = [
+        Write(ALL),
+        Write(&[2]),
+        Roll(2),
+        Write(&[0]),
+        Write(&[0, 1]),
+        Write(&[0]),
+        Write(&[0]),
+    ];
     process.run(&steps, &mut model)?;
     for (name, blocks) in [(FILES[0], 6), (FILES[1], 3)] {
         let file = contents(&process.lose_unsynced(), name)?;
         for (number, block) in file.chunks(BLOCK_BYTES).take(blocks).enumerate() {
             let (start, used) = (number * BLOCK_BYTES, used(block));
-            // This stride hits every record location and every record. One bit of each is enough, because a CRC covers all of its bits.
-            for at in [0, 4, 8, 15, BLOCK_BYTES - 1].into_iter().chain((16..used).step_by(61)) {
+            // This stride hits every record location and every record. One bit of each is enough,
+            // because a CRC covers all of its bits.
+            for at in [0, 4, 8, 15, BLOCK_BYTES - 1]
+                .into_iter()
+                .chain((16..used).step_by(61))
+            {
                 let (disk, pos) = (process.lose_unsynced(), start + at);
                 disk.flip_bit(name, pos as u64, u32::try_from(at % 8)?)?;
-                let shows =
-                    shows_loss(&disk, &mut model.clone()).map_err(|why| format!("{name}, byte {pos}: {why}"))?;
-                assert_eq!(shows, start >= HEADERS_BYTES && at < used, "{name}, byte {pos}");
+                let shows = shows_loss(&disk, &mut model.clone())
+                    .map_err(|why| format!("{name}, byte {pos}: {why}"))?;
+                assert_eq!(
+                    shows,
+                    start >= HEADERS_BYTES && at < used,
+                    "{name}, byte {pos}"
+                );
             }
         }
     }
@@ -182,19 +237,30 @@ fn a_missing_file_is_reported_and_the_other_is_replayed() -> Outcome {
     let disk = process.lose_unsynced();
     disk.remove_file(FILES[0])?;
     let process = Process::start(&disk, &mut model)?;
-    assert_eq!(process.replayed.damage, ["wal.0 is missing, or has no header"]);
-    process.logs.iter().zip(&mut model.logs).try_for_each(|(log, expected)| expected.check(log))
+    assert_eq!(
+        process.replayed.damage,
+        ["wal.0 is missing, or has no header"]
+    );
+    process
+        .logs
+        .iter()
+        .zip(&mut model.logs)
+        .try_for_each(|(log, expected)| expected.check(log))
 }
 
 #[test]
 fn a_replay_creates_no_file_and_overwrites_no_other_entry() -> Outcome {
     let (mut process, mut model) = begun()?;
     process.run(&[Write(ALL)], &mut model)?;
-    let [gone, other] = [0, 1].map(|log| process.logs[log].active().expect("it has entries").path());
+    let [gone, other] =
+        [0, 1].map(|log| process.logs[log].active().expect("it has entries").path());
     let disk = process.lose_unsynced();
     disk.remove_file(&gone)?;
     let file = disk.open(&other, Open::Existing)?;
-    file.write_at(file.len()?, &[IoSlice::new(&stamped(&batch(99, 1, 50), 1, 1))])?;
+    file.write_at(
+        file.len()?,
+        &[IoSlice::new(&stamped(&batch(99, 1, 50), 1, 1))],
+    )?;
     let before = contents(&disk, &other)?;
     assert_eq!(Process::start(&disk, &mut model)?.replayed.damage.len(), 1);
     assert_eq!(contents(&disk, &other)?, before);
@@ -212,13 +278,19 @@ fn a_deleted_segment_that_a_power_cut_brings_back_is_not_taken_for_a_loss() -> O
     let checkpoint = checkpoint_at(log, 1, 2, true);
     disk.run_all();
     // Simulate a power failure before the segment's removal is durable.
-    disk.skip_syncs(move |disk, path| path == directory(partition(0)) && disk.open(&old, Open::ReadOnly).is_err());
+    disk.skip_syncs(move |disk, path| {
+        path == directory(partition(0)) && disk.open(&old, Open::ReadOnly).is_err()
+    });
     log.purge(checkpoint.id)?;
     assert_eq!(log.delete_before(Offset(2)).segments, 1);
     disk.run_all();
     process.run(&[Recycle, Drain], &mut model)?;
     let process = Process::start(&process.lose_unsynced(), &mut model)?;
-    assert!(!process.recovered[0].forgotten, "{:?}", process.recovered[0]);
+    assert!(
+        !process.recovered[0].forgotten,
+        "{:?}",
+        process.recovered[0]
+    );
     assert_eq!(process.logs[0].state().last, Some(checkpoint.id));
     Ok(())
 }
@@ -246,6 +318,9 @@ fn a_deleted_partition_is_forgotten_without_a_sync() -> Outcome {
     let before = process.disk.counters().syncs;
     process.wal.forget_deleted(partition(1));
     assert_eq!(process.disk.counters().syncs, before);
-    assert_eq!([0, 1, 2].map(|log| process.wal.has_records_of(partition(log))), [true, false, true]);
+    assert_eq!(
+        [0, 1, 2].map(|log| process.wal.has_records_of(partition(log))),
+        [true, false, true]
+    );
     Ok(())
 }

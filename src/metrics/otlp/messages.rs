@@ -1,4 +1,5 @@
-//! The protobuf messages of the OTLP v1 metrics service, limited to the fields that the broker uses.
+//! The protobuf messages of the OTLP v1 metrics service, limited to the fields that the broker
+//! uses.
 //!
 //! Members of a `oneof` are declared as optional fields, which have the same wire encoding.
 
@@ -38,7 +39,12 @@ pub(super) struct KeyValue {
 
 impl KeyValue {
     pub(super) fn new(key: &str, value: impl Into<String>) -> Self {
-        Self { key: key.to_owned(), value: Some(AnyValue { string_value: Some(value.into()) }) }
+        Self {
+            key: key.to_owned(),
+            value: Some(AnyValue {
+                string_value: Some(value.into()),
+            }),
+        }
     }
 }
 

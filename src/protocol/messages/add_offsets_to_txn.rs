@@ -1,11 +1,12 @@
 //! AddOffsetsToTxn: adds a group's offsets to a transaction (KIP-98).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
-    /// A request to add a group to a transaction before the producer commits offsets for that group.
+    /// A request to add a group to a transaction before the producer commits offsets for that
+    /// group.
     request AddOffsetsToTxn AddOffsetsToTxnRequest -> AddOffsetsToTxnResponse {
         /// The transactional ID.
         transactional_id: Text [0..],

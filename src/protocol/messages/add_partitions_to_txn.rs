@@ -1,11 +1,12 @@
 //! AddPartitionsToTxn: adds partitions to a transaction (KIP-98).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
-    /// A request to add partitions to a transaction. Version 4 and later can batch several transactions.
+    /// A request to add partitions to a transaction. Version 4 and later can batch several
+    /// transactions.
     request AddPartitionsToTxn AddPartitionsToTxnRequest -> AddPartitionsToTxnResponse {
         /// The transactions to add partitions to.
         transactions: Vec<AddPartitionsToTxnTransaction> [4..],

@@ -1,9 +1,9 @@
 //! AlterClientQuotas: sets and removes quotas (KIP-546).
 
 use super::describe_client_quotas::EntityData;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to change client quotas.

@@ -1,8 +1,8 @@
 //! AlterConfigs: replaces the entire configuration of resources.
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to replace the configuration of resources.

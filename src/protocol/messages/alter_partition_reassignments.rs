@@ -1,8 +1,8 @@
 //! AlterPartitionReassignments: starts or cancels partition reassignments (KIP-455).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to start or cancel partition reassignments.
@@ -27,7 +27,8 @@ message! {
     part ReassignablePartition {
         /// The partition index.
         partition_index: i32 [0..],
-        /// The target replicas, with the preferred leader first, or null to cancel the pending reassignment.
+        /// The target replicas, with the preferred leader first, or null to cancel the pending
+        /// reassignment.
         replicas: Option<Vec<i32>> [0..] [null 0..],
     }
 

@@ -1,8 +1,8 @@
 //! AlterReplicaLogDirs: moves replicas between a broker's data directories (KIP-113).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to move replicas to other data directories.

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to change SCRAM credentials, with at most one change per user.

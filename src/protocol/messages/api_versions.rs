@@ -1,8 +1,9 @@
-//! ApiVersions: returns the API versions that a broker supports (KIP-35, KIP-511) and the cluster's features (KIP-584).
+//! ApiVersions: returns the API versions that a broker supports (KIP-35, KIP-511) and the cluster's
+//! features (KIP-584).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request for the broker's supported API versions. It also identifies the client software.

@@ -1,9 +1,11 @@
-//! ConsumerGroupDescribe: describes groups that use the consumer protocol, and their members (KIP-848).
+//! ConsumerGroupDescribe: describes groups that use the consumer protocol, and their members
+//! (KIP-848).
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to describe groups.
@@ -32,7 +34,8 @@ message! {
         group_id: Text [0..],
         /// The group state: Empty, Assigning, Reconciling, Stable or Dead.
         group_state: Text [0..],
-        /// The group epoch, which increases when the members, their subscriptions or the subscribed topics change.
+        /// The group epoch, which increases when the members, their subscriptions or the subscribed
+        /// topics change.
         group_epoch: i32 [0..],
         /// The group epoch for which the latest assignment was computed.
         assignment_epoch: i32 [0..],
@@ -40,7 +43,8 @@ message! {
         assignor_name: Text [0..],
         /// The group members.
         members: Vec<Member> [0..],
-        /// A bit field of the client's authorized operations on the group, or `i32::MIN` if it was not requested.
+        /// A bit field of the client's authorized operations on the group, or `i32::MIN` if it was
+        /// not requested.
         authorized_operations: i32 [0..] [or i32::MIN],
     }
 

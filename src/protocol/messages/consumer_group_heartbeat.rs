@@ -1,24 +1,30 @@
-//! ConsumerGroupHeartbeat: lets a member join, stay in or leave a consumer group, and returns its assignment (KIP-848).
+//! ConsumerGroupHeartbeat: lets a member join, stay in or leave a consumer group, and returns its
+//! assignment (KIP-848).
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
-    /// A heartbeat with the member's subscription and owned partitions. An optional field is null or -1 if it is unchanged since the last heartbeat.
+    /// A heartbeat with the member's subscription and owned partitions. An optional field is null
+    /// or -1 if it is unchanged since the last heartbeat.
     request ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest -> ConsumerGroupHeartbeatResponse {
         /// The group ID.
         group_id: Text [0..],
-        /// The member ID, which the member generates and keeps for its lifetime (KIP-1082). In version 0 it may be empty when joining.
+        /// The member ID, which the member generates and keeps for its lifetime (KIP-1082). In
+        /// version 0 it may be empty when joining.
         member_id: Text [0..],
-        /// The member epoch: 0 to join, -1 to leave, or -2 if a static member is leaving temporarily.
+        /// The member epoch: 0 to join, -1 to leave, or -2 if a static member is leaving
+        /// temporarily.
         member_epoch: i32 [0..],
         /// The group instance ID of a static member, or null for a dynamic member.
         instance_id: Option<Text> [0..] [null 0..],
         /// The member's rack.
         rack_id: Option<Text> [0..] [null 0..],
-        /// The time in milliseconds that the coordinator waits for the member to revoke its partitions.
+        /// The time in milliseconds that the coordinator waits for the member to revoke its
+        /// partitions.
         rebalance_timeout_ms: i32 [0..] [or -1],
         /// The names of the subscribed topics.
         subscribed_topic_names: Option<Vec<Text>> [0..] [null 0..],

@@ -1,8 +1,8 @@
 //! CreateAcls: adds ACLs.
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to create ACLs.

@@ -1,9 +1,10 @@
 //! CreateTopics: creates topics.
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to create topics.
@@ -82,7 +83,8 @@ message! {
         value: Option<Text> [5..] [null 5..],
         /// Whether the config is read-only.
         read_only: bool [5..],
-        /// The config source: 1 for topic, 2 and 3 for dynamic broker config, 4 for static broker config, 5 for default.
+        /// The config source: 1 for topic, 2 and 3 for dynamic broker config, 4 for static broker
+        /// config, 5 for default.
         config_source: i8 [5..] [or -1] [ignorable],
         /// Whether the config is sensitive.
         is_sensitive: bool [5..],

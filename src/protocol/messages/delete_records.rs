@@ -1,8 +1,8 @@
 //! DeleteRecords: advances the log start offset of partitions (KIP-107).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to delete the records below given offsets.

@@ -1,9 +1,10 @@
 //! DeleteTopics: deletes topics by name or by ID.
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to delete topics.

@@ -1,17 +1,19 @@
 //! DescribeAcls: lists ACLs.
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to list the ACLs that match a filter.
     request DescribeAcls DescribeAclsRequest -> DescribeAclsResponse {
-        /// The resource type to match: 1 for any, 2 for topic, 3 for group, 4 for cluster, 5 for transactional ID.
+        /// The resource type to match: 1 for any, 2 for topic, 3 for group, 4 for cluster, 5 for
+        /// transactional ID.
         resource_type_filter: i8 [0..],
         /// The resource name to match, or null to match any.
         resource_name_filter: Option<Text> [0..] [null 0..],
-        /// The pattern type to match: 1 for any, 2 for every pattern that matches the name, 3 for literal, 4 for prefixed.
+        /// The pattern type to match: 1 for any, 2 for every pattern that matches the name, 3 for
+        /// literal, 4 for prefixed.
         pattern_type_filter: i8 [1..] [or 3],
         /// The principal to match, or null to match any.
         principal_filter: Option<Text> [0..] [null 0..],

@@ -1,8 +1,8 @@
 //! DescribeClientQuotas: lists quotas (KIP-546).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to list the quotas of the entities that match a filter.

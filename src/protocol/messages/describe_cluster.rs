@@ -1,8 +1,8 @@
 //! DescribeCluster: returns the cluster ID, the brokers and the controller (KIP-700, KIP-919).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to describe the cluster.
@@ -31,7 +31,8 @@ message! {
         controller_id: i32 [0..] [or -1],
         /// The brokers in the cluster.
         brokers: Vec<DescribeClusterBroker> [0..],
-        /// A bit field of the client's authorized operations on the cluster, or `i32::MIN` if it was not requested.
+        /// A bit field of the client's authorized operations on the cluster, or `i32::MIN` if it
+        /// was not requested.
         cluster_authorized_operations: i32 [0..] [or i32::MIN],
     }
 

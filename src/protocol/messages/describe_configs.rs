@@ -1,8 +1,8 @@
 //! DescribeConfigs: returns config values and their sources (KIP-226).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to describe the configuration of resources.
@@ -55,7 +55,8 @@ message! {
         value: Option<Text> [0..] [null 0..],
         /// Whether the config is read-only.
         read_only: bool [0..],
-        /// The config source: 1 for topic, 2 and 3 for dynamic broker config, 4 for static broker config, 5 for default.
+        /// The config source: 1 for topic, 2 and 3 for dynamic broker config, 4 for static broker
+        /// config, 5 for default.
         config_source: i8 [1..] [or -1] [ignorable],
         /// Whether the config is sensitive.
         is_sensitive: bool [0..],
@@ -67,7 +68,8 @@ message! {
         documentation: Option<Text> [3..] [null 0..] [ignorable],
     }
 
-    /// A config synonym: a value for the same setting from one source. Synonyms are listed in order of precedence.
+    /// A config synonym: a value for the same setting from one source. Synonyms are listed in order
+    /// of precedence.
     part DescribeConfigsSynonym {
         /// The synonym's config name.
         name: Text [1..],

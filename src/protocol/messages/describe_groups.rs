@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to describe groups.
@@ -39,7 +39,8 @@ message! {
         protocol_data: Text [0..],
         /// The group members.
         members: Vec<DescribedGroupMember> [0..],
-        /// A bit field of the client's authorized operations on the group, or `i32::MIN` if it was not requested.
+        /// A bit field of the client's authorized operations on the group, or `i32::MIN` if it was
+        /// not requested.
         authorized_operations: i32 [3..] [or i32::MIN],
     }
 

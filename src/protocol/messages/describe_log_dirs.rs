@@ -1,8 +1,8 @@
 //! DescribeLogDirs: describes the data directories and the replicas in them (KIP-113, KIP-827).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to describe the data directories of a broker.
@@ -59,7 +59,8 @@ message! {
         partition_index: i32 [0..],
         /// The size of the replica's log in bytes.
         partition_size: i64 [0..],
-        /// The offset lag. It is 0 for a current log. For a future log, it is the lag behind the current log.
+        /// The offset lag. It is 0 for a current log. For a future log, it is the lag behind the
+        /// current log.
         offset_lag: i64 [0..],
         /// Whether this is a future log, which is a replica that is being moved to this directory.
         is_future_key: bool [0..],

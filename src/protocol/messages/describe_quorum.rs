@@ -1,9 +1,10 @@
 //! DescribeQuorum: describes the state of the metadata quorum (KIP-595, KIP-836, KIP-853).
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to describe the metadata quorum.
@@ -74,9 +75,11 @@ message! {
         replica_directory_id: TopicId [2..] [ignorable],
         /// The last known log end offset of the replica, or -1 if it is unknown.
         log_end_offset: i64 [0..],
-        /// The time of the last contact with the replica, in Unix milliseconds. It is -1 for the leader or if it is unknown.
+        /// The time of the last contact with the replica, in Unix milliseconds. It is -1 for the
+        /// leader or if it is unknown.
         last_fetch_timestamp: i64 [1..] [or -1] [ignorable],
-        /// The time at which the replica was last caught up with the leader, in Unix milliseconds, or -1 if it is unknown.
+        /// The time at which the replica was last caught up with the leader, in Unix milliseconds,
+        /// or -1 if it is unknown.
         last_caught_up_timestamp: i64 [1..] [or -1] [ignorable],
     }
 

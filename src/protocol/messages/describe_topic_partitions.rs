@@ -1,9 +1,10 @@
 //! DescribeTopicPartitions: describes topics and partitions, with pagination (KIP-966).
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request for one page of topic descriptions.
@@ -52,7 +53,8 @@ message! {
         is_internal: bool [0..] [ignorable],
         /// The results for each partition.
         partitions: Vec<DescribeTopicPartitionsResponsePartition> [0..],
-        /// A bit field of the client's authorized operations on the topic, or `i32::MIN` if it was not requested.
+        /// A bit field of the client's authorized operations on the topic, or `i32::MIN` if it was
+        /// not requested.
         topic_authorized_operations: i32 [0..] [or i32::MIN],
     }
 

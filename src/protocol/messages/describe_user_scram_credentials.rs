@@ -1,8 +1,8 @@
 //! DescribeUserScramCredentials: lists users' SCRAM credentials (KIP-554).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to describe users' SCRAM credentials.

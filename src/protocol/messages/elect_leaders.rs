@@ -1,13 +1,14 @@
 //! ElectLeaders: triggers preferred leader election (KIP-183, KIP-460).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to elect partition leaders.
     request ElectLeaders ElectLeadersRequest -> ElectLeadersResponse {
-        /// The election type: 0 elects the preferred replica, and 1 (unclean) elects any live replica if none is in sync.
+        /// The election type: 0 elects the preferred replica, and 1 (unclean) elects any live
+        /// replica if none is in sync.
         election_type: i8 [1..],
         /// The partitions to elect leaders for, or null for all partitions.
         topic_partitions: Option<Vec<TopicPartitions>> [0..] [null 0..],

@@ -1,8 +1,8 @@
 //! EndTxn: commits or aborts a transaction (KIP-98).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to commit or abort a transaction.

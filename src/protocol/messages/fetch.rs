@@ -1,9 +1,11 @@
-//! Fetch: reads record batches, with support for fetch sessions (KIP-227), leader epochs (KIP-320) and topic IDs (KIP-516).
+//! Fetch: reads record batches, with support for fetch sessions (KIP-227), leader epochs (KIP-320)
+//! and topic IDs (KIP-516).
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::{Records, Text};
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::{Records, Text};
+use crate::wire::message;
 
 message! {
     /// A request to read records from partitions.
@@ -18,13 +20,15 @@ message! {
         max_wait_ms: i32 [0..],
         /// The minimum number of bytes to accumulate before responding.
         min_bytes: i32 [0..],
-        /// The maximum number of bytes to return. The first batch is returned in full even if it is larger.
+        /// The maximum number of bytes to return. The first batch is returned in full even if it is
+        /// larger.
         max_bytes: i32 [3..] [or i32::MAX] [ignorable],
         /// The isolation level: 0 for `read_uncommitted`, 1 for `read_committed`.
         isolation_level: i8 [4..] [ignorable],
         /// The fetch session ID, or 0 if there is no session.
         session_id: i32 [7..] [ignorable],
-        /// The fetch session epoch, which orders the requests in a session. 0 creates a session and -1 closes it.
+        /// The fetch session epoch, which orders the requests in a session. 0 creates a session and
+        /// -1 closes it.
         session_epoch: i32 [7..] [or -1] [ignorable],
         /// The topics to fetch.
         topics: Vec<FetchTopic> [0..],
@@ -68,7 +72,8 @@ message! {
         partition_max_bytes: i32 [0..],
         /// The ID of the follower's data directory.
         replica_directory_id: [u8; 16] [17..] [tag 0] [ignorable],
-        /// The high watermark known to the follower, or `i64::MAX` if it is not reported (KIP-1166).
+        /// The high watermark known to the follower, or `i64::MAX` if it is not reported
+        /// (KIP-1166).
         high_watermark: i64 [18..] [tag 1] [or i64::MAX] [ignorable],
     }
 
@@ -114,7 +119,8 @@ message! {
         error_code: ErrorCode [0..],
         /// The high watermark, or -1 if it is unknown.
         high_watermark: i64 [0..],
-        /// The last stable offset, below which all transactions are complete, or -1 if it is unknown.
+        /// The last stable offset, below which all transactions are complete, or -1 if it is
+        /// unknown.
         last_stable_offset: i64 [4..] [or -1] [ignorable],
         /// The log start offset, or -1 if it is unknown.
         log_start_offset: i64 [5..] [or -1] [ignorable],
@@ -124,7 +130,8 @@ message! {
         current_leader: LeaderIdAndEpoch [12..] [tag 1],
         /// The snapshot to fetch instead of the log.
         snapshot_id: SnapshotId [12..] [tag 2],
-        /// The aborted transactions that overlap the returned records, or null unless the fetch is `read_committed`.
+        /// The aborted transactions that overlap the returned records, or null unless the fetch is
+        /// `read_committed`.
         aborted_transactions: Option<Vec<AbortedTransaction>> [4..] [null 4..] [ignorable],
         /// The preferred replica for the consumer's next fetch, or -1 (KIP-392).
         preferred_read_replica: i32 [11..] [or -1],
@@ -148,7 +155,8 @@ message! {
         leader_epoch: i32 [12..] [or -1],
     }
 
-    /// The ID of a snapshot to fetch instead of the log. It is only used for the KRaft metadata log.
+    /// The ID of a snapshot to fetch instead of the log. It is only used for the KRaft metadata
+    /// log.
     part SnapshotId {
         /// The end offset of the snapshot.
         end_offset: i64 [0..] [or -1],

@@ -1,8 +1,8 @@
 //! FindCoordinator: finds the broker that coordinates a group or a transactional ID.
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to find the coordinators of one or more keys.

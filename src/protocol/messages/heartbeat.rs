@@ -1,8 +1,9 @@
-//! Heartbeat: keeps the session of a classic group member alive, and notifies the member of a rebalance.
+//! Heartbeat: keeps the session of a classic group member alive, and notifies the member of a
+//! rebalance.
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A heartbeat from a member of a classic group.
@@ -21,7 +22,8 @@ message! {
     response Heartbeat HeartbeatResponse {
         /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// The error code, or 0 if there was no error. `REBALANCE_IN_PROGRESS` means that the member must rejoin.
+        /// The error code, or 0 if there was no error. `REBALANCE_IN_PROGRESS` means that the
+        /// member must rejoin.
         error_code: ErrorCode [0..],
     }
 }

@@ -1,8 +1,8 @@
 //! InitProducerId: assigns a producer ID and epoch (KIP-98, KIP-360).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request for a new producer ID, or to bump the epoch of an existing one.

@@ -2,18 +2,20 @@
 
 use bytes::Bytes;
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to join a group, with the protocols that the member supports.
     request JoinGroup JoinGroupRequest -> JoinGroupResponse {
         /// The group ID.
         group_id: Text [0..],
-        /// The session timeout in milliseconds. The member is removed if it sends no heartbeat for this long.
+        /// The session timeout in milliseconds. The member is removed if it sends no heartbeat for
+        /// this long.
         session_timeout_ms: i32 [0..],
-        /// The time in milliseconds that a rebalance waits for the member to rejoin, or -1 to use the session timeout.
+        /// The time in milliseconds that a rebalance waits for the member to rejoin, or -1 to use
+        /// the session timeout.
         rebalance_timeout_ms: i32 [1..] [or -1] [ignorable],
         /// The member ID, which is empty on the first join.
         member_id: Text [0..],

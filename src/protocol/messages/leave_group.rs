@@ -1,8 +1,9 @@
-//! LeaveGroup: removes members from a classic group, at their own request or an administrator's (KIP-345).
+//! LeaveGroup: removes members from a classic group, at their own request or an administrator's
+//! (KIP-345).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to remove members from a group.

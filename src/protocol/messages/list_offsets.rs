@@ -1,8 +1,9 @@
-//! ListOffsets: looks up offsets by timestamp. Special timestamps select the start or end of a partition.
+//! ListOffsets: looks up offsets by timestamp. Special timestamps select the start or end of a
+//! partition.
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to look up offsets.
@@ -31,7 +32,8 @@ message! {
         partition_index: i32 [0..],
         /// The current leader epoch as known to the client, or -1 if it is unknown.
         current_leader_epoch: i32 [4..] [or -1] [ignorable],
-        /// The target timestamp in milliseconds. Negative values are special: for example, -1 selects the latest offset and -2 the earliest.
+        /// The target timestamp in milliseconds. Negative values are special: for example, -1
+        /// selects the latest offset and -2 the earliest.
         timestamp: i64 [0..],
     }
 

@@ -1,8 +1,8 @@
 //! ListPartitionReassignments: lists the partition reassignments in progress (KIP-455).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to list the reassignments in progress.

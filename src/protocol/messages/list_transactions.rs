@@ -1,8 +1,8 @@
 //! ListTransactions: lists the transactional IDs that a broker coordinates (KIP-664).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to list transactional IDs. An empty filter matches everything.
@@ -11,7 +11,8 @@ message! {
         state_filters: Vec<Text> [0..],
         /// The producer IDs to filter by.
         producer_id_filters: Vec<i64> [0..],
-        /// If set, lists only transactions that started more than this many milliseconds ago (KIP-994).
+        /// If set, lists only transactions that started more than this many milliseconds ago
+        /// (KIP-994).
         duration_filter: i64 [1..] [or -1],
         /// A regular expression that must match the whole transactional ID (KIP-1152).
         transactional_id_pattern: Option<Text> [2..] [null 2..],

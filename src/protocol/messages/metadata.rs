@@ -1,14 +1,16 @@
 //! Metadata: describes brokers, topics, partitions and their leaders.
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request for cluster and topic metadata.
     request Metadata MetadataRequest -> MetadataResponse {
-        /// The requested topics, or null for all topics. In version 0, an empty list means all topics.
+        /// The requested topics, or null for all topics. In version 0, an empty list means all
+        /// topics.
         topics: Option<Vec<MetadataRequestTopic>> [0..] [null 1..],
         /// Whether to create missing topics, if the broker has auto-creation enabled.
         allow_auto_topic_creation: bool [4..] [or true],
@@ -38,7 +40,8 @@ message! {
         controller_id: i32 [1..] [or -1] [ignorable],
         /// The results for each topic.
         topics: Vec<MetadataResponseTopic> [0..],
-        /// A bit field of the client's authorized operations on the cluster, or `i32::MIN` if it was not requested.
+        /// A bit field of the client's authorized operations on the cluster, or `i32::MIN` if it
+        /// was not requested.
         cluster_authorized_operations: i32 [8..=10] [or i32::MIN],
         /// The top-level error code, or 0 if there was no error.
         error_code: ErrorCode [13..] [ignorable],
@@ -68,7 +71,8 @@ message! {
         is_internal: bool [1..] [ignorable],
         /// The results for each partition.
         partitions: Vec<MetadataResponsePartition> [0..],
-        /// A bit field of the client's authorized operations on the topic, or `i32::MIN` if it was not requested.
+        /// A bit field of the client's authorized operations on the topic, or `i32::MIN` if it was
+        /// not requested.
         topic_authorized_operations: i32 [8..] [or i32::MIN],
     }
 

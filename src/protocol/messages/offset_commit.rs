@@ -1,16 +1,18 @@
 //! OffsetCommit: commits a group's offsets.
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to commit a group's offsets.
     request OffsetCommit OffsetCommitRequest -> OffsetCommitResponse {
         /// The group ID.
         group_id: Text [0..],
-        /// The generation ID (classic group) or member epoch (consumer group, KIP-848), or -1 if the client is not a group member.
+        /// The generation ID (classic group) or member epoch (consumer group, KIP-848), or -1 if
+        /// the client is not a group member.
         generation_id_or_member_epoch: i32 [1..] [or -1] [ignorable],
         /// The member ID.
         member_id: Text [1..] [ignorable],

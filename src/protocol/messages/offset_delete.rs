@@ -1,8 +1,9 @@
-//! OffsetDelete: deletes a group's committed offsets for topics that it is no longer subscribed to (KIP-496).
+//! OffsetDelete: deletes a group's committed offsets for topics that it is no longer subscribed to
+//! (KIP-496).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to delete committed offsets.

@@ -1,9 +1,10 @@
 //! OffsetFetch: returns the committed offsets of groups.
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request for the committed offsets of one or more groups.
@@ -14,7 +15,8 @@ message! {
         topics: Option<Vec<OffsetFetchRequestTopic>> [0..=7] [null 2..=7] [or Some(Vec::new())],
         /// The groups to fetch offsets for.
         groups: Vec<OffsetFetchRequestGroup> [8..],
-        /// Whether to return an error for offsets that an open transaction may still change (KIP-447).
+        /// Whether to return an error for offsets that an open transaction may still change
+        /// (KIP-447).
         require_stable: bool [7..],
     }
 

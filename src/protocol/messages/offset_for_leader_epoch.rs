@@ -1,8 +1,8 @@
 //! OffsetForLeaderEpoch: returns the end offset of a leader epoch (KIP-101, KIP-320).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request for the end offsets of leader epochs.
@@ -53,7 +53,8 @@ message! {
         error_code: ErrorCode [0..],
         /// The partition index.
         partition: i32 [0..],
-        /// The largest leader epoch that is not greater than the requested one, or -1 if there is none.
+        /// The largest leader epoch that is not greater than the requested one, or -1 if there is
+        /// none.
         leader_epoch: i32 [1..] [or -1] [ignorable],
         /// The end offset of the epoch, or -1.
         end_offset: i64 [0..] [or -1],

@@ -1,16 +1,18 @@
 //! Produce: appends record batches to partitions.
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::{Records, Text};
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::{Records, Text};
+use crate::wire::message;
 
 message! {
     /// A request to append record batches.
     request Produce ProduceRequest -> ProduceResponse {
         /// The transactional ID, or null if the producer is not transactional.
         transactional_id: Option<Text> [3..] [null 3..],
-        /// The required acknowledgments: 0 for none (no response is sent), 1 for the leader, -1 for a quorum.
+        /// The required acknowledgments: 0 for none (no response is sent), 1 for the leader, -1 for
+        /// a quorum.
         acks: i16 [0..],
         /// The request timeout in milliseconds.
         timeout_ms: i32 [0..],

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// The client's message in one step of the SASL exchange.
@@ -21,7 +21,8 @@ message! {
         error_message: Option<Text> [0..] [null 0..],
         /// The SASL authentication bytes, as defined by the mechanism.
         auth_bytes: Bytes [0..],
-        /// The time in milliseconds until the client must reauthenticate, or 0 if the session does not expire.
+        /// The time in milliseconds until the client must reauthenticate, or 0 if the session does
+        /// not expire.
         session_lifetime_ms: i64 [1..],
     }
 }

@@ -1,8 +1,8 @@
 //! SaslHandshake: selects the SASL mechanism that a client authenticates with.
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to use a SASL mechanism.

@@ -1,13 +1,15 @@
-//! SyncGroup: the leader of a classic group submits the assignments, and each member receives its own.
+//! SyncGroup: the leader of a classic group submits the assignments, and each member receives its
+//! own.
 
 use bytes::Bytes;
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
-    /// A request for the member's assignment. The group leader's request also carries the assignments of all members.
+    /// A request for the member's assignment. The group leader's request also carries the
+    /// assignments of all members.
     request SyncGroup SyncGroupRequest -> SyncGroupResponse {
         /// The group ID.
         group_id: Text [0..],

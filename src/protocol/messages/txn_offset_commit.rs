@@ -1,9 +1,10 @@
 //! TxnOffsetCommit: commits a group's offsets as part of a transaction (KIP-98, KIP-447).
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use ottla_base::ids::TopicId;
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to commit offsets that take effect only if the transaction commits.

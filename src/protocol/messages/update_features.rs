@@ -1,8 +1,8 @@
 //! UpdateFeatures: changes cluster-wide feature levels (KIP-584, KIP-778).
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::protocol::wire::message;
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
 
 message! {
     /// A request to change feature levels.
@@ -23,7 +23,8 @@ message! {
         max_version_level: i16 [0..],
         /// Whether the feature level may be downgraded.
         allow_downgrade: bool [0..=0],
-        /// The upgrade type: 1 for upgrade only, 2 for a safe (lossless) downgrade, 3 for an unsafe (lossy) downgrade.
+        /// The upgrade type: 1 for upgrade only, 2 for a safe (lossless) downgrade, 3 for an unsafe
+        /// (lossy) downgrade.
         upgrade_type: i8 [1..] [or 1],
     }
 

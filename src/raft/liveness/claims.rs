@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::ids::{PartitionId, Term};
+use ottla_base::ids::{PartitionId, Term};
 
 /// Changes that are remembered: a peer that knows an older version is told all claims.
 const CHANGES_MAX: usize = 4096;
@@ -32,7 +32,9 @@ impl Claims {
 
     /// The groups that are claimed, each with its term.
     pub fn iter(&self) -> impl Iterator<Item = (PartitionId, Term)> {
-        self.claimed.iter().map(|(group, (term, _))| (*group, *term))
+        self.claimed
+            .iter()
+            .map(|(group, (term, _))| (*group, *term))
     }
 
     /// How many groups are claimed.
@@ -48,7 +50,11 @@ impl Claims {
 
     /// Claims a group.
     pub fn claim(&mut self, group: PartitionId, term: Term) {
-        if self.claimed.get(&group).is_none_or(|(before, _)| *before != term) {
+        if self
+            .claimed
+            .get(&group)
+            .is_none_or(|(before, _)| *before != term)
+        {
             self.change(group);
             self.claimed.insert(group, (term, self.version));
         }
@@ -69,23 +75,37 @@ impl Claims {
         }
     }
 
-    /// Returns what has changed since a version: groups claimed, and groups not claimed any more. Before them stands
-    /// the version that this builds on; 0: these are all claims.
+    /// Returns what has changed since a version: groups claimed, and groups not claimed any more.
+    /// Before them stands the version that this builds on; 0: these are all claims.
     #[must_use]
     pub fn since(&self, version: u64) -> (u64, Vec<(PartitionId, Term)>, Vec<PartitionId>) {
         let behind = self.version.saturating_sub(version);
-        let remembered = usize::try_from(behind).ok().filter(|count| *count <= self.changes.len());
+        let remembered = usize::try_from(behind)
+            .ok()
+            .filter(|count| *count <= self.changes.len());
         match remembered.filter(|_| version > 0 && version <= self.version) {
             Some(count) => {
-                let mut groups: Vec<PartitionId> = self.changes.iter().rev().take(count).copied().collect();
+                let mut groups: Vec<PartitionId> =
+                    self.changes.iter().rev().take(count).copied().collect();
                 groups.sort_unstable();
                 groups.dedup();
-                let (claimed, withdrawn): (Vec<_>, Vec<_>) =
-                    groups.into_iter().partition(|group| self.claimed.contains_key(group));
-                let claimed = claimed.into_iter().map(|group| (group, self.claimed[&group].0)).collect();
+                let (claimed, withdrawn): (Vec<_>, Vec<_>) = groups
+                    .into_iter()
+                    .partition(|group| self.claimed.contains_key(group));
+                let claimed = claimed
+                    .into_iter()
+                    .map(|group| (group, self.claimed[&group].0))
+                    .collect();
                 (version, claimed, withdrawn)
             }
-            None => (0, self.claimed.iter().map(|(group, (term, _))| (*group, *term)).collect(), Vec::new()),
+            None => (
+                0,
+                self.claimed
+                    .iter()
+                    .map(|(group, (term, _))| (*group, *term))
+                    .collect(),
+                Vec::new(),
+            ),
         }
     }
 }

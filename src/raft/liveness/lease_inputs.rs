@@ -1,14 +1,18 @@
-//! Avoids checks whose result cannot have changed: idle groups cost nothing at each beat, however many there are.
+//! Avoids checks whose result cannot have changed: idle groups cost nothing at each beat, however
+//! many there are.
 
 use std::time::Duration;
 
-use super::detector::{Liveness, Stand};
-use crate::ids::{BrokerId, PartitionId};
+use ottla_base::ids::{BrokerId, PartitionId};
 
-/// How often claims are checked although no change is known. A replica may follow a leader that sends it entries in a
-/// later term. To see that late is safe: [`Liveness::vote`] is told of each vote before it counts.
+use super::detector::{Liveness, Stand};
+
+/// How often claims are checked although no change is known. A replica may follow a leader that
+/// sends it entries in a later term. To see that late is safe: [`Liveness::vote`] is told of each
+/// vote before it counts.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The same for each claim of a peer, while the replicas here agree to all: thousands must not keep an idle broker busy.
+/// The same for each claim of a peer, while the replicas here agree to all: thousands must not keep
+/// an idle broker busy.
 const LOOK_EVERY_EACH: Duration = Duration::from_millis(10);
 
 /// All that this broker's leases depend on at one moment: while it is the same, they are.
@@ -22,19 +26,39 @@ impl Liveness {
     /// Returns what this broker's leases depend on at `now`.
     #[must_use]
     pub fn inputs(&self, now: Duration) -> LeaseInputs {
-        let gives = self.peers.iter().map(|(broker, peer)| (*broker, peer.gives(now))).collect();
-        LeaseInputs { changes: self.changes, gives }
+        let gives = self
+            .peers
+            .iter()
+            .map(|(broker, peer)| (*broker, peer.gives(now)))
+            .collect();
+        LeaseInputs {
+            changes: self.changes,
+            gives,
+        }
     }
 
-    /// Has all claims checked with the next beats: a replica was opened here, or its vote has changed.
+    /// Has all claims checked with the next beats: a replica was opened here, or its vote has
+    /// changed.
     pub fn look_again(&mut self) {
         self.changes += 1;
     }
 
-    /// Checks which of a peer's claims the replicas here agree to, unless that cannot have changed since the last time.
-    pub(super) fn look(&mut self, from: BrokerId, now: Duration, stands: impl Fn(PartitionId) -> Option<Stand>) {
-        let Some(peer) = self.peers.get_mut(&from) else { return };
-        let agreed = if peer.disagreed.is_empty() { u32::try_from(peer.claims.len()).unwrap_or(u32::MAX) } else { 0 };
+    /// Checks which of a peer's claims the replicas here agree to, unless that cannot have changed
+    /// since the last time.
+    pub(super) fn look(
+        &mut self,
+        from: BrokerId,
+        now: Duration,
+        stands: impl Fn(PartitionId) -> Option<Stand>,
+    ) {
+        let Some(peer) = self.peers.get_mut(&from) else {
+            return;
+        };
+        let agreed = if peer.disagreed.is_empty() {
+            u32::try_from(peer.claims.len()).unwrap_or(u32::MAX)
+        } else {
+            0
+        };
         let every = (LOOK_EVERY_EACH * agreed).clamp(LOOK_EVERY, 10 * LOOK_EVERY);
         let is_fresh = |(at, changes): (Duration, u64)| changes == self.changes && now < at + every;
         if peer.looked.is_some_and(is_fresh) {
@@ -45,10 +69,12 @@ impl Liveness {
         for (group, claim) in &mut peer.claims {
             let agrees = match (self.groups.get_mut(group), stands(*group)) {
                 (Some(state), Some((term, voted_for))) => {
-                    // A vote that the core reports needs no note any more. But one against a claim of this broker
-                    // itself is kept until that claim is withdrawn.
+                    // A vote that the core reports needs no note any more. But one against a claim
+                    // of this broker itself is kept until that claim is withdrawn.
                     let claimed = self.claims.get(*group).map(|(term, _)| term);
-                    state.votes.retain(|vote| vote.term > term || claimed.is_some_and(|claimed| vote.term > claimed));
+                    state.votes.retain(|vote| {
+                        vote.term > term || claimed.is_some_and(|claimed| vote.term > claimed)
+                    });
                     let follows = term < claim.term || (term == claim.term && voted_for == from);
                     follows && state.voted().is_none_or(|voted| voted <= claim.term)
                 }

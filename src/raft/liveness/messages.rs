@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::ids::{BrokerId, PartitionId, Term};
+use ottla_base::ids::{BrokerId, PartitionId, Term};
 
 /// Groups in which voters are behind, each with their brokers.
 pub type Lagging = Vec<(PartitionId, Vec<BrokerId>)>;
@@ -14,7 +14,8 @@ pub struct Beat {
     pub boot: u64,
     /// When it was sent, by the sender's own clock: comes back in the ack.
     pub sent: Duration,
-    /// The version of the claims that the receiver is taken to know: the beat has what changed since. 0: it has all.
+    /// The version of the claims that the receiver is taken to know: the beat has what changed
+    /// since. 0: it has all.
     pub since: u64,
     /// The version that the receiver knows after this beat.
     pub version: u64,

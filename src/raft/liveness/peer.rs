@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use ottla_base::ids::{BrokerId, PartitionId, Term};
+
 use super::messages::{Ack, Beat};
 use super::timing::{LEASE, PROMISE, SUSPECT_AFTER};
-use crate::ids::{BrokerId, PartitionId, Term};
 
 /// Earlier boot ids of a broker that are remembered, to recognise late beats.
 const LIVES: usize = 8;
@@ -21,7 +22,8 @@ pub(super) struct Claim {
 }
 
 impl Claim {
-    /// Sets what acks say from now on, and returns whether that is news. `answered`: when the last ack was sent.
+    /// Sets what acks say from now on, and returns whether that is news. `answered`: when the last
+    /// ack was sent.
     pub(super) fn agree(&mut self, agrees: bool, answered: Option<Duration>) -> bool {
         let agreed_before = std::mem::replace(&mut self.agrees, agrees);
         if agreed_before && !agrees {
@@ -31,7 +33,8 @@ impl Claim {
     }
 }
 
-/// A peer that answers again after this long has missed two beats: requests to it may wait for their next attempt.
+/// A peer that answers again after this long has missed two beats: requests to it may wait for
+/// their next attempt.
 pub(super) const BACK_AFTER: Duration = Duration::from_millis(250);
 
 /// What an ack shows to be reachable that was not before.
@@ -39,7 +42,8 @@ pub(super) const BACK_AFTER: Duration = Duration::from_millis(250);
 pub struct Reached {
     /// Whether the peer had not answered for a while, or not at all since it started.
     pub is_back: bool,
-    /// Groups that it refused before, and does not any more: their replica has just been opened there.
+    /// Groups that it refused before, and does not any more: their replica has just been opened
+    /// there.
     pub opened: Vec<PartitionId>,
 }
 
@@ -63,7 +67,8 @@ pub(super) struct Peer {
     pub(super) version: u64,
     /// When a beat of it was last acked: a promise for each claim that was agreed to.
     pub(super) answered: Option<Duration>,
-    /// When its claims were last looked at, the count of changes then, and the claims that were not agreed to.
+    /// When its claims were last looked at, the count of changes then, and the claims that were not
+    /// agreed to.
     pub(super) looked: Option<(Duration, u64)>,
     pub(super) disagreed: Vec<PartitionId>,
     /// Of its last ack: when the beat was sent, which claims it knew, and those that it refused.
@@ -78,7 +83,8 @@ pub(super) struct Peer {
     pub(super) doubted: Option<Duration>,
     /// Groups that it leads and in which voters are behind, each with their brokers.
     pub(super) behind: BTreeMap<PartitionId, Vec<BrokerId>>,
-    /// Brokers that it does not hear, as of its last ack, and when their claims were last passed on to it.
+    /// Brokers that it does not hear, as of its last ack, and when their claims were last passed on
+    /// to it.
     pub(super) unheard: Vec<BrokerId>,
     pub(super) relayed: Option<Duration>,
 }
@@ -113,7 +119,8 @@ impl Peer {
 
     /// Whether a beat is later than all that came before.
     pub(super) fn is_next(&self, beat: &Beat) -> bool {
-        !self.is_past(beat.boot) && (self.boot != Some(beat.boot) || self.sent.is_none_or(|sent| beat.sent > sent))
+        !self.is_past(beat.boot)
+            && (self.boot != Some(beat.boot) || self.sent.is_none_or(|sent| beat.sent > sent))
     }
 
     /// Whether `life` is one of its earlier boot ids.
@@ -144,22 +151,37 @@ impl Peer {
     /// Takes in a beat's claims, and returns the groups for which they have changed.
     pub(super) fn learn(&mut self, beat: Beat) -> Vec<PartitionId> {
         let mut changed = Vec::new();
-        // The beat builds on a version that was never read here. It is ignored, and the next one has all claims.
+        // The beat builds on a version that was never read here. It is ignored, and the next one
+        // has all claims.
         if beat.since > self.version {
             self.version = 0;
             return changed;
         }
         if beat.since == 0 {
-            let kept: BTreeSet<PartitionId> = beat.claimed.iter().map(|(group, _)| *group).collect();
-            let gone: Vec<PartitionId> = self.claims.keys().filter(|group| !kept.contains(group)).copied().collect();
-            gone.into_iter().for_each(|group| self.drop_claim(group, &mut changed));
+            let kept: BTreeSet<PartitionId> =
+                beat.claimed.iter().map(|(group, _)| *group).collect();
+            let gone: Vec<PartitionId> = self
+                .claims
+                .keys()
+                .filter(|group| !kept.contains(group))
+                .copied()
+                .collect();
+            gone.into_iter()
+                .for_each(|group| self.drop_claim(group, &mut changed));
         }
         for (group, term) in beat.claimed {
             match self.claims.get(&group) {
                 Some(before) if before.term == term => {}
                 _ => {
                     self.drop_claim(group, &mut changed);
-                    self.claims.insert(group, Claim { term, agrees: false, agreed: None });
+                    self.claims.insert(
+                        group,
+                        Claim {
+                            term,
+                            agrees: false,
+                            agreed: None,
+                        },
+                    );
                     changed.push(group);
                 }
             }
@@ -181,13 +203,22 @@ impl Peer {
     /// When an ack last said that it is followed in a group; none if no ack did.
     pub(super) fn promised(&self, group: PartitionId) -> Option<Duration> {
         let claim = self.claims.get(&group)?;
-        if claim.agrees { self.answered } else { claim.agreed }
+        if claim.agrees {
+            self.answered
+        } else {
+            claim.agreed
+        }
     }
 
-    /// Whether a vote against it would break a promise: it is followed in a group, or an earlier promise still holds.
+    /// Whether a vote against it would break a promise: it is followed in a group, or an earlier
+    /// promise still holds.
     pub(super) fn has_promise(&self, group: PartitionId, now: Duration) -> bool {
-        let is_followed = self.is_heard() && self.claims.get(&group).is_some_and(|claim| claim.agrees);
-        is_followed || self.promised(group).is_some_and(|promised| now < promised + PROMISE)
+        let is_followed =
+            self.is_heard() && self.claims.get(&group).is_some_and(|claim| claim.agrees);
+        is_followed
+            || self
+                .promised(group)
+                .is_some_and(|promised| now < promised + PROMISE)
     }
 
     /// Whether it lives, as far as this broker knows.
@@ -216,7 +247,9 @@ impl Peer {
         if self.acked_sent.is_some_and(|before| before > ack.sent) {
             return Reached::default();
         }
-        let is_back = self.acked_sent.is_none_or(|before| ack.sent >= before + BACK_AFTER);
+        let is_back = self
+            .acked_sent
+            .is_none_or(|before| ack.sent >= before + BACK_AFTER);
         let mut opened = Vec::new();
         // An ack of a beat from before its connections ended does not show that it lives.
         self.doubted = self.doubted.filter(|at| *at > ack.sent);
@@ -226,11 +259,13 @@ impl Peer {
                 let before = std::mem::replace(&mut self.refused, refused.into_iter().collect());
                 opened.extend(before.difference(&self.refused));
             }
-            // It refuses the same groups as before. If those are not known, nothing of the ack counts.
+            // It refuses the same groups as before. If those are not known, nothing of the ack
+            // counts.
             None if ack.refusals == self.refusals => {}
             None => return Reached::default(),
         }
-        (self.acked_sent, self.acked_version, self.refusals) = (Some(ack.sent), ack.version, ack.refusals);
+        (self.acked_sent, self.acked_version, self.refusals) =
+            (Some(ack.sent), ack.version, ack.refusals);
         Reached { is_back, opened }
     }
 
@@ -256,7 +291,12 @@ pub(super) fn digest(groups: &[PartitionId]) -> u64 {
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     let mut digest = OFFSET;
     for group in groups {
-        let bytes = group.topic.0.iter().copied().chain(group.partition.0.to_be_bytes());
+        let bytes = group
+            .topic
+            .0
+            .iter()
+            .copied()
+            .chain(group.partition.0.to_be_bytes());
         bytes.for_each(|byte| digest = (digest ^ u64::from(byte)).wrapping_mul(PRIME));
     }
     if groups.is_empty() { 0 } else { digest }

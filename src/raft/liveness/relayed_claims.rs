@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_base::ids::{BrokerId, PartitionId, Term};
+
 use super::messages::Relay;
-use crate::ids::{BrokerId, PartitionId, Term};
 
 /// How long reported claims count.
 const BELIEVED_FOR: Duration = Duration::from_millis(1500);
@@ -29,12 +30,22 @@ impl RelayedClaims {
 
     /// Whether a third broker reports that it hears `broker`.
     pub(super) fn is_heard_of(&self, broker: BrokerId, now: Duration) -> bool {
-        self.told.get(&broker).is_some_and(|told| now < told.at + BELIEVED_FOR)
+        self.told
+            .get(&broker)
+            .is_some_and(|told| now < told.at + BELIEVED_FOR)
     }
 
     /// The brokers that are reported to lead a group.
-    pub(super) fn leaders(&self, group: PartitionId, now: Duration) -> impl Iterator<Item = (BrokerId, Term)> {
-        let recent = self.told.iter().filter(move |(_, told)| now < told.at + BELIEVED_FOR);
-        recent.filter_map(move |(broker, told)| told.claimed.get(&group).map(|term| (*broker, *term)))
+    pub(super) fn leaders(
+        &self,
+        group: PartitionId,
+        now: Duration,
+    ) -> impl Iterator<Item = (BrokerId, Term)> {
+        let recent = self
+            .told
+            .iter()
+            .filter(move |(_, told)| now < told.at + BELIEVED_FOR);
+        recent
+            .filter_map(move |(broker, told)| told.claimed.get(&group).map(|term| (*broker, *term)))
     }
 }

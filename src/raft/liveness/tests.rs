@@ -1,19 +1,22 @@
 //! Three brokers and the groups that they share: the tests control the time and the network.
 
-use super::detector::RETRY;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, Term, TopicId};
+
+use super::detector::RETRY;
 use super::*;
-use crate::ids::{BrokerId, PartitionId, Term};
-use crate::ids::{PartitionIndex, TopicId};
 
 pub(super) const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
 pub(super) fn group(number: i32) -> PartitionId {
-    PartitionId { topic: TopicId([5; 16]), partition: PartitionIndex(number) }
+    PartitionId {
+        topic: TopicId([5; 16]),
+        partition: PartitionIndex(number),
+    }
 }
 
 /// The state of a replica that has not voted yet.
@@ -30,7 +33,12 @@ pub(super) struct Three {
 
 impl Three {
     pub(super) fn new() -> Self {
-        let mut three = Self { brokers: Vec::new(), now: ms(1000), cut: BTreeSet::new(), due: Vec::new() };
+        let mut three = Self {
+            brokers: Vec::new(),
+            now: ms(1000),
+            cut: BTreeSet::new(),
+            due: Vec::new(),
+        };
         for broker in 0..3 {
             three.brokers.push(three.born(broker, 1));
         }
@@ -46,7 +54,9 @@ impl Three {
 
     pub(super) fn open(&mut self, group: PartitionId) {
         let voters = vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])];
-        self.brokers.iter_mut().for_each(|broker| broker.open(group, voters.clone(), Vec::new(), None));
+        self.brokers
+            .iter_mut()
+            .for_each(|broker| broker.open(group, voters.clone(), Vec::new(), None));
     }
 
     /// Lets time pass: live brokers send beats where the network is not cut.
@@ -55,7 +65,10 @@ impl Three {
         let mut draw = |below: u64| below / 2;
         while self.now < end {
             if self.now.as_millis().is_multiple_of(BEAT_EVERY.as_millis()) {
-                for (from, to) in lives.iter().flat_map(|from| lives.iter().map(move |to| (*from, *to))) {
+                for (from, to) in lives
+                    .iter()
+                    .flat_map(|from| lives.iter().map(move |to| (*from, *to)))
+                {
                     self.send(from, to);
                 }
             }
@@ -73,7 +86,9 @@ impl Three {
         }
         let (sender, receiver) = (self.brokers[from].me, self.brokers[to].me);
         let beat = self.brokers[from].beat(receiver, self.now);
-        let Some(ack) = self.brokers[to].heard(sender, beat, self.now, |_| FOLLOWS) else { return };
+        let Some(ack) = self.brokers[to].heard(sender, beat, self.now, |_| FOLLOWS) else {
+            return;
+        };
         if !self.cut.contains(&(to, from)) {
             self.brokers[from].acked(receiver, ack, self.now);
         }
@@ -87,7 +102,10 @@ impl Three {
 
     pub(super) fn elections(&mut self) -> Vec<usize> {
         let due = std::mem::take(&mut self.due);
-        due.into_iter().filter(|(_, due)| matches!(due, Due::Elect(_))).map(|(broker, _)| broker).collect()
+        due.into_iter()
+            .filter(|(_, due)| matches!(due, Due::Elect(_)))
+            .map(|(broker, _)| broker)
+            .collect()
     }
 }
 
@@ -102,7 +120,10 @@ fn a_group_that_is_claimed_is_left_alone_and_everybody_knows_its_leader() {
         assert_eq!(broker.leader(group(1)), Some((BrokerId(2), Term(4))));
     }
     assert!(three.brokers[1].has_lease(group(1), three.now));
-    assert!(!three.brokers[0].has_lease(group(1), three.now), "it claims nothing");
+    assert!(
+        !three.brokers[0].has_lease(group(1), three.now),
+        "it claims nothing"
+    );
 }
 
 #[test]
@@ -112,14 +133,22 @@ fn followers_of_a_dead_leader_stand_for_election_once_its_lease_is_over() {
     three.brokers[0].claim(group(1), Term(4));
     three.run(ms(3000), &[0, 1, 2]);
     let died = three.now;
-    while three.due.iter().all(|(_, due)| !matches!(due, Due::Elect(_))) {
+    while three
+        .due
+        .iter()
+        .all(|(_, due)| !matches!(due, Due::Elect(_)))
+    {
         three.run(ms(10), &[1, 2]);
     }
     assert!(
         !three.brokers[0].has_lease(group(1), three.now),
         "no follower stands while the dead leader could still serve"
     );
-    assert!(three.now <= died + PROMISE + RETRY, "{:?}", three.now - died);
+    assert!(
+        three.now <= died + PROMISE + RETRY,
+        "{:?}",
+        three.now - died
+    );
     let refused = three.brokers[2].refuses(group(1), BrokerId(2), three.now);
     assert_eq!(refused, None);
     three.brokers[1].claim(group(1), Term(5));
@@ -134,15 +163,27 @@ fn a_leader_that_is_cut_off_loses_its_lease_before_another_can_be_elected() {
     let mut three = Three::new();
     three.open(group(1));
     three.brokers[0].claim(group(1), Term(4));
-    for cut in [vec![(0, 1), (1, 0), (0, 2), (2, 0)], vec![(0, 1), (0, 2)], vec![(1, 0), (2, 0)]] {
+    for cut in [
+        vec![(0, 1), (1, 0), (0, 2), (2, 0)],
+        vec![(0, 1), (0, 2)],
+        vec![(1, 0), (2, 0)],
+    ] {
         three.cut = BTreeSet::new();
         three.run(ms(3000), &[0, 1, 2]);
         three.cut = cut.into_iter().collect();
         for _ in 0..300 {
             three.run(ms(10), &[0, 1, 2]);
-            let free = |voter: usize, candidate| three.brokers[voter].refuses(group(1), candidate, three.now).is_none();
+            let free = |voter: usize, candidate| {
+                three.brokers[voter]
+                    .refuses(group(1), candidate, three.now)
+                    .is_none()
+            };
             let can_elect = free(1, BrokerId(3)) || free(2, BrokerId(2));
-            assert!(!(can_elect && three.brokers[0].has_lease(group(1), three.now)), "at {:?}", three.now);
+            assert!(
+                !(can_elect && three.brokers[0].has_lease(group(1), three.now)),
+                "at {:?}",
+                three.now
+            );
         }
         assert!(!three.brokers[0].has_lease(group(1), three.now));
     }
@@ -156,9 +197,19 @@ fn between_two_that_cannot_talk_the_third_lets_neither_take_the_others_leadershi
     three.run(ms(3000), &[0, 1, 2]);
     three.cut = BTreeSet::from([(0, 1), (1, 0)]);
     three.run(ms(3000), &[0, 1, 2]);
-    assert!(three.elections().contains(&1), "it does not hear the leader");
-    assert!(three.brokers[2].refuses(group(1), BrokerId(2), three.now).is_some());
-    assert!(three.brokers[0].has_lease(group(1), three.now), "a majority hears it");
+    assert!(
+        three.elections().contains(&1),
+        "it does not hear the leader"
+    );
+    assert!(
+        three.brokers[2]
+            .refuses(group(1), BrokerId(2), three.now)
+            .is_some()
+    );
+    assert!(
+        three.brokers[0].has_lease(group(1), three.now),
+        "a majority hears it"
+    );
 }
 
 #[test]
@@ -171,19 +222,32 @@ fn a_leader_that_is_back_in_a_new_life_must_claim_anew() {
     three.brokers[0] = three.born(0, 2);
     three.run(ms(1500), &[0, 1, 2]);
     let elections = three.elections();
-    assert!(elections.contains(&1) && elections.contains(&2), "{elections:?}");
-    assert!(!three.due.iter().any(|(broker, _)| *broker == 0), "it has no replica open yet");
+    assert!(
+        elections.contains(&1) && elections.contains(&2),
+        "{elections:?}"
+    );
+    assert!(
+        !three.due.iter().any(|(broker, _)| *broker == 0),
+        "it has no replica open yet"
+    );
 }
 
 #[test]
 fn a_broker_that_has_just_started_elects_no_leader_for_as_long_as_it_may_have_promised() {
     let mut three = Three::new();
     three.open(group(1));
-    let refused = |three: &Three| three.brokers[1].refuses(group(1), BrokerId(1), three.now).is_some();
+    let refused = |three: &Three| {
+        three.brokers[1]
+            .refuses(group(1), BrokerId(1), three.now)
+            .is_some()
+    };
     assert!(refused(&three));
     three.run(PROMISE, &[0, 1, 2]);
     assert!(!refused(&three));
-    assert!(three.elections().is_empty(), "nor does a broker ask for votes that none would give");
+    assert!(
+        three.elections().is_empty(),
+        "nor does a broker ask for votes that none would give"
+    );
     three.run(ms(200), &[0, 1, 2]);
     assert!(!three.elections().is_empty());
 }
@@ -197,7 +261,9 @@ fn an_ack_of_one_that_follows_another_gives_no_lease() {
     for to in [1, 2] {
         let receiver = three.brokers[to].me;
         let beat = three.brokers[0].beat(receiver, now);
-        let ack = three.brokers[to].heard(BrokerId(1), beat, now, |_| Some((Term(5), BrokerId(3)))).unwrap();
+        let ack = three.brokers[to]
+            .heard(BrokerId(1), beat, now, |_| Some((Term(5), BrokerId(3))))
+            .unwrap();
         assert_eq!(ack.refused, Some(vec![group(1)]));
         three.brokers[0].acked(receiver, ack, three.now);
     }
@@ -225,15 +291,24 @@ fn claims_reach_a_peer_as_changes_and_anew_when_it_missed_some() {
     three.brokers[0].withdraw(group(3));
     three.brokers[0].claim(group(4), Term(2));
     let change = three.brokers[0].beat(BrokerId(2), three.now);
-    assert_eq!((change.claimed.clone(), change.withdrawn.clone()), (vec![(group(4), Term(2))], vec![group(3)]));
+    assert_eq!(
+        (change.claimed.clone(), change.withdrawn.clone()),
+        (vec![(group(4), Term(2))], vec![group(3)])
+    );
     three.send_later(0, 1);
     assert_eq!(three.brokers[1].leader(group(3)), None);
-    assert_eq!(three.brokers[1].leader(group(4)), Some((BrokerId(1), Term(2))));
+    assert_eq!(
+        three.brokers[1].leader(group(4)),
+        Some((BrokerId(1), Term(2)))
+    );
     // A restarted receiver knows nothing, whatever the sender takes it to know.
     three.brokers[1] = three.born(1, 2);
     three.send_later(0, 1);
     three.send_later(0, 1);
-    assert_eq!(three.brokers[1].leader(group(99)), Some((BrokerId(1), Term(1))));
+    assert_eq!(
+        three.brokers[1].leader(group(99)),
+        Some((BrokerId(1), Term(1)))
+    );
     assert_eq!(three.brokers[1].peers[&BrokerId(1)].claims.len(), 99);
     // More changes than are remembered.
     for number in 100..10_000 {
@@ -247,15 +322,33 @@ fn claims_reach_a_peer_as_changes_and_anew_when_it_missed_some() {
 fn a_beat_of_a_stranger_is_not_answered_and_a_late_ack_changes_nothing() {
     let mut three = Three::new();
     let beat = three.brokers[0].beat(BrokerId(2), three.now);
-    assert_eq!(three.brokers[1].heard(BrokerId(9), beat, three.now, |_| FOLLOWS), None);
+    assert_eq!(
+        three.brokers[1].heard(BrokerId(9), beat, three.now, |_| FOLLOWS),
+        None
+    );
     three.open(group(1));
     three.brokers[0].claim(group(1), Term(1));
     three.run(ms(1000), &[0, 1, 2]);
     let refused = Some(vec![group(1)]);
-    let late =
-        Ack { to: 7, sent: three.now + ms(5000), version: 0, refusals: 1, refused, unheard: Vec::new(), by: None };
+    let late = Ack {
+        to: 7,
+        sent: three.now + ms(5000),
+        version: 0,
+        refusals: 1,
+        refused,
+        unheard: Vec::new(),
+        by: None,
+    };
     three.brokers[0].acked(BrokerId(2), late.clone(), three.now);
-    three.brokers[0].acked(BrokerId(3), Ack { sent: ms(1), to: 1, ..late }, three.now);
+    three.brokers[0].acked(
+        BrokerId(3),
+        Ack {
+            sent: ms(1),
+            to: 1,
+            ..late
+        },
+        three.now,
+    );
     assert!(three.brokers[0].has_lease(group(1), three.now));
 }
 
@@ -276,7 +369,10 @@ fn who_has_voted_for_another_agrees_to_no_earlier_claim() {
     three.brokers[1].vote(group(1), one, Term(5));
     assert!(refused(&mut three, Term(4)));
     three.brokers[1].did_not_vote(group(1), one, Term(5));
-    assert!(refused(&mut three, Term(4)), "it may have voted for the other");
+    assert!(
+        refused(&mut three, Term(4)),
+        "it may have voted for the other"
+    );
     three.brokers[1].did_not_vote(group(1), other, Term(5));
     assert!(!refused(&mut three, Term(4)));
     three.brokers[1].vote(group(1), other, Term(6));
@@ -299,8 +395,14 @@ fn a_claim_that_is_refused_makes_no_leader_and_binds_no_voter() {
     three.run(ms(1000), &[0, 1, 2]);
     assert!(!three.brokers[0].has_lease(group(1), three.now));
     let elections = three.elections();
-    assert!(elections.contains(&1) && elections.contains(&2), "{elections:?}");
-    assert_eq!(three.brokers[2].refuses(group(1), BrokerId(2), three.now), None);
+    assert!(
+        elections.contains(&1) && elections.contains(&2),
+        "{elections:?}"
+    );
+    assert_eq!(
+        three.brokers[2].refuses(group(1), BrokerId(2), three.now),
+        None
+    );
 }
 
 #[test]
@@ -314,7 +416,11 @@ fn a_replica_that_is_not_open_gives_no_lease() {
     three.brokers[2].close(group(1));
     three.run(ms(1000), &[0, 1, 2]);
     assert!(!three.brokers[0].has_lease(group(1), three.now));
-    assert!(three.brokers[1].refuses(group(1), BrokerId(3), three.now).is_some());
+    assert!(
+        three.brokers[1]
+            .refuses(group(1), BrokerId(3), three.now)
+            .is_some()
+    );
 }
 
 #[test]
@@ -328,7 +434,10 @@ fn a_replica_that_voted_before_it_was_restarted_agrees_to_no_earlier_claim() {
         three.brokers[broker].open(group(1), voters.clone(), Vec::new(), Some(Term(5)));
     }
     three.run(ms(500), &[0, 1, 2]);
-    assert!(!three.brokers[0].has_lease(group(1), three.now), "its core may not have said yet how it stands");
+    assert!(
+        !three.brokers[0].has_lease(group(1), three.now),
+        "its core may not have said yet how it stands"
+    );
 }
 
 #[test]
@@ -338,12 +447,24 @@ fn a_beat_that_comes_late_changes_nothing() {
     let late = three.brokers[0].beat(BrokerId(2), three.now);
     three.brokers[0].claim(group(1), Term(4));
     three.run(ms(500), &[0, 1, 2]);
-    assert_eq!(three.brokers[1].heard(BrokerId(1), late.clone(), three.now, |_| FOLLOWS), None);
-    assert_eq!(three.brokers[1].leader(group(1)), Some((BrokerId(1), Term(4))));
+    assert_eq!(
+        three.brokers[1].heard(BrokerId(1), late.clone(), three.now, |_| FOLLOWS),
+        None
+    );
+    assert_eq!(
+        three.brokers[1].leader(group(1)),
+        Some((BrokerId(1), Term(4)))
+    );
     three.brokers[0] = three.born(0, 2);
     three.run(ms(500), &[0, 1, 2]);
-    let of_the_last_life = Beat { sent: three.now, ..late };
-    assert_eq!(three.brokers[1].heard(BrokerId(1), of_the_last_life, three.now, |_| FOLLOWS), None);
+    let of_the_last_life = Beat {
+        sent: three.now,
+        ..late
+    };
+    assert_eq!(
+        three.brokers[1].heard(BrokerId(1), of_the_last_life, three.now, |_| FOLLOWS),
+        None
+    );
 }
 
 #[test]
@@ -352,7 +473,11 @@ fn a_leader_hears_of_a_later_one_and_gives_its_own_vote_to_no_other_while_it_ser
     three.open(group(1));
     three.brokers[0].claim(group(1), Term(4));
     three.run(ms(1000), &[0, 1, 2]);
-    assert!(three.brokers[0].refuses(group(1), BrokerId(3), three.now).is_some());
+    assert!(
+        three.brokers[0]
+            .refuses(group(1), BrokerId(3), three.now)
+            .is_some()
+    );
     three.brokers[2].claim(group(1), Term(5));
     three.run(ms(300), &[0, 2]);
     assert!(!three.brokers[0].has_lease(group(1), three.now));
@@ -367,7 +492,10 @@ fn an_only_voter_serves_at_once_and_one_that_is_joined_by_others_needs_them() {
     assert_eq!(three.elections(), [0]);
     three.brokers[0].claim(group(1), Term(1));
     assert!(three.brokers[0].has_lease(group(1), three.now));
-    three.brokers[0].set_voters(group(1), vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])]);
+    three.brokers[0].set_voters(
+        group(1),
+        vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])],
+    );
     assert!(!three.brokers[0].has_lease(group(1), three.now));
 }
 
@@ -380,10 +508,20 @@ fn a_follower_in_a_new_life_is_told_what_is_committed() {
     three.due.clear();
     three.brokers[1] = three.born(1, 2);
     three.run(ms(500), &[0, 1, 2]);
-    let told = |three: &Three| three.due.iter().filter(|due| **due == (0, Due::Heartbeat(group(1)))).count();
+    let told = |three: &Three| {
+        three
+            .due
+            .iter()
+            .filter(|due| **due == (0, Due::Heartbeat(group(1))))
+            .count()
+    };
     assert_eq!(told(&three), 1);
     three.run(ms(10_000), &[0, 1, 2]);
-    assert_eq!(told(&three), 3, "it may not have opened the group when it was told first, and is not told for ever");
+    assert_eq!(
+        told(&three),
+        3,
+        "it may not have opened the group when it was told first, and is not told for ever"
+    );
 }
 
 #[test]
@@ -395,10 +533,24 @@ fn a_leader_that_is_not_heard_is_told_by_those_who_hear_it() {
     three.cut = BTreeSet::from([(0, 1), (1, 0)]);
     three.run(ms(2000), &[0, 1, 2]);
     assert_eq!(three.brokers[1].leader(group(1)), None, "it is not heard");
-    assert_eq!(three.brokers[1].told_leader(group(1), three.now), Some((BrokerId(1), Term(4))));
-    assert!(three.brokers[1].is_heard_of(BrokerId(1), three.now) && !three.brokers[1].is_alive(BrokerId(1)));
-    assert!(three.brokers[0].has_lease(group(1), three.now), "one of the others is enough");
-    assert!(three.brokers[2].refuses(group(1), BrokerId(2), three.now).is_some(), "no vote takes it away");
+    assert_eq!(
+        three.brokers[1].told_leader(group(1), three.now),
+        Some((BrokerId(1), Term(4)))
+    );
+    assert!(
+        three.brokers[1].is_heard_of(BrokerId(1), three.now)
+            && !three.brokers[1].is_alive(BrokerId(1))
+    );
+    assert!(
+        three.brokers[0].has_lease(group(1), three.now),
+        "one of the others is enough"
+    );
+    assert!(
+        three.brokers[2]
+            .refuses(group(1), BrokerId(2), three.now)
+            .is_some(),
+        "no vote takes it away"
+    );
     // When the third broker does not hear it either, it reports nothing.
     three.run(ms(3000), &[1, 2]);
     assert_eq!(three.brokers[1].told_leader(group(1), three.now), None);
@@ -412,16 +564,29 @@ fn no_client_is_sent_to_a_leader_whose_connections_have_ended() {
     three.brokers[0].claim(group(1), Term(4));
     three.run(ms(1000), &[0, 1, 2]);
     let under_way = three.brokers[1].beat(BrokerId(1), three.now);
-    let late = three.brokers[0].heard(BrokerId(2), under_way, three.now, |_| FOLLOWS).unwrap();
+    let late = three.brokers[0]
+        .heard(BrokerId(2), under_way, three.now, |_| FOLLOWS)
+        .unwrap();
     three.now += ms(10);
     assert!(three.brokers[1].connection_ended(BrokerId(1), three.now));
-    assert!(!three.brokers[1].connection_ended(BrokerId(1), three.now), "that is no news");
+    assert!(
+        !three.brokers[1].connection_ended(BrokerId(1), three.now),
+        "that is no news"
+    );
     three.brokers[1].acked(BrokerId(1), late, three.now);
     assert_eq!(three.brokers[1].told_leader(group(1), three.now), None);
-    assert!(three.brokers[1].refuses(group(1), BrokerId(3), three.now).is_some(), "what was promised holds");
+    assert!(
+        three.brokers[1]
+            .refuses(group(1), BrokerId(3), three.now)
+            .is_some(),
+        "what was promised holds"
+    );
     // Only the connection had ended.
     three.run(ms(200), &[0, 1, 2]);
-    assert_eq!(three.brokers[1].told_leader(group(1), three.now), Some((BrokerId(1), Term(4))));
+    assert_eq!(
+        three.brokers[1].told_leader(group(1), three.now),
+        Some((BrokerId(1), Term(4)))
+    );
     assert!(three.elections().is_empty());
 }
 
@@ -443,7 +608,9 @@ fn groups_that_rest_are_not_looked_at_with_each_beat() {
             looked.set(looked.get() + 1);
             FOLLOWS
         };
-        let ack = three.brokers[1].heard(BrokerId(1), beat, three.now, stands).unwrap();
+        let ack = three.brokers[1]
+            .heard(BrokerId(1), beat, three.now, stands)
+            .unwrap();
         three.brokers[0].acked(BrokerId(2), ack, three.now);
         three.send(0, 2);
     }
@@ -462,8 +629,12 @@ fn whatever_changes_a_lease_changes_what_it_stands_on() {
     let changes: [(&str, Change); 8] = [
         ("acks are old", |three| three.now += LEASE),
         ("acks are new", |three| three.run(ms(300), &[0, 1, 2])),
-        ("a vote", |three| three.brokers[0].vote(group(1), BrokerId(2), Term(5))),
-        ("no vote", |three| three.brokers[0].did_not_vote(group(1), BrokerId(2), Term(5))),
+        ("a vote", |three| {
+            three.brokers[0].vote(group(1), BrokerId(2), Term(5))
+        }),
+        ("no vote", |three| {
+            three.brokers[0].did_not_vote(group(1), BrokerId(2), Term(5))
+        }),
         ("others vote", |three| {
             (1..3).for_each(|broker| three.brokers[broker].vote(group(1), BrokerId(2), Term(5)));
             three.run(ms(100), &[0, 1, 2]);
@@ -473,7 +644,9 @@ fn whatever_changes_a_lease_changes_what_it_stands_on() {
             three.run(ms(100), &[0, 1, 2]);
         }),
         ("withdrawn", |three| three.brokers[0].withdraw(group(1))),
-        ("voters", |three| three.brokers[0].set_voters(group(1), vec![BTreeSet::from([BrokerId(1)])])),
+        ("voters", |three| {
+            three.brokers[0].set_voters(group(1), vec![BTreeSet::from([BrokerId(1)])])
+        }),
     ];
     let (mut inputs, mut seen) = (three.brokers[0].inputs(three.now), Vec::new());
     for (what, change) in changes {
@@ -498,7 +671,11 @@ fn a_vote_is_seen_in_the_very_next_ack_and_what_was_promised_before_holds() {
     three.send_later(0, 1);
     three.send_later(0, 2);
     assert!(!three.brokers[0].has_lease(group(1), three.now));
-    let refused = |three: &Three, now| three.brokers[1].refuses(group(1), BrokerId(3), now).is_some();
+    let refused = |three: &Three, now| {
+        three.brokers[1]
+            .refuses(group(1), BrokerId(3), now)
+            .is_some()
+    };
     assert!(refused(&three, answered + PROMISE - BEAT_EVERY - ms(1)));
     assert!(!refused(&three, answered + PROMISE));
     // They did not vote after all: they agree again, and promise anew.
@@ -519,17 +696,31 @@ fn a_follower_that_can_be_reached_again_is_reached_once() {
     let reached = |three: &mut Three| {
         three.now += BEAT_EVERY;
         let beat = three.brokers[0].beat(BrokerId(3), three.now);
-        let ack = three.brokers[2].heard(BrokerId(1), beat, three.now, |_| FOLLOWS).unwrap();
+        let ack = three.brokers[2]
+            .heard(BrokerId(1), beat, three.now, |_| FOLLOWS)
+            .unwrap();
         three.brokers[0].acked(BrokerId(3), ack, three.now)
     };
-    let (nothing, back) = (Reached::default(), Reached { is_back: true, opened: Vec::new() });
+    let (nothing, back) = (
+        Reached::default(),
+        Reached {
+            is_back: true,
+            opened: Vec::new(),
+        },
+    );
     assert_eq!(reached(&mut three), nothing, "it always was");
     // A group is opened.
     three.brokers[2].close(group(2));
     (0..3).for_each(|_| assert_eq!(reached(&mut three), nothing, "it is refused"));
     let voters = vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])];
     three.brokers[2].open(group(2), voters, Vec::new(), None);
-    assert_eq!(reached(&mut three), Reached { is_back: false, opened: vec![group(2)] });
+    assert_eq!(
+        reached(&mut three),
+        Reached {
+            is_back: false,
+            opened: vec![group(2)]
+        }
+    );
     assert_eq!(reached(&mut three), nothing);
     // A broker that was away.
     three.now += peer::BACK_AFTER;
@@ -551,10 +742,16 @@ fn who_was_away_too_briefly_to_be_missed_has_just_come_all_the_same() {
     three.run(ms(200), &[1, 2]);
     three.brokers[0] = three.born(0, 2);
     three.run(ms(500), &[0, 1, 2]);
-    assert!(for_so_long(&three) <= ms(500), "a new life, though no peer missed the last one");
+    assert!(
+        for_so_long(&three) <= ms(500),
+        "a new life, though no peer missed the last one"
+    );
     three.run(ms(3000), &[0, 1, 2]);
     three.run(ms(1000), &[1, 2]);
     assert_eq!(three.brokers[1].heard_for(BrokerId(1), three.now), None);
     three.run(ms(700), &[0, 1, 2]);
-    assert!(for_so_long(&three) <= ms(700), "the same life, after a break");
+    assert!(
+        for_so_long(&three) <= ms(700),
+        "the same life, after a break"
+    );
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::tests::{FOLLOWS, Three, group, ms};
+use ottla_base::ids::{BrokerId, PartitionId, Term};
 
 use super::detector::RETRY;
 use super::elections::{ELECTIONS_OPEN_MAX, OPEN_FOR};
+use super::tests::{FOLLOWS, Three, group, ms};
 use super::*;
-use crate::ids::{BrokerId, PartitionId, Term};
 
 #[test]
 fn a_leader_that_starts_again_is_replaced_at_once() {
@@ -40,29 +40,57 @@ fn one_that_answers_in_a_new_life_leads_no_more_before_it_says_anything_itself()
     three.brokers[0].claim(group(1), Term(4));
     three.run(ms(1000), &[0, 1, 2]);
     let before = three.brokers[1].beat(BrokerId(1), three.now);
-    let late = three.brokers[0].heard(BrokerId(2), before, three.now, |_| FOLLOWS).unwrap();
+    let late = three.brokers[0]
+        .heard(BrokerId(2), before, three.now, |_| FOLLOWS)
+        .unwrap();
     assert!(three.brokers[1].connection_ended(BrokerId(1), three.now));
     three.brokers[0] = three.born(0, 2);
     three.now += ms(10);
     let beat = three.brokers[1].beat(BrokerId(1), three.now);
-    let ack = three.brokers[0].heard(BrokerId(2), beat, three.now, |_| None).unwrap();
+    let ack = three.brokers[0]
+        .heard(BrokerId(2), beat, three.now, |_| None)
+        .unwrap();
     three.brokers[1].acked(BrokerId(1), ack, three.now);
-    let (told, leader) = (three.brokers[1].told_leader(group(1), three.now), three.brokers[1].leader(group(1)));
+    let (told, leader) = (
+        three.brokers[1].told_leader(group(1), three.now),
+        three.brokers[1].leader(group(1)),
+    );
     assert_eq!((told, leader), (None, None), "its last life led");
     // Late acks of the process that died are ignored. Beats of the new one go on.
-    let late = Ack { sent: three.now + peer::BACK_AFTER, ..late };
-    assert_eq!(three.brokers[1].acked(BrokerId(1), late.clone(), three.now), Reached::default());
+    let late = Ack {
+        sent: three.now + peer::BACK_AFTER,
+        ..late
+    };
+    assert_eq!(
+        three.brokers[1].acked(BrokerId(1), late.clone(), three.now),
+        Reached::default()
+    );
     three.send_later(0, 1);
     assert!(three.brokers[1].is_alive(BrokerId(1)));
     three.open(group(1));
     three.brokers[0].claim(group(1), Term(5));
     three.send_later(0, 1);
-    // Ignored, too: an ack of an unknown process to an old beat, and an ack of another broker at its address.
-    let unheard = Ack { sent: ms(1), by: Some((BrokerId(1), 4711)), ..late.clone() };
-    let strange = Ack { sent: three.now + ms(300), by: Some((BrokerId(3), 4711)), ..late };
+    // Ignored, too: an ack of an unknown process to an old beat, and an ack of another broker at
+    // its address.
+    let unheard = Ack {
+        sent: ms(1),
+        by: Some((BrokerId(1), 4711)),
+        ..late.clone()
+    };
+    let strange = Ack {
+        sent: three.now + ms(300),
+        by: Some((BrokerId(3), 4711)),
+        ..late
+    };
     for ack in [unheard, strange] {
-        assert_eq!(three.brokers[1].acked(BrokerId(1), ack, three.now), Reached::default());
-        assert_eq!(three.brokers[1].told_leader(group(1), three.now), Some((BrokerId(1), Term(5))));
+        assert_eq!(
+            three.brokers[1].acked(BrokerId(1), ack, three.now),
+            Reached::default()
+        );
+        assert_eq!(
+            three.brokers[1].told_leader(group(1), three.now),
+            Some((BrokerId(1), Term(5)))
+        );
     }
 }
 
@@ -76,12 +104,19 @@ fn a_beat_that_was_under_way_when_connections_ended_is_no_sign_of_life() {
     let last = three.brokers[0].beat(BrokerId(2), three.now);
     assert!(three.brokers[1].connection_ended(BrokerId(1), three.now));
     three.now += ms(20);
-    assert!(three.brokers[1].heard(BrokerId(1), last, three.now, |_| FOLLOWS).is_some());
+    assert!(
+        three.brokers[1]
+            .heard(BrokerId(1), last, three.now, |_| FOLLOWS)
+            .is_some()
+    );
     assert_eq!(three.brokers[1].told_leader(group(1), three.now), None);
     // Only the connection had ended.
     three.now += BEAT_EVERY;
     three.send_later(0, 1);
-    assert_eq!(three.brokers[1].told_leader(group(1), three.now), Some((BrokerId(1), Term(4))));
+    assert_eq!(
+        three.brokers[1].told_leader(group(1), three.now),
+        Some((BrokerId(1), Term(4)))
+    );
 }
 
 #[test]
@@ -98,7 +133,10 @@ fn the_broker_that_should_lead_stands_first_and_then_the_next_that_lives() {
         three.run(ms(1000), lives);
         let voters = vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])];
         let order: Vec<BrokerId> = order.iter().copied().map(BrokerId).collect();
-        three.brokers.iter_mut().for_each(|broker| broker.open(group(1), voters.clone(), order.clone(), None));
+        three
+            .brokers
+            .iter_mut()
+            .for_each(|broker| broker.open(group(1), voters.clone(), order.clone(), None));
         let mut standing = Vec::new();
         while standing.is_empty() {
             three.run(ms(10), lives);
@@ -135,14 +173,22 @@ fn one_that_was_elected_is_waited_for_until_it_is_heard_to_lead_and_no_longer_th
     three.open(group(1));
     three.brokers[0].claim(group(1), Term(4));
     three.run(ms(2000), &[0, 1, 2]);
-    let is_over = |three: &Three, term| three.brokers[2].core_lease_ended(group(1), Term(term), BrokerId(1), three.now);
-    assert!(is_over(&three, 4), "it was heard to lead: the claim says whether it does");
+    let is_over = |three: &Three, term| {
+        three.brokers[2].core_lease_ended(group(1), Term(term), BrokerId(1), three.now)
+    };
+    assert!(
+        is_over(&three, 4),
+        "it was heard to lead: the claim says whether it does"
+    );
     assert!(!is_over(&three, 5), "it may have just been elected");
     three.run(SUSPECT_AFTER + ms(10), &[1, 2]);
     assert!(is_over(&three, 5), "it is dead");
     three.brokers[0] = three.born(0, 2);
     three.run(BEAT_EVERY * 2, &[0, 1, 2]);
-    assert!(is_over(&three, 5), "it was elected in an earlier life, if it was");
+    assert!(
+        is_over(&three, 5),
+        "it was elected in an earlier life, if it was"
+    );
     three.run(ms(1000), &[0, 1, 2]);
     assert!(!is_over(&three, 6));
 }
@@ -169,7 +215,9 @@ fn with_orphans(count: i32) -> Three {
     let mut three = Three::new();
     three.run(ms(1000), &[0, 1, 2]);
     let voters = vec![BTreeSet::from([1, 2, 3].map(BrokerId))];
-    (0..count).for_each(|number| three.brokers[0].open(group(number), voters.clone(), vec![BrokerId(1)], None));
+    (0..count).for_each(|number| {
+        three.brokers[0].open(group(number), voters.clone(), vec![BrokerId(1)], None)
+    });
     three
 }
 
@@ -182,7 +230,10 @@ fn a_broker_stands_in_more_groups_only_as_elections_are_won_or_have_been_open_fo
     three.run(ms(50), &[0, 1, 2]);
     assert_eq!(three.elections().len(), 10);
     three.run(OPEN_FOR, &[0, 1, 2]);
-    assert!(three.elections().len() >= ELECTIONS_OPEN_MAX / 2, "refused elections hold up no other for ever");
+    assert!(
+        three.elections().len() >= ELECTIONS_OPEN_MAX / 2,
+        "refused elections hold up no other for ever"
+    );
 }
 
 #[test]
@@ -190,7 +241,10 @@ fn groups_that_clients_write_to_are_elected_first_and_find_room() {
     let mut three = with_orphans(1000);
     let due = |three: &mut Three| three.brokers[0].due(three.now, &mut |_| 0);
     three.brokers[0].note_records(group(999), three.now);
-    assert_eq!(due(&mut three)[..2], [Due::Elect(group(999)), Due::Elect(group(0))]);
+    assert_eq!(
+        due(&mut three)[..2],
+        [Due::Elect(group(999)), Due::Elect(group(0))]
+    );
     while !due(&mut three).is_empty() {}
     three.brokers[0].note_records(group(998), three.now);
     assert_eq!(due(&mut three), [Due::Elect(group(998))]);
@@ -211,7 +265,8 @@ fn the_controllers_election_waits_for_no_other() {
 fn elections_that_no_majority_hears_take_no_room() {
     let mut three = with_orphans(0);
     let voters = vec![BTreeSet::from([1, 4, 5].map(BrokerId))];
-    (0..300).for_each(|number| three.brokers[0].open(group(number), voters.clone(), Vec::new(), None));
+    (0..300)
+        .for_each(|number| three.brokers[0].open(group(number), voters.clone(), Vec::new(), None));
     three.run(ms(300), &[0, 1, 2]);
     assert!(three.elections().len() >= 300);
 }

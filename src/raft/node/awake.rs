@@ -1,24 +1,27 @@
-//! Tracks the groups whose local replica is awake. Hibernating groups do not change, so the node does not poll them.
+//! Tracks the groups whose local replica is awake. Hibernating groups do not change, so the node
+//! does not poll them.
 
 use std::collections::BTreeMap;
 
-use crate::ids::PartitionId;
-use crate::sync::Mutex;
+use ottla_base::ids::PartitionId;
+use ottla_base::sync::Mutex;
 
-/// The number of times a replica is still polled after it hibernates, so that its last changes are not missed.
+/// The number of times a replica is still polled after it hibernates, so that its last changes are
+/// not missed.
 const POLLS_AFTER_HIBERNATION: u8 = 2;
 
-/// The groups to poll. The value is the number of remaining polls for a hibernating group, and `None` for a group that is awake.
+/// The groups to poll. The value is the number of remaining polls for a hibernating group, and
+/// `None` for a group that is awake.
 #[derive(Default)]
-pub(in crate::raft) struct AwakeGroups(Mutex<BTreeMap<PartitionId, Option<u8>>>);
+pub(crate) struct AwakeGroups(Mutex<BTreeMap<PartitionId, Option<u8>>>);
 
 impl AwakeGroups {
-    pub(in crate::raft) fn mark_awake(&self, group: PartitionId) {
+    pub(crate) fn mark_awake(&self, group: PartitionId) {
         self.0.lock().insert(group, None);
     }
 
     /// Records that a replica has hibernated or stopped.
-    pub(in crate::raft) fn mark_hibernating(&self, group: PartitionId) {
+    pub(crate) fn mark_hibernating(&self, group: PartitionId) {
         self.0.lock().insert(group, Some(POLLS_AFTER_HIBERNATION));
     }
 
@@ -38,7 +41,11 @@ mod tests {
     #[test]
     fn a_group_is_looked_at_until_just_after_it_rests_and_again_when_it_wakes() {
         let (awake, group) = (AwakeGroups::default(), PartitionId::CONTROLLER);
-        let looks = || (0..10).filter(|_| awake.groups_to_poll() == [group]).count();
+        let looks = || {
+            (0..10)
+                .filter(|_| awake.groups_to_poll() == [group])
+                .count()
+        };
         awake.mark_awake(group);
         assert_eq!(looks(), 10);
         awake.mark_hibernating(group);

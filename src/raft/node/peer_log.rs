@@ -4,24 +4,31 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_base::ids::BrokerId;
 use tokio::time::Instant;
 
 use super::state::Node;
-use crate::ids::BrokerId;
 
-/// The minimum interval between log messages about a peer address that reaches a broker of another cluster.
+/// The minimum interval between log messages about a peer address that reaches a broker of another
+/// cluster.
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Node {
-    /// Logs the brokers that became reachable or unreachable compared to `heard`, and updates `heard`.
+    /// Logs the brokers that became reachable or unreachable compared to `heard`, and updates
+    /// `heard`.
     pub(super) fn log_reachability_changes(&self, heard: &mut BTreeMap<BrokerId, bool>) {
         let now: BTreeMap<BrokerId, bool> = {
             let liveness = self.liveness();
-            liveness.peers().map(|peer| (peer, liveness.is_alive(peer))).collect()
+            liveness
+                .peers()
+                .map(|peer| (peer, liveness.is_alive(peer)))
+                .collect()
         };
         for (peer, is_heard) in &now {
             match (heard.get(peer), is_heard) {
-                (Some(false) | None, true) => tracing::info!(broker = peer.0, "a broker is reachable"),
+                (Some(false) | None, true) => {
+                    tracing::info!(broker = peer.0, "a broker is reachable")
+                }
                 (Some(true), false) => {
                     self.suspicions.fetch_add(1, Ordering::Relaxed);
                     tracing::warn!(broker = peer.0, "a broker is unreachable");
@@ -32,24 +39,32 @@ impl Node {
         *heard = now;
     }
 
-    /// Logs that a peer's address reaches a broker of another cluster. That broker's responses are ignored.
+    /// Logs that a peer's address reaches a broker of another cluster. That broker's responses are
+    /// ignored.
     pub(super) fn log_foreign_broker(&self, at: BrokerId, status: &tonic::Status) {
         let is_news = {
             let mut said = self.strangers.lock();
-            let is_news = said.get(&at).is_none_or(|said| said.elapsed() > LOG_REPEAT_INTERVAL);
+            let is_news = said
+                .get(&at)
+                .is_none_or(|said| said.elapsed() > LOG_REPEAT_INTERVAL);
             if is_news {
                 said.insert(at, Instant::now());
             }
             is_news
         };
         if is_news {
-            let address = self.peers.link(at).map(|link| link.address().to_owned()).unwrap_or_default();
+            let address = self
+                .peers
+                .link(at)
+                .map(|link| link.address().to_owned())
+                .unwrap_or_default();
             tracing::error!(
                 broker = at.0,
                 address,
                 status = status.message(),
-                "a peer's address reaches a broker of another cluster: either the peer lost its data directory and bootstrapped a \
-                new cluster, or the address was reassigned; no data is exchanged with that broker"
+                "a peer's address reaches a broker of another cluster: either the peer lost its \
+                 data directory and bootstrapped a new cluster, or the address was reassigned; no \
+                 data is exchanged with that broker"
             );
         }
     }

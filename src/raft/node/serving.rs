@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::ids::PartitionId;
+use ottla_base::sync::{MutexGuard, order};
+
 use super::served::Serving;
 pub use super::served::ServingHook;
 use super::state::Node;
-use crate::ids::PartitionId;
-use crate::sync::{MutexGuard, order};
 
 impl Node {
     pub(super) fn served(&self) -> MutexGuard<'_, Serving, order::Serving> {
@@ -19,7 +20,8 @@ impl Node {
         self.notify_hook();
     }
 
-    /// Updates a group's serving status. Queues a notification for the hook if the status changed or `again` is set.
+    /// Updates a group's serving status. Queues a notification for the hook if the status changed
+    /// or `again` is set.
     fn update_serving_status(&self, group: PartitionId, again: bool) {
         let mut served = self.served();
         let (serving, claims) = {
@@ -28,7 +30,11 @@ impl Node {
         };
 
         let waits = claims && serving.is_none();
-        let waited = if waits { !served.pending.insert(group) } else { served.pending.remove(&group) };
+        let waited = if waits {
+            !served.pending.insert(group)
+        } else {
+            served.pending.remove(&group)
+        };
         let before = match serving {
             Some(term) => served.told.insert(group, term),
             None => served.told.remove(&group),
@@ -43,7 +49,9 @@ impl Node {
         }
     }
 
-    /// Delivers the pending notifications to the hook. No lock is held during the call, because the hook takes locks itself. Only one thread delivers at a time, so that the hook always receives the current state last.
+    /// Delivers the pending notifications to the hook. No lock is held during the call, because the
+    /// hook takes locks itself. Only one thread delivers at a time, so that the hook always
+    /// receives the current state last.
     fn notify_hook(&self) {
         let Some(hook) = self.hook.get() else { return };
         if std::mem::replace(&mut self.served().telling, true) {
@@ -61,7 +69,8 @@ impl Node {
         }
     }
 
-    /// Checks all groups, unless the inputs to their leases are unchanged since the last full check.
+    /// Checks all groups, unless the inputs to their leases are unchanged since the last full
+    /// check.
     pub(super) fn refresh_all(&self) {
         let inputs = || self.liveness().inputs(self.now());
         let before = inputs();
@@ -74,13 +83,15 @@ impl Node {
             served.told.keys().chain(&served.pending).copied().collect()
         };
         groups.into_iter().for_each(|group| self.refresh(group));
-        // If the inputs changed during the loop, some groups saw stale inputs. Leave `inputs` unset so that the next call checks all groups again.
+        // If the inputs changed during the loop, some groups saw stale inputs. Leave `inputs` unset
+        // so that the next call checks all groups again.
         if inputs() == before {
             self.served().inputs = Some(before);
         }
     }
 
-    /// Notifies the hook of a group's serving status even if it is unchanged. The hook may not have known about the replica at the time of the previous notification.
+    /// Notifies the hook of a group's serving status even if it is unchanged. The hook may not have
+    /// known about the replica at the time of the previous notification.
     pub fn renotify_hook(&self, group: PartitionId) {
         self.update_serving_status(group, true);
         self.notify_hook();
@@ -88,5 +99,4 @@ impl Node {
 }
 
 #[cfg(test)]
-#[path = "serving_interleavings.rs"]
 mod interleavings;

@@ -1,10 +1,15 @@
-//! A broker's node: its Raft groups, its leadership claims, and the loop that drives the failure detector.
+//! A broker's node: its Raft groups, its leadership claims, and the loop that drives the failure
+//! detector.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
+use ottla_base::sync::{Mutex, MutexGuard, end_broker_on_panic, order};
+use ottla_state::metadata::PartitionScope;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::runtime::Handle;
@@ -16,19 +21,16 @@ use super::awake::AwakeGroups;
 use super::full_disks::FullDisks;
 use super::served::{self, ServingHook};
 use super::watchdog::Watchdog;
-use crate::flaws::{Flaw, Flaws};
-use crate::ids::{BrokerId, PartitionId, ReplicaId, Term};
-use crate::machine::controller::PartitionScope;
-use crate::raft::lag::Lag;
-use crate::raft::liveness::{Ack, BEAT_EVERY, Beat, Due, Lagging, Liveness, Reached};
-use crate::raft::transport::Peers;
-use crate::raft::transport::groups::{Groups, ReplicaHandle, ReplicaState};
-use crate::sync::{Mutex, MutexGuard, end_broker_on_panic, order};
+use crate::lag::Lag;
+use crate::liveness::{Ack, BEAT_EVERY, Beat, Due, Lagging, Liveness, Reached};
+use crate::transport::Peers;
+use crate::transport::groups::{Groups, ReplicaHandle, ReplicaState};
 
 /// The polling interval while any group is leaderless.
 const LEADERLESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The polling interval of a broker without peers, where no other broker could take over its groups.
+/// The polling interval of a broker without peers, where no other broker could take over its
+/// groups.
 const SINGLE_BROKER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// On every Nth tick, the node checks its claimed groups for lost leadership and lagging followers.
 const CLAIMS_EVERY: u32 = 5;
@@ -47,18 +49,22 @@ pub struct Node {
     first_peer: Notify,
     /// The broker's main runtime. `None` in tests that have no runtime.
     pub(super) work: Option<Handle>,
-    /// Progress counters that the main runtime and the heartbeat thread use to detect each other's stalls.
+    /// Progress counters that the main runtime and the heartbeat thread use to detect each other's
+    /// stalls.
     pub(super) work_turns: AtomicU64,
     pub(super) beat_rounds: AtomicU64,
     /// Whether a task is queued to refresh the groups that are waiting for an acknowledgment.
     pub(super) looks_at_pending: AtomicBool,
-    /// For each group, the term whose first entry the local replica has applied. It may be that term's leader.
+    /// For each group, the term whose first entry the local replica has applied. It may be that
+    /// term's leader.
     began: Mutex<BTreeMap<PartitionId, Term>, order::Began>,
-    /// The terms in which the local replica started a leadership transfer. openraft rejects further proposals in them.
+    /// The terms in which the local replica started a leadership transfer. openraft rejects further
+    /// proposals in them.
     handed_over: Mutex<BTreeMap<PartitionId, Term>>,
     groups: Groups,
-    pub(in crate::raft) awake: AwakeGroups,
-    pub(crate) full_disks: FullDisks,
+    pub(crate) awake: AwakeGroups,
+    /// The disk-full status of each broker.
+    pub full_disks: FullDisks,
     /// The voters of each group with a local replica, including both sets during joint consensus.
     pub(super) voters: Mutex<BTreeMap<PartitionId, BTreeSet<ReplicaId>>>,
     pub(super) peers: Arc<Peers>,
@@ -77,14 +83,25 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Creates the node of a newly started broker. `seed` determines its boot id and election jitter.
+    /// Creates the node of a newly started broker. `seed` determines its boot id and election
+    /// jitter.
     #[must_use]
     pub fn new(me: BrokerId, peers: Arc<Peers>, seed: u64, flaws: Flaws) -> Arc<Self> {
         peers.flaws.get_or_init(|| flaws);
         let mut random = StdRng::seed_from_u64(seed);
         let liveness = Mutex::new(Liveness::new(me, random.random(), Duration::ZERO));
-        let (groups, began, lag, random) = (Groups::default(), Mutex::default(), Mutex::default(), Mutex::new(random));
-        let (serving, hook, news, strangers) = (Mutex::default(), OnceLock::new(), Notify::new(), Mutex::default());
+        let (groups, began, lag, random) = (
+            Groups::default(),
+            Mutex::default(),
+            Mutex::default(),
+            Mutex::new(random),
+        );
+        let (serving, hook, news, strangers) = (
+            Mutex::default(),
+            OnceLock::new(),
+            Notify::new(),
+            Mutex::default(),
+        );
         let (voters, work) = (Mutex::default(), Handle::try_current().ok());
         let node = Arc::new(Self {
             me,
@@ -113,8 +130,12 @@ impl Node {
             random,
         });
         let doubting = Arc::downgrade(&node);
-        node.peers
-            .on_ended(Box::new(move |peer| doubting.upgrade().iter().for_each(|node| node.connection_ended(peer))));
+        node.peers.on_ended(Box::new(move |peer| {
+            doubting
+                .upgrade()
+                .iter()
+                .for_each(|node| node.connection_ended(peer))
+        }));
         node
     }
 
@@ -124,7 +145,8 @@ impl Node {
         self.me
     }
 
-    /// Records a lost connection to a peer. Clients are not directed to the peer until it responds to a heartbeat.
+    /// Records a lost connection to a peer. Clients are not directed to the peer until it responds
+    /// to a heartbeat.
     fn connection_ended(&self, peer: BrokerId) {
         let now = self.now();
         if self.liveness().connection_ended(peer, now) {
@@ -132,7 +154,8 @@ impl Node {
         }
     }
 
-    /// Sets the hook that is notified when this broker starts or stops serving a group. Must be called once. Earlier changes are not reported.
+    /// Sets the hook that is notified when this broker starts or stops serving a group. Must be
+    /// called once. Earlier changes are not reported.
     pub fn on_serving(&self, hook: ServingHook) {
         let _ = self.hook.set(hook);
     }
@@ -163,7 +186,8 @@ impl Node {
         self.liveness().is_silent_for(broker, at_least, now)
     }
 
-    /// Returns the time since the last contact with a broker, or `None` if there has been no contact.
+    /// Returns the time since the last contact with a broker, or `None` if there has been no
+    /// contact.
     #[must_use]
     pub fn silence(&self, broker: BrokerId) -> Option<Duration> {
         let now = self.now();
@@ -195,9 +219,12 @@ impl Node {
     }
 
     /// Returns whether the brokers of all of a group's voters are reachable.
-    pub(in crate::raft) fn all_voters_reachable(&self, group: PartitionId) -> bool {
+    pub(crate) fn all_voters_reachable(&self, group: PartitionId) -> bool {
         let voters = self.voters.lock().get(&group).cloned();
-        voters.iter().flatten().all(|voter| self.is_alive(voter.broker))
+        voters
+            .iter()
+            .flatten()
+            .all(|voter| self.is_alive(voter.broker))
     }
 
     /// Returns whether the cluster has other brokers, reachable or not.
@@ -210,7 +237,10 @@ impl Node {
     #[must_use]
     pub fn alive(&self) -> BTreeSet<BrokerId> {
         let liveness = self.liveness();
-        liveness.peers().filter(|peer| liveness.is_alive(*peer)).collect()
+        liveness
+            .peers()
+            .filter(|peer| liveness.is_alive(*peer))
+            .collect()
     }
 
     /// Returns the peers that are reachable, either directly or according to another broker.
@@ -218,7 +248,10 @@ impl Node {
     pub fn reported_alive(&self) -> BTreeSet<BrokerId> {
         let now = self.now();
         let liveness = self.liveness();
-        liveness.peers().filter(|peer| liveness.is_heard_of(*peer, now)).collect()
+        liveness
+            .peers()
+            .filter(|peer| liveness.is_heard_of(*peer, now))
+            .collect()
     }
 
     /// Returns how long a peer has been continuously reachable without restarting.
@@ -278,7 +311,8 @@ impl Node {
         Ok(())
     }
 
-    /// Registers a newly opened local replica. `order` lists the group's brokers in order of leader preference.
+    /// Registers a newly opened local replica. `order` lists the group's brokers in order of leader
+    /// preference.
     pub fn open(
         &self,
         group: PartitionId,
@@ -290,11 +324,14 @@ impl Node {
         began.remove(&group);
         self.handed_over.lock().remove(&group);
         self.note_voters(group, voters);
-        // Register the group with the failure detector before a candidate can request the replica's vote.
-        self.liveness().open(group, brokers(voters), order.to_vec(), member.voted());
+        // Register the group with the failure detector before a candidate can request the replica's
+        // vote.
+        self.liveness()
+            .open(group, brokers(voters), order.to_vec(), member.voted());
         self.groups.insert(group, member);
         self.awake.mark_awake(group);
-        // A heartbeat that arrived between the steps above found no replica, so check the peers' claims again.
+        // A heartbeat that arrived between the steps above found no replica, so check the peers'
+        // claims again.
         self.liveness().look_again();
     }
 
@@ -331,11 +368,18 @@ impl Node {
         self.voters.lock().insert(group, all);
     }
 
-    /// Records that the local replica has applied the first entry of `term`, and claims the group if it is the leader.
+    /// Records that the local replica has applied the first entry of `term`, and claims the group
+    /// if it is the leader.
     pub fn began_term(&self, group: PartitionId, term: Term) {
         let mut began = self.began();
-        if self.handed_over.lock().get(&group).is_some_and(|over| term <= *over) {
-            // This replica started a leadership transfer and would reject every write. A claim would also stop the other brokers from electing a new leader.
+        if self
+            .handed_over
+            .lock()
+            .get(&group)
+            .is_some_and(|over| term <= *over)
+        {
+            // This replica started a leadership transfer and would reject every write. A claim
+            // would also stop the other brokers from electing a new leader.
             return;
         }
         began.insert(group, term);
@@ -346,15 +390,24 @@ impl Node {
         }
     }
 
-    /// Claims a group if the local replica is the leader of the term recorded in `began`, and returns whether it did. The caller keeps `began` locked so that no other thread can withdraw the claim concurrently.
+    /// Claims a group if the local replica is the leader of the term recorded in `began`, and
+    /// returns whether it did. The caller keeps `began` locked so that no other thread can withdraw
+    /// the claim concurrently.
     fn claim(&self, began: &BTreeMap<PartitionId, Term>, group: PartitionId) -> bool {
-        let Some(term) = began.get(&group) else { return false };
-        let leads = || self.groups.here(group).is_some_and(|member| leads(&member.standing(), member.replica(), *term));
+        let Some(term) = began.get(&group) else {
+            return false;
+        };
+        let leads = || {
+            self.groups
+                .here(group)
+                .is_some_and(|member| leads(&member.standing(), member.replica(), *term))
+        };
         if !leads() {
             return false;
         }
         self.liveness().claim(group, *term);
-        // Check again: the replica may have voted for another candidate since the first check, and a peer's heartbeat may have cleared the failure detector's record of that vote.
+        // Check again: the replica may have voted for another candidate since the first check, and
+        // a peer's heartbeat may have cleared the failure detector's record of that vote.
         let still = leads();
         if !still {
             self.liveness().withdraw(group);
@@ -362,11 +415,14 @@ impl Node {
         still
     }
 
-    /// Withdraws the claim on a group and stops serving it. Must be called before a leadership transfer.
+    /// Withdraws the claim on a group and stops serving it. Must be called before a leadership
+    /// transfer.
     pub fn withdraw(&self, group: PartitionId) {
         let mut began = self.began();
         began.remove(&group);
-        if let Some(ReplicaState { term, .. }) = self.groups.here(group).map(|member| member.standing()) {
+        if let Some(ReplicaState { term, .. }) =
+            self.groups.here(group).map(|member| member.standing())
+        {
             self.handed_over.lock().insert(group, term);
         }
         self.liveness().withdraw(group);
@@ -380,10 +436,12 @@ impl Node {
         self.liveness().leader(group)
     }
 
-    /// Returns the leader to report to clients, including a leader that only another broker can reach. Returns `None` while the leader may have just failed.
+    /// Returns the leader to report to clients, including a leader that only another broker can
+    /// reach. Returns `None` while the leader may have just failed.
     #[must_use]
     pub fn leader_for_clients(&self, group: PartitionId) -> Option<(BrokerId, Term)> {
-        // Clients refresh metadata as soon as their leader dies, possibly before this broker has noticed the closed connections.
+        // Clients refresh metadata as soon as their leader dies, possibly before this broker has
+        // noticed the closed connections.
         self.peers.look_for_ended();
         let now = self.now();
         self.liveness().told_leader(group, now)
@@ -408,7 +466,9 @@ impl Node {
     pub fn handle_heartbeat(&self, from: BrokerId, beat: Beat) -> Option<Ack> {
         let stands = |group| {
             let standing = self.groups.here(group)?.standing();
-            standing.alive.then_some((standing.term, standing.voted_for.broker))
+            standing
+                .alive
+                .then_some((standing.term, standing.voted_for.broker))
         };
         let now = self.now();
         self.liveness().heard(from, beat, now, stands)
@@ -419,7 +479,10 @@ impl Node {
         let beats = self.peers.beats().unwrap_or_else(Handle::current);
         // The `JoinSet` aborts the heartbeat task when this future is dropped.
         let mut sender = JoinSet::new();
-        sender.spawn_on(end_broker_on_panic("the heartbeat task", Arc::clone(&self).send_heartbeats()), &beats);
+        sender.spawn_on(
+            end_broker_on_panic("the heartbeat task", Arc::clone(&self).send_heartbeats()),
+            &beats,
+        );
 
         let (mut next_look, mut count, mut heard) = (Instant::now(), 0u32, BTreeMap::new());
         let mut turns = Watchdog::default();
@@ -427,7 +490,12 @@ impl Node {
             let is_look = Instant::now() >= next_look;
             self.record_progress(&mut turns, is_look);
             if is_look {
-                next_look = Instant::now() + if self.has_peers() { BEAT_EVERY } else { SINGLE_BROKER_POLL_INTERVAL };
+                next_look = Instant::now()
+                    + if self.has_peers() {
+                        BEAT_EVERY
+                    } else {
+                        SINGLE_BROKER_POLL_INTERVAL
+                    };
                 if count.is_multiple_of(CLAIMS_EVERY) {
                     self.update_lag(&self.check_claims());
                 }
@@ -441,16 +509,24 @@ impl Node {
                 self.act(due);
             }
 
-            let wake = if has_orphans { next_look.min(Instant::now() + LEADERLESS_POLL_INTERVAL) } else { next_look };
+            let wake = if has_orphans {
+                next_look.min(Instant::now() + LEADERLESS_POLL_INTERVAL)
+            } else {
+                next_look
+            };
             let suspects_at = self.liveness().suspects_at().map(|at| self.born + at);
             let wake = suspects_at.map_or(wake, |at| wake.min(at));
-            if tokio::time::timeout_at(wake, self.first_peer.notified()).await.is_ok() {
+            if tokio::time::timeout_at(wake, self.first_peer.notified())
+                .await
+                .is_ok()
+            {
                 next_look = Instant::now();
             }
         }
     }
 
-    /// Finds the lagging followers of the groups that this broker leads, to report them in the next heartbeats.
+    /// Finds the lagging followers of the groups that this broker leads, to report them in the next
+    /// heartbeats.
     fn update_lag(&self, members: &[(PartitionId, Arc<dyn ReplicaHandle>)]) {
         if !self.has_peers() && self.behind_here().is_empty() {
             return;
@@ -463,22 +539,28 @@ impl Node {
         self.liveness().set_behind(behind);
     }
 
-    /// Returns, for each follower broker, the number of locally led groups in which it lags and its maximum lag in entries.
+    /// Returns, for each follower broker, the number of locally led groups in which it lags and its
+    /// maximum lag in entries.
     #[must_use]
     pub fn lag(&self) -> BTreeMap<BrokerId, (usize, u64)> {
         self.lag.lock().by_broker()
     }
 
-    /// Returns the locally led groups that have lagging voters, each with the brokers of those voters.
+    /// Returns the locally led groups that have lagging voters, each with the brokers of those
+    /// voters.
     #[must_use]
     pub fn behind_here(&self) -> Lagging {
         self.lag.lock().behind()
     }
 
-    /// Returns how many times this broker has suspected a peer of failure, and how many elections it has started.
+    /// Returns how many times this broker has suspected a peer of failure, and how many elections
+    /// it has started.
     #[must_use]
     pub fn suspicion_and_election_counts(&self) -> (u64, u64) {
-        (self.suspicions.load(Ordering::Relaxed), self.elections.load(Ordering::Relaxed))
+        (
+            self.suspicions.load(Ordering::Relaxed),
+            self.elections.load(Ordering::Relaxed),
+        )
     }
 
     /// Returns the brokers of a group's lagging voters, as reported by the group's leader.
@@ -495,10 +577,13 @@ impl Node {
         (due, liveness.has_orphans())
     }
 
-    /// Runs a due election or Raft heartbeat in a separate task, so that a stuck core cannot block other groups.
+    /// Runs a due election or Raft heartbeat in a separate task, so that a stuck core cannot block
+    /// other groups.
     fn act(&self, due: Due) {
         let (Due::Elect(group) | Due::Heartbeat(group)) = due;
-        let Some(member) = self.groups.here(group) else { return };
+        let Some(member) = self.groups.here(group) else {
+            return;
+        };
         match due {
             Due::Elect(_) if self.flaws.has(Flaw::LeaderOnRecord) && member.standing().elected => {}
             Due::Elect(_) => {
@@ -510,12 +595,19 @@ impl Node {
         }
     }
 
-    /// Withdraws the claims of replicas that have stopped or lost leadership. Returns the claimed groups that are awake.
+    /// Withdraws the claims of replicas that have stopped or lost leadership. Returns the claimed
+    /// groups that are awake.
     fn check_claims(&self) -> Vec<(PartitionId, Arc<dyn ReplicaHandle>)> {
         let mut led = Vec::new();
         for group in self.awake.groups_to_poll() {
-            let Some(term) = self.liveness().claimed_in(group) else { continue };
-            match self.groups.here(group).filter(|member| leads(&member.standing(), member.replica(), term)) {
+            let Some(term) = self.liveness().claimed_in(group) else {
+                continue;
+            };
+            match self
+                .groups
+                .here(group)
+                .filter(|member| leads(&member.standing(), member.replica(), term))
+            {
                 Some(member) => led.push((group, member)),
                 None => self.liveness().withdraw(group),
             }
@@ -523,16 +615,22 @@ impl Node {
         led
     }
 
-    /// Claims the groups whose local replica has become the leader since its term's first entry was applied.
+    /// Claims the groups whose local replica has become the leader since its term's first entry was
+    /// applied.
     fn claim_begun(&self) {
         let mut began = self.began();
         let unclaimed: Vec<PartitionId> = {
             let liveness = self.liveness();
-            // The claimed groups are a subset of `began`. In the steady state they are equal, so skip the search.
+            // The claimed groups are a subset of `began`. In the steady state they are equal, so
+            // skip the search.
             if began.len() == liveness.claims_count() {
                 return;
             }
-            began.keys().filter(|group| !liveness.claims(**group)).copied().collect()
+            began
+                .keys()
+                .filter(|group| !liveness.claims(**group))
+                .copied()
+                .collect()
         };
         let (mut claimed, mut over) = (Vec::new(), BTreeSet::new());
         for group in unclaimed {
@@ -556,17 +654,25 @@ impl Node {
         })
     }
 
-    /// Restarts replication to a peer that is reachable again, for the locally led groups in which it is missing entries.
+    /// Restarts replication to a peer that is reachable again, for the locally led groups in which
+    /// it is missing entries.
     pub(super) fn resume_replication(&self, peer: BrokerId, reached: Reached) {
         let mut groups: BTreeSet<PartitionId> = reached.opened.into_iter().collect();
         if reached.is_back {
             let led = self.liveness().claimed_of(false, 1, 0);
-            let lacks = |group: &PartitionId| self.groups.here(*group).is_some_and(|member| member.lacks(peer));
-            // Always include the controller group: the peer may not know that its last entry is committed, and every broker acts on that entry.
+            let lacks = |group: &PartitionId| {
+                self.groups
+                    .here(*group)
+                    .is_some_and(|member| member.lacks(peer))
+            };
+            // Always include the controller group: the peer may not know that its last entry is
+            // committed, and every broker acts on that entry.
             let hears = |group: &PartitionId| *group == PartitionId::CONTROLLER || lacks(group);
             groups.extend(led.into_iter().map(|(group, _)| group).filter(hears));
         }
-        groups.into_iter().for_each(|group| self.act(Due::Heartbeat(group)));
+        groups
+            .into_iter()
+            .for_each(|group| self.act(Due::Heartbeat(group)));
     }
 }
 
@@ -575,5 +681,8 @@ fn leads(standing: &ReplicaState, me: ReplicaId, term: Term) -> bool {
 }
 
 fn brokers(voters: &[BTreeSet<ReplicaId>]) -> Vec<BTreeSet<BrokerId>> {
-    voters.iter().map(|set| set.iter().map(|replica| replica.broker).collect()).collect()
+    voters
+        .iter()
+        .map(|set| set.iter().map(|replica| replica.broker).collect())
+        .collect()
 }

@@ -1,19 +1,29 @@
-//! Checks every vote against the failure detector, because this broker has promised current leaders not to vote against them.
+//! Checks every vote against the failure detector, because this broker has promised current leaders
+//! not to vote against them.
+
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{PartitionId, ReplicaId, Term};
 
 use super::state::Node;
-use crate::flaws::Flaw;
-use crate::ids::{PartitionId, ReplicaId, Term};
-use crate::raft::transport::groups::{ReplicaHandle, VoteKind, VotePolicy};
+use crate::transport::groups::{ReplicaHandle, VoteKind, VotePolicy};
 
 impl Node {
-    /// Returns the term of the local replica's current leader, which may be the replica itself, if openraft's lease no longer protects that leader.
-    pub fn expired_lease_term(&self, group: PartitionId, member: &dyn ReplicaHandle) -> Option<Term> {
+    /// Returns the term of the local replica's current leader, which may be the replica itself, if
+    /// openraft's lease no longer protects that leader.
+    pub fn expired_lease_term(
+        &self,
+        group: PartitionId,
+        member: &dyn ReplicaHandle,
+    ) -> Option<Term> {
         let (standing, now) = (member.standing(), self.now());
-        let is_over = self.liveness().core_lease_ended(group, standing.term, standing.voted_for.broker, now);
+        let is_over =
+            self.liveness()
+                .core_lease_ended(group, standing.term, standing.voted_for.broker, now);
         is_over.then_some(standing.term)
     }
 
-    /// Records that a group's leader has replicated client records. If that leader fails, the group's election takes priority over those of idle groups.
+    /// Records that a group's leader has replicated client records. If that leader fails, the
+    /// group's election takes priority over those of idle groups.
     pub(crate) fn note_records(&self, group: PartitionId) {
         let now = self.now();
         self.liveness().note_records(group, now);
@@ -54,7 +64,9 @@ impl VotePolicy for Node {
 
     fn votes(&self, group: PartitionId, replica: ReplicaId) -> bool {
         let voters = self.voters.lock();
-        voters.get(&group).is_none_or(|voters| voters.contains(&replica))
+        voters
+            .get(&group)
+            .is_none_or(|voters| voters.contains(&replica))
     }
 
     fn did_not_vote(&self, group: PartitionId, candidate: ReplicaId, term: Term) {

@@ -10,7 +10,11 @@ pub(super) struct Watchdog {
 impl Watchdog {
     /// Returns the number of consecutive calls for which `count` has not changed.
     pub(super) fn stalled_checks(&mut self, count: u64) -> u32 {
-        self.still = if self.seen == count { self.still.saturating_add(1) } else { 0 };
+        self.still = if self.seen == count {
+            self.still.saturating_add(1)
+        } else {
+            0
+        };
         self.seen = count;
         self.still
     }

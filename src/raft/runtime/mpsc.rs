@@ -1,6 +1,8 @@
 //! A tokio mpsc channel that boxes each message.
 //!
-//! A tokio channel allocates at least 32 slots and cycles through them. openraft's messages are large, so storing them inline would take 24 KB per channel per group, and every send would write to memory that is not in the CPU cache.
+//! A tokio channel allocates at least 32 slots and cycles through them. openraft's messages are
+//! large, so storing them inline would take 24 KB per channel per group, and every send would write
+//! to memory that is not in the CPU cache.
 
 use openraft_rt::OptionalSend;
 use openraft_rt::mpsc::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError};
@@ -37,7 +39,12 @@ impl Mpsc for BoxedMpsc {
 impl<T: OptionalSend> MpscSender<BoxedMpsc, T> for Sender<T> {
     fn send(&self, message: T) -> impl Future<Output = Result<(), SendError<T>>> + OptionalSend {
         let message = Box::new(message);
-        async move { self.0.send(message).await.map_err(|error| SendError(*error.0)) }
+        async move {
+            self.0
+                .send(message)
+                .await
+                .map_err(|error| SendError(*error.0))
+        }
     }
 
     fn downgrade(&self) -> WeakSender<T> {
@@ -57,9 +64,12 @@ impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
     }
 
     fn try_recv(&mut self) -> Result<T, TryRecvError> {
-        self.0.try_recv().map(|message| *message).map_err(|error| match error {
-            mpsc::error::TryRecvError::Empty => TryRecvError::Empty,
-            mpsc::error::TryRecvError::Disconnected => TryRecvError::Disconnected,
-        })
+        self.0
+            .try_recv()
+            .map(|message| *message)
+            .map_err(|error| match error {
+                mpsc::error::TryRecvError::Empty => TryRecvError::Empty,
+                mpsc::error::TryRecvError::Disconnected => TryRecvError::Disconnected,
+            })
     }
 }

@@ -1,6 +1,8 @@
 //! A watch channel that wakes waiting tasks in a deterministic order.
 //!
-//! tokio's watch channel spreads waiters randomly over eight lists. That would make simulations non-reproducible, and each send would take eight locks, which is costly because a Raft core sends about a dozen values per entry.
+//! tokio's watch channel spreads waiters randomly over eight lists. That would make simulations
+//! non-reproducible, and each send would take eight locks, which is costly because a Raft core
+//! sends about a dozen values per entry.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -12,7 +14,8 @@ use tokio::sync::Notify;
 pub struct OrderedWatch;
 
 struct Channel<T> {
-    /// This uses a `std` lock, because openraft has its own lock order and a panic under this lock should stop only one group.
+    /// This uses a `std` lock, because openraft has its own lock order and a panic under this lock
+    /// should stop only one group.
     value: RwLock<T>,
     /// Incremented while the write lock on `value` is held.
     version: AtomicU64,
@@ -51,7 +54,10 @@ pub struct Receiver<T> {
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Self { channel: Arc::clone(&self.channel), seen: self.seen }
+        Self {
+            channel: Arc::clone(&self.channel),
+            seen: self.seen,
+        }
     }
 }
 
@@ -67,7 +73,10 @@ impl Watch for OrderedWatch {
             is_closed: false.into(),
             changes: Notify::new(),
         });
-        (Sender(Arc::new(Source(Arc::clone(&channel)))), Receiver { channel, seen: 0 })
+        (
+            Sender(Arc::new(Source(Arc::clone(&channel)))),
+            Receiver { channel, seen: 0 },
+        )
     }
 }
 
@@ -86,7 +95,10 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> 
 
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
         let channel = &self.0.0;
-        let mut value = channel.value.write().unwrap_or_else(PoisonError::into_inner);
+        let mut value = channel
+            .value
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
         if !modify(&mut value) {
             return false;
         }
@@ -101,16 +113,21 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> 
     }
 
     fn subscribe(&self) -> Receiver<T> {
-        Receiver { channel: Arc::clone(&self.0.0), seen: self.0.0.version.load(Ordering::SeqCst) }
+        Receiver {
+            channel: Arc::clone(&self.0.0),
+            seen: self.0.0.version.load(Ordering::SeqCst),
+        }
     }
 }
 
 impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            // Create the future before checking the version. It receives every later `notify_waiters` call, even before it is first polled.
+            // Create the future before checking the version. It receives every later
+            // `notify_waiters` call, even before it is first polled.
             let change = self.channel.changes.notified();
-            // Load the closed flag before the version, so that the receiver sees the last value before it sees the channel close.
+            // Load the closed flag before the version, so that the receiver sees the last value
+            // before it sees the channel close.
             let is_closed = self.channel.is_closed.load(Ordering::SeqCst);
             let version = self.channel.version.load(Ordering::SeqCst);
             if std::mem::replace(&mut self.seen, version) != version {

@@ -1,19 +1,21 @@
 //! The thread on which beats are sent and answered, and how connections for them are recognised.
 //!
-//! Work for thousands of partitions at once keeps other threads busy for longer than peers wait for a beat.
+//! Work for thousands of partitions at once keeps other threads busy for longer than peers wait for
+//! a beat.
 
 use std::io;
 
+use ottla_net::Connection;
 use tokio::io::AsyncReadExt as _;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
-use crate::net::Connection;
-
-/// The HTTP/2 window of connections for beats. No other connection has the same, so that a peer can tell them apart.
+/// The HTTP/2 window of connections for beats. No other connection has the same, so that a peer can
+/// tell them apart.
 pub(super) const WINDOW_BYTES: u32 = 1 << 20;
 /// What every HTTP/2 connection begins with (RFC 9113, 3.4). A frame with settings comes next.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// A frame's header, the type of a frame with settings, and the size of one setting (RFC 9113, 4.1 and 6.5).
+/// A frame's header, the type of a frame with settings, and the size of one setting (RFC 9113, 4.1
+/// and 6.5).
 const HEADER_BYTES: usize = 9;
 const SETTINGS: u8 = 4;
 const SETTING_BYTES: usize = 6;
@@ -47,23 +49,34 @@ impl BeatThread {
     /// The runtime on which its tasks are spawned.
     #[must_use]
     pub fn handle(&self) -> Handle {
-        self.0.as_ref().map_or_else(Handle::current, |own| own.handle().clone())
+        self.0
+            .as_ref()
+            .map_or_else(Handle::current, |own| own.handle().clone())
     }
 }
 
 impl Drop for BeatThread {
     fn drop(&mut self) {
         // This may run on a runtime's thread, which must not wait.
-        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+        self.0
+            .take()
+            .into_iter()
+            .for_each(Runtime::shutdown_background);
     }
 }
 
-/// Whether a connection is for beats, by its first frame, which can be read again. Older releases do not mark theirs.
+/// Whether a connection is for beats, by its first frame, which can be read again. Older releases
+/// do not mark theirs.
 ///
 /// # Errors
 /// If the connection fails.
 pub async fn is_for_beats(connection: Connection) -> io::Result<(Connection, bool)> {
-    let Connection { mut reader, writer, peer, probe } = connection;
+    let Connection {
+        mut reader,
+        writer,
+        peer,
+        probe,
+    } = connection;
     let (mut first, mut length) = ([0; FIRST_BYTES_MAX], 0);
     let is_for_beats = loop {
         if let Some(known) = has_window_of_beats(&first[..length]) {
@@ -75,23 +88,42 @@ pub async fn is_for_beats(connection: Connection) -> io::Result<(Connection, boo
         }
     };
     let reader = Box::new(io::Cursor::new(first[..length].to_vec()).chain(reader));
-    Ok((Connection { reader, writer, peer, probe }, is_for_beats))
+    Ok((
+        Connection {
+            reader,
+            writer,
+            peer,
+            probe,
+        },
+        is_for_beats,
+    ))
 }
 
-/// Whether a connection that begins like this is for beats; none if this is too short. [`FIRST_BYTES_MAX`] suffice.
+/// Whether a connection that begins like this is for beats; none if this is too short.
+/// [`FIRST_BYTES_MAX`] suffice.
 fn has_window_of_beats(first: &[u8]) -> Option<bool> {
     if !PREFACE.starts_with(&first[..first.len().min(PREFACE.len())]) {
         return Some(false);
     }
-    let (header, settings) = first.get(PREFACE.len()..)?.split_first_chunk::<HEADER_BYTES>()?;
-    let length = usize::try_from(u32::from_be_bytes([0, header[0], header[1], header[2]])).unwrap_or(usize::MAX);
+    let (header, settings) = first
+        .get(PREFACE.len()..)?
+        .split_first_chunk::<HEADER_BYTES>()?;
+    let length = usize::try_from(u32::from_be_bytes([0, header[0], header[1], header[2]]))
+        .unwrap_or(usize::MAX);
     if header[3] != SETTINGS || length > SETTINGS_MAX * SETTING_BYTES {
         return Some(false);
     }
     let is_window = |setting: &[u8]| {
-        setting.strip_prefix(&INITIAL_WINDOW_SIZE).is_some_and(|value| value == WINDOW_BYTES.to_be_bytes())
+        setting
+            .strip_prefix(&INITIAL_WINDOW_SIZE)
+            .is_some_and(|value| value == WINDOW_BYTES.to_be_bytes())
     };
-    Some(settings.get(..length)?.chunks_exact(SETTING_BYTES).any(is_window))
+    Some(
+        settings
+            .get(..length)?
+            .chunks_exact(SETTING_BYTES)
+            .any(is_window),
+    )
 }
 
 #[cfg(test)]
@@ -115,19 +147,35 @@ mod tests {
     fn a_connection_for_beats_is_known_by_its_window_as_soon_as_that_is_there() {
         let beats = opening(&[(2, 0), (4, WINDOW_BYTES), (6, 16_384)]);
         for length in 0..beats.len() {
-            assert_eq!(has_window_of_beats(&beats[..length]), None, "{length} bytes");
+            assert_eq!(
+                has_window_of_beats(&beats[..length]),
+                None,
+                "{length} bytes"
+            );
         }
         assert_eq!(has_window_of_beats(&beats), Some(true));
-        assert_eq!(has_window_of_beats(&opening(&[(2, 0), (4, super::super::WINDOW_BYTES)])), Some(false));
-        assert_eq!(has_window_of_beats(&opening(&[(5, WINDOW_BYTES)])), Some(false));
+        assert_eq!(
+            has_window_of_beats(&opening(&[(2, 0), (4, super::super::WINDOW_BYTES)])),
+            Some(false)
+        );
+        assert_eq!(
+            has_window_of_beats(&opening(&[(5, WINDOW_BYTES)])),
+            Some(false)
+        );
         assert_eq!(has_window_of_beats(&opening(&[])), Some(false));
     }
 
     #[test]
     fn whatever_else_comes_is_decided_within_the_bytes_that_are_read() {
         assert_eq!(has_window_of_beats(b"GET / HTTP/1.1"), Some(false));
-        assert_eq!(has_window_of_beats(&opening(&[(1, 1); SETTINGS_MAX + 1])[..FIRST_BYTES_MAX]), Some(false));
-        assert_eq!(has_window_of_beats(&opening(&[(1, 1); SETTINGS_MAX])[..FIRST_BYTES_MAX]), Some(false));
+        assert_eq!(
+            has_window_of_beats(&opening(&[(1, 1); SETTINGS_MAX + 1])[..FIRST_BYTES_MAX]),
+            Some(false)
+        );
+        assert_eq!(
+            has_window_of_beats(&opening(&[(1, 1); SETTINGS_MAX])[..FIRST_BYTES_MAX]),
+            Some(false)
+        );
         let mut other = opening(&[(4, WINDOW_BYTES)]);
         other[PREFACE.len() + 3] = 1;
         assert_eq!(has_window_of_beats(&other), Some(false));
@@ -136,10 +184,20 @@ mod tests {
     #[tokio::test]
     async fn what_was_looked_at_is_read_again() {
         let beats = [opening(&[(4, WINDOW_BYTES)]), b"and what follows".to_vec()].concat();
-        for (sent, is_one) in [(&beats[..], true), (b"GET / HTTP/1.1", false), (&beats[..30], false), (b"", false)] {
+        for (sent, is_one) in [
+            (&beats[..], true),
+            (b"GET / HTTP/1.1", false),
+            (&beats[..30], false),
+            (b"", false),
+        ] {
             let peer = "127.0.0.1:1".parse().unwrap();
             let reader = Box::new(io::Cursor::new(sent.to_vec()));
-            let came = Connection { reader, writer: Box::new(tokio::io::sink()), peer, probe: None };
+            let came = Connection {
+                reader,
+                writer: Box::new(tokio::io::sink()),
+                peer,
+                probe: None,
+            };
             let (mut connection, known) = is_for_beats(came).await.unwrap();
             let mut read = Vec::new();
             connection.reader.read_to_end(&mut read).await.unwrap();
@@ -151,7 +209,9 @@ mod tests {
     async fn its_tasks_go_on_while_a_broker_s_own_threads_are_busy() {
         let thread = BeatThread::start().unwrap();
         let (tell, told) = std::sync::mpsc::channel();
-        thread.handle().spawn(async move { tell.send(std::thread::current().name().map(str::to_owned)) });
+        thread
+            .handle()
+            .spawn(async move { tell.send(std::thread::current().name().map(str::to_owned)) });
         // The only thread of this runtime waits here.
         assert_eq!(told.recv().unwrap().as_deref(), Some("beats"));
     }

@@ -1,7 +1,8 @@
 //! One HTTP/2 connection to a peer, made on first use and again after it ends.
 //!
-//! A name can lead to another broker for a while, for example after pods have swapped addresses. So a new connection
-//! first asks with Hello which broker is there, and carries no other call unless it is the intended one.
+//! A name can lead to another broker for a while, for example after pods have swapped addresses. So
+//! a new connection first asks with Hello which broker is there, and carries no other call unless
+//! it is the intended one.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -10,6 +11,10 @@ use std::time::Duration;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::{Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::BrokerId;
+use ottla_base::sync::Mutex;
+use ottla_net::{BoxFuture, Network};
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
@@ -20,14 +25,11 @@ use tonic::{Code, Status};
 use super::disconnects::{Ended, Watched};
 use super::proto::membership_client::MembershipClient;
 use super::{CLUSTER, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, PROTOCOL, WINDOW_BYTES, proto};
-use crate::flaws::{Flaw, Flaws};
-use crate::ids::BrokerId;
-use crate::net::{BoxFuture, Network};
-use crate::sync::Mutex;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
-/// After a connection to the wrong broker, calls fail for this long before the name is resolved again.
+/// After a connection to the wrong broker, calls fail for this long before the name is resolved
+/// again.
 const WRONG_BROKER_BACKOFF: Duration = Duration::from_millis(100);
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
@@ -45,7 +47,8 @@ pub(super) struct Destination {
     pub(super) logged: Mutex<Option<Instant>>,
 }
 
-/// The outcome of an attempt to connect. Unlike a watch channel it wakes callers in order, as the simulation needs.
+/// The outcome of an attempt to connect. Unlike a watch channel it wakes callers in order, as the
+/// simulation needs.
 type Attempt = Arc<SetOnce<Result<Sender, Failed>>>;
 
 fn failed_attempt(failed: Failed) -> Attempt {
@@ -57,7 +60,10 @@ struct Connecting(Attempt);
 
 impl Drop for Connecting {
     fn drop(&mut self) {
-        drop(self.0.set(Err(Status::unavailable("this broker is stopping").into())));
+        drop(
+            self.0
+                .set(Err(Status::unavailable("this broker is stopping").into())),
+        );
     }
 }
 
@@ -69,13 +75,16 @@ struct Failed {
 
 impl From<Status> for Failed {
     fn from(status: Status) -> Self {
-        Self { status, retry_at: Instant::now() }
+        Self {
+            status,
+            retry_at: Instant::now(),
+        }
     }
 }
 
 /// The transport of tonic's clients.
 #[derive(Clone)]
-pub(crate) struct Channel(Arc<Inner>);
+pub struct Channel(Arc<Inner>);
 
 struct Inner {
     destination: Arc<Destination>,
@@ -86,9 +95,18 @@ struct Inner {
 }
 
 impl Channel {
-    pub(super) fn new(destination: &Arc<Destination>, stream_window_bytes: u32, runtime: Option<Handle>) -> Self {
+    pub(super) fn new(
+        destination: &Arc<Destination>,
+        stream_window_bytes: u32,
+        runtime: Option<Handle>,
+    ) -> Self {
         let destination = Arc::clone(destination);
-        Self(Arc::new(Inner { destination, stream_window_bytes, runtime, attempt: Mutex::default() }))
+        Self(Arc::new(Inner {
+            destination,
+            stream_window_bytes,
+            runtime,
+            attempt: Mutex::default(),
+        }))
     }
 
     /// Drops the connection, because a response has shown that it leads to the broker `found`.
@@ -99,15 +117,20 @@ impl Channel {
         }
     }
 
-    /// Drops a connection that Hello could not verify: it may lead to an older broker of another cluster.
+    /// Drops a connection that Hello could not verify: it may lead to an older broker of another
+    /// cluster.
     pub(super) fn reject_if_unverified(&self, refusal: &Status) {
         let mut attempt = self.0.attempt.lock();
-        if attempt.as_ref().is_some_and(|it| matches!(it.get(), Some(Ok(sender)) if !sender.is_verified)) {
+        if attempt
+            .as_ref()
+            .is_some_and(|it| matches!(it.get(), Some(Ok(sender)) if !sender.is_verified))
+        {
             *attempt = Some(failed_attempt(backing_off(refusal.clone())));
         }
     }
 
-    /// Returns the present attempt, or starts one. It has its own task, since callers may time out before it ends.
+    /// Returns the present attempt, or starts one. It has its own task, since callers may time out
+    /// before it ends.
     fn attempt(&self) -> Attempt {
         let is_current = |attempt: &&Attempt| match attempt.get() {
             None => true,
@@ -136,11 +159,17 @@ impl Channel {
 impl Destination {
     async fn connect(&self, stream_window_bytes: u32) -> Result<Sender, Failed> {
         let connected = timeout(CONNECT_TIMEOUT, self.network.connect(&self.address)).await;
-        let connected = connected.map_err(|_| Status::unavailable("the name lookup or the connection timed out"))?;
+        let connected = connected
+            .map_err(|_| Status::unavailable("the name lookup or the connection timed out"))?;
         let connection = connected.map_err(|error| Status::unavailable(error.to_string()))?;
 
         let broker = self.broker.unwrap_or(BrokerId(-1));
-        let reader = Watched::new(connection.reader, connection.probe, broker, self.ended.clone());
+        let reader = Watched::new(
+            connection.reader,
+            connection.probe,
+            broker,
+            self.ended.clone(),
+        );
         let (inner, driver) = Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
@@ -154,8 +183,15 @@ impl Destination {
         // Ends with the connection, which closes when the last sender is dropped.
         tokio::spawn(driver);
 
-        let mut sender = Sender { inner, origin: self.origin.clone(), is_verified: true };
-        if let Some(expected) = self.broker.filter(|_| !self.flaws.has(Flaw::PeerNotVerified)) {
+        let mut sender = Sender {
+            inner,
+            origin: self.origin.clone(),
+            is_verified: true,
+        };
+        if let Some(expected) = self
+            .broker
+            .filter(|_| !self.flaws.has(Flaw::PeerNotVerified))
+        {
             sender.is_verified = self.verify(sender.clone(), expected).await?;
         }
         Ok(sender)
@@ -164,22 +200,38 @@ impl Destination {
     /// Returns `false` if the broker cannot say who it is on this connection.
     async fn verify(&self, sender: Sender, expected: BrokerId) -> Result<bool, Failed> {
         // An introduction without a cluster id changes nothing on the other side.
-        let me = proto::Introduction { protocol: PROTOCOL, directory: vec![0; 16].into(), ..Default::default() };
+        let me = proto::Introduction {
+            protocol: PROTOCOL,
+            directory: vec![0; 16].into(),
+            ..Default::default()
+        };
         let mut request = tonic::Request::new(proto::HelloRequest { me: Some(me) });
         request.metadata_mut().insert(CLUSTER, self.cluster.clone());
 
         let reply = timeout(HELLO_TIMEOUT, MembershipClient::new(sender).hello(request)).await;
-        let found = match reply.map_err(|_| Status::unavailable("the broker did not respond to the Hello request"))? {
-            Ok(reply) => reply.into_inner().me.ok_or_else(|| Status::unavailable("the Hello response does not identify the broker"))?,
-            // An older broker serves only heartbeats on their connection. Each response to one names its sender.
+        let found = match reply
+            .map_err(|_| Status::unavailable("the broker did not respond to the Hello request"))?
+        {
+            Ok(reply) => reply.into_inner().me.ok_or_else(|| {
+                Status::unavailable("the Hello response does not identify the broker")
+            })?,
+            // An older broker serves only heartbeats on their connection. Each response to one
+            // names its sender.
             Err(status) if status.code() == Code::Unimplemented => return Ok(false),
             Err(status) => return Err(backing_off(status)),
         };
         if !found.cluster_id.is_empty() && found.cluster_id.as_bytes() != self.cluster.as_bytes() {
-            let why = format!("this broker belongs to cluster {}, not {:?}", found.cluster_id, self.cluster);
+            let why = format!(
+                "this broker belongs to cluster {}, not {:?}",
+                found.cluster_id, self.cluster
+            );
             return Err(backing_off(Status::failed_precondition(why)));
         }
-        if found.broker == expected.0 { Ok(true) } else { Err(self.wrong_broker(BrokerId(found.broker))) }
+        if found.broker == expected.0 {
+            Ok(true)
+        } else {
+            Err(self.wrong_broker(BrokerId(found.broker)))
+        }
     }
 
     fn wrong_broker(&self, found: BrokerId) -> Failed {
@@ -199,12 +251,18 @@ impl Destination {
                 "a connection reached the wrong broker; closing it and resolving the name again"
             );
         }
-        backing_off(Status::unavailable(format!("{} unexpectedly reached broker {found}", self.address)))
+        backing_off(Status::unavailable(format!(
+            "{} unexpectedly reached broker {found}",
+            self.address
+        )))
     }
 }
 
 fn backing_off(status: Status) -> Failed {
-    Failed { status, retry_at: Instant::now() + WRONG_BROKER_BACKOFF }
+    Failed {
+        status,
+        retry_at: Instant::now() + WRONG_BROKER_BACKOFF,
+    }
 }
 
 type CallError = Box<dyn std::error::Error + Send + Sync>;
@@ -248,7 +306,8 @@ impl tower::Service<Request<Body>> for Sender {
     fn call(&mut self, mut request: Request<Body>) -> Call {
         let mut uri = self.origin.clone().into_parts();
         uri.path_and_query = request.uri().path_and_query().cloned();
-        *request.uri_mut() = Uri::from_parts(uri).expect("an origin and a method's path make a URI");
+        *request.uri_mut() =
+            Uri::from_parts(uri).expect("an origin and a method's path make a URI");
         let response = self.inner.send_request(request);
         Box::pin(async move { Ok(response.await?) })
     }

@@ -1,33 +1,48 @@
-//! Copies cleaned segments from another replica: for one that is behind the Raft cut, or whose own are damaged.
+//! Copies cleaned segments from another replica: for one that is behind the Raft cut, or whose own
+//! are damaged.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::ids::{Offset, PartitionId, ReplicaId};
+use ottla_flush::blocking::{check_compaction_space, on_disk, swap};
+use ottla_log::cleaned::{CleanedChunk, CleanedCopy};
+use ottla_log::disk::Lane;
+use ottla_log::{Checkpoint, Log};
+use ottla_protocol::batch::crc32c;
 use tonic::Status;
 
 use super::proto;
 use super::wire::Target;
-use crate::ids::{Offset, PartitionId, ReplicaId};
-use crate::log::cleaned::{CleanedCopy, CleanedChunk};
-use crate::log::disk::Lane;
-use crate::log::{Checkpoint, Log};
-use crate::protocol::batch::crc32c;
-use crate::raft::blocking::{check_compaction_space, on_disk, swap};
-use crate::raft::node::Node;
+use crate::node::Node;
 
 /// What is lent at a time; always one entry at least.
 const LENT_BYTES: u64 = 1 << 20;
 /// How long a replica waits before it refuses a snapshot: the leader sends it again at once.
 const REFUSE_AFTER: Duration = Duration::from_secs(1);
 
-/// Lends what a peer asks for, at the rate of moves. While a voter is away, writes may wait for that peer: then at once.
-pub(super) async fn lend(node: &Node, log: Arc<Log>, range: Range<Offset>) -> Result<proto::LendCleanedReply, Status> {
+/// Lends what a peer asks for, at the rate of moves. While a voter is away, writes may wait for
+/// that peer: then at once.
+pub(super) async fn lend(
+    node: &Node,
+    log: Arc<Log>,
+    range: Range<Offset>,
+) -> Result<proto::LendCleanedReply, Status> {
     let (group, disk) = (log.id(), log.disk());
-    let lent = on_disk(&disk, Lane::Read, move || log.read_cleaned_chunk(range, LENT_BYTES)).await;
+    let lent = on_disk(&disk, Lane::Read, move || {
+        log.read_cleaned_chunk(range, LENT_BYTES)
+    })
+    .await;
     let lent = lent.map_err(|error| Status::unavailable(error.to_string()))?;
-    let CleanedChunk { entries, next, ends_segment, end, horizon, size_bytes } =
-        lent.map_err(|error| Status::data_loss(error.to_string()))?;
+    let CleanedChunk {
+        entries,
+        next,
+        ends_segment,
+        end,
+        horizon,
+        size_bytes,
+    } = lent.map_err(|error| Status::data_loss(error.to_string()))?;
     if !entries.is_empty() && node.all_voters_reachable(group) {
         node.peers().pace().take(entries.len()).await;
     }
@@ -42,43 +57,110 @@ pub(super) async fn lend(node: &Node, log: Arc<Log>, range: Range<Offset>) -> Re
     })
 }
 
-/// Has no deadline, since the lender's rate may be low. The connection's probes end a call to a peer that is gone.
+/// Has no deadline, since the lender's rate may be low. The connection's probes end a call to a
+/// peer that is gone.
 async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<CleanedChunk, String> {
     let broker = lender.replica.broker;
-    let link = node.peers().link(broker).ok_or_else(|| format!("the address of broker {broker} is unknown"))?;
-    let request = proto::LendCleanedRequest { target: Some(lender.into()), first: range.start.0, end: range.end.0 };
+    let link = node
+        .peers()
+        .link(broker)
+        .ok_or_else(|| format!("the address of broker {broker} is unknown"))?;
+    let request = proto::LendCleanedRequest {
+        target: Some(lender.into()),
+        first: range.start.0,
+        end: range.end.0,
+    };
     let reply = link.data().lend_cleaned(link.request(request)).await;
-    let proto::LendCleanedReply { entries, crc, next, ends_segment, end, horizon, size_bytes } =
-        reply.map_err(|status| format!("{link:?}: {}", status.message()))?.into_inner();
+    let proto::LendCleanedReply {
+        entries,
+        crc,
+        next,
+        ends_segment,
+        end,
+        horizon,
+        size_bytes,
+    } = reply
+        .map_err(|status| format!("{link:?}: {}", status.message()))?
+        .into_inner();
     if crc != crc32c(&[&entries]) {
         return Err(format!("{link:?}: entries were corrupted in transit"));
     }
-    Ok(CleanedChunk { entries, next: Offset(next), ends_segment, end: Offset(end), horizon: Offset(horizon), size_bytes })
+    Ok(CleanedChunk {
+        entries,
+        next: Offset(next),
+        ends_segment,
+        end: Offset(end),
+        horizon: Offset(horizon),
+        size_bytes,
+    })
 }
 
 /// Asks another replica for its cleaned end.
-pub(crate) async fn cleaned_end(node: &Node, group: PartitionId, replica: ReplicaId) -> Result<Offset, String> {
-    borrow(node, Target { group, replica }, Range::default()).await.map(|lent| lent.end)
+pub async fn cleaned_end(
+    node: &Node,
+    group: PartitionId,
+    replica: ReplicaId,
+) -> Result<Offset, String> {
+    borrow(node, Target { group, replica }, Range::default())
+        .await
+        .map(|lent| lent.end)
 }
 
 /// Makes a copy from another replica, and swaps it in. The error says why not.
-pub(crate) async fn copy(node: &Node, log: &Arc<Log>, from: ReplicaId, mut copy: CleanedCopy) -> Result<(), String> {
+pub async fn copy(
+    node: &Node,
+    log: &Arc<Log>,
+    from: ReplicaId,
+    mut copy: CleanedCopy,
+) -> Result<(), String> {
     while !copy.remaining_offsets().is_empty() {
-        let lent = borrow(node, Target { group: log.id(), replica: from }, copy.remaining_offsets()).await?;
-        let taken = on_disk(&log.disk(), Lane::Background, move || copy.write_chunk(&lent).map(|()| copy)).await;
-        copy = taken.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        let lent = borrow(
+            node,
+            Target {
+                group: log.id(),
+                replica: from,
+            },
+            copy.remaining_offsets(),
+        )
+        .await?;
+        let taken = on_disk(&log.disk(), Lane::Background, move || {
+            copy.write_chunk(&lent).map(|()| copy)
+        })
+        .await;
+        copy = taken
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.to_string())?;
     }
-    swap(log, copy.into_swap()).await.map_err(|error| error.to_string())
+    swap(log, copy.into_swap())
+        .await
+        .map_err(|error| error.to_string())
 }
 
 /// Copies all cleaned segments up to `end`, if the disk has room for them beside the present ones.
-async fn copy_whole(node: &Node, log: &Arc<Log>, from: ReplicaId, end: Offset) -> Result<(), String> {
-    let bytes = borrow(node, Target { group: log.id(), replica: from }, Range::default()).await?.size_bytes;
-    check_compaction_space(log, bytes).await.map_err(|error| error.to_string())?;
+async fn copy_whole(
+    node: &Node,
+    log: &Arc<Log>,
+    from: ReplicaId,
+    end: Offset,
+) -> Result<(), String> {
+    let bytes = borrow(
+        node,
+        Target {
+            group: log.id(),
+            replica: from,
+        },
+        Range::default(),
+    )
+    .await?
+    .size_bytes;
+    check_compaction_space(log, bytes)
+        .await
+        .map_err(|error| error.to_string())?;
     copy(node, log, from, CleanedCopy::whole(log, end)).await
 }
 
-/// Makes sure that the cleaned segments here hold all records before a snapshot, which may purge the log up to there.
+/// Makes sure that the cleaned segments here hold all records before a snapshot, which may purge
+/// the log up to there.
 pub(super) async fn copy_for_snapshot(
     node: &Node,
     log: &Arc<Log>,

@@ -14,10 +14,14 @@ use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use ottla_base::ids::{PartitionId, ReplicaId, Term};
+use ottla_base::sync::Mutex;
+use ottla_log::{Checkpoint, Log};
+use ottla_protocol::batch::crc32c;
 
 use super::groups::{VoteKind, VotePolicy};
 use super::link::Link;
@@ -27,11 +31,7 @@ use super::route::Route;
 use super::session::{self, Answer};
 use super::wire::{self, Malformed, Target};
 use super::{CHUNK_BYTES, proto};
-use crate::ids::{PartitionId, ReplicaId, Term};
-use crate::log::{Checkpoint, Log};
-use crate::protocol::batch::crc32c;
-use crate::raft::types::{RaftLogId, TypeConfig, encode_vote};
-use crate::sync::Mutex;
+use crate::types::{RaftLogId, TypeConfig, encode_vote};
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -52,16 +52,26 @@ impl GroupNetwork {
     /// The network of `group`, over the links to its peers.
     #[must_use]
     pub fn new(peers: Arc<Peers>, votes: Arc<dyn VotePolicy>, group: PartitionId) -> Self {
-        Self { peers, votes, group, known: Arc::default(), log: None }
+        Self {
+            peers,
+            votes,
+            group,
+            known: Arc::default(),
+            log: None,
+        }
     }
 
     /// Has snapshots say whether this log's cleaned segments belong to them.
-    pub(in crate::raft) fn with_log(self, log: &Arc<Log>) -> Self {
-        Self { log: Some(Arc::clone(log)), ..self }
+    pub(crate) fn with_log(self, log: &Arc<Log>) -> Self {
+        Self {
+            log: Some(Arc::clone(log)),
+            ..self
+        }
     }
 
-    /// Has the next probe of each of these followers answered here, with the last entry that it holds.
-    pub(in crate::raft) fn set_known(&self, held: BTreeMap<ReplicaId, RaftLogId>) {
+    /// Has the next probe of each of these followers answered here, with the last entry that it
+    /// holds.
+    pub(crate) fn set_known(&self, held: BTreeMap<ReplicaId, RaftLogId>) {
         *self.known.lock() = held;
     }
 }
@@ -74,7 +84,10 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
         Peer {
             peers,
             votes,
-            target: Target { group: self.group, replica },
+            target: Target {
+                group: self.group,
+                replica,
+            },
             is_refused: Arc::default(),
             known: Some(Arc::clone(&self.known)),
             log: self.log.clone(),
@@ -82,7 +95,10 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
     }
 
     async fn new_heartbeat_client(&mut self, replica: ReplicaId, (): &()) -> Peer {
-        Peer { known: None, ..self.new_client(replica, &()).await }
+        Peer {
+            known: None,
+            ..self.new_client(replica, &()).await
+        }
     }
 }
 
@@ -102,17 +118,26 @@ pub struct Peer {
 impl Peer {
     fn link(&self) -> Result<Arc<Link>, Unreachable<TypeConfig>> {
         let broker = self.target.replica.broker;
-        self.peers
-            .link(broker)
-            .ok_or_else(|| Unreachable::from_string(format!("the address of broker {} is unknown", broker.0)))
+        self.peers.link(broker).ok_or_else(|| {
+            Unreachable::from_string(format!("the address of broker {} is unknown", broker.0))
+        })
     }
 
     fn route(&self) -> Route {
         let (peers, votes) = (Arc::clone(&self.peers), Arc::clone(&self.votes));
-        Route { target: self.target, peers, votes, is_refused: Arc::clone(&self.is_refused) }
+        Route {
+            target: self.target,
+            peers,
+            votes,
+            is_refused: Arc::clone(&self.is_refused),
+        }
     }
 
-    async fn ask(&self, mut request: proto::VoteRequest, option: &RPCOption) -> Rpc<proto::VoteReply> {
+    async fn ask(
+        &self,
+        mut request: proto::VoteRequest,
+        option: &RPCOption,
+    ) -> Rpc<proto::VoteReply> {
         let link = self.link()?;
         request.target = Some(self.target.into());
         let mut control = link.control();
@@ -135,8 +160,14 @@ impl Peer {
             Kind::PreVote => VoteKind::PreVote,
             _ => VoteKind::Vote,
         };
-        if !self.votes.may_stand(self.target.group, Term(request.vote.leader_id.term), asked) {
-            return Err(Unreachable::from_string("vote request not sent: the group has a leader again").into());
+        if !self
+            .votes
+            .may_stand(self.target.group, Term(request.vote.leader_id.term), asked)
+        {
+            return Err(Unreachable::from_string(
+                "vote request not sent: the group has a leader again",
+            )
+            .into());
         }
         let question = proto::VoteRequest {
             kind: kind.into(),
@@ -147,7 +178,11 @@ impl Peer {
         };
         let reply = self.ask(question, option).await?;
         let vote = wire::vote(&reply.vote).map_err(unreadable)?;
-        Ok(VoteResponse::new(vote, reply.last.as_ref().map(wire::id), reply.granted))
+        Ok(VoteResponse::new(
+            vote,
+            reply.last.as_ref().map(wire::id),
+            reply.granted,
+        ))
     }
 
     async fn send_snapshot(
@@ -163,16 +198,25 @@ impl Peer {
             size_bytes: u64::try_from(encoded.len()).expect("a length fits"),
             crc: crc32c(&[&encoded]),
             // Otherwise it lies at or below log start.
-            is_cleaned: self.log.as_ref().is_some_and(|log| log.cleaned().end >= snapshot.next_offset),
+            is_cleaned: self
+                .log
+                .as_ref()
+                .is_some_and(|log| log.cleaned().end >= snapshot.next_offset),
         };
-        let first = proto::SnapshotChunk { head: Some(head), data: Bytes::new() };
+        let first = proto::SnapshotChunk {
+            head: Some(head),
+            data: Bytes::new(),
+        };
         let parts = (0..encoded.len()).step_by(CHUNK_BYTES).map(move |from| {
             let data = encoded.slice(from..encoded.len().min(from + CHUNK_BYTES));
             proto::SnapshotChunk { head: None, data }
         });
         let chunks = stream::iter(std::iter::once(first).chain(parts));
-        let reply =
-            link.data().install_snapshot(link.request(chunks)).await.map_err(|status| unreachable(&link, &status))?;
+        let reply = link
+            .data()
+            .install_snapshot(link.request(chunks))
+            .await
+            .map_err(|status| unreachable(&link, &status))?;
         let vote = wire::vote(&reply.into_inner().vote).map_err(unreadable)?;
         Ok(SnapshotResponse::new(vote))
     }
@@ -194,10 +238,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+        let last = rpc
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(rpc.prev_log_id);
         let link = self.link()?;
         let mut answers = session::run(self.route(), stream::iter([rpc]));
-        let answer = tokio::time::timeout(option.soft_ttl(), futures::StreamExt::next(&mut answers)).await;
+        let answer =
+            tokio::time::timeout(option.soft_ttl(), futures::StreamExt::next(&mut answers)).await;
         match answer {
             Ok(Some(answer)) => Ok(match answer? {
                 Ok(upto) if upto == last => AppendEntriesResponse::Success,
@@ -205,7 +254,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
                 Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
             }),
-            Ok(None) | Err(_) => Err(Unreachable::from_string(format!("{link:?} did not respond")).into()),
+            Ok(None) | Err(_) => {
+                Err(Unreachable::from_string(format!("{link:?} did not respond")).into())
+            }
         }
     }
 
@@ -217,19 +268,32 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        // The request is not taken from `input`: so no entry is read, and the answer renews no lease.
-        let answers = match self.known.take().and_then(|known| known.lock().remove(&self.target.replica)) {
+        // The request is not taken from `input`: so no entry is read, and the answer renews no
+        // lease.
+        let answers = match self
+            .known
+            .take()
+            .and_then(|known| known.lock().remove(&self.target.replica))
+        {
             Some(held) => Box::pin(stream::iter([Ok(Ok(Some(held)))])),
             None => session::run(self.route(), input),
         };
         futures::future::ready(Ok(answers)).boxed()
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<TypeConfig>, option: RPCOption) -> Rpc<VoteResponse<TypeConfig>> {
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Rpc<VoteResponse<TypeConfig>> {
         self.ask_vote(Kind::Vote, rpc, &option).await
     }
 
-    async fn pre_vote(&mut self, rpc: VoteRequest<TypeConfig>, option: RPCOption) -> Rpc<VoteResponse<TypeConfig>> {
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Rpc<VoteResponse<TypeConfig>> {
         self.ask_vote(Kind::PreVote, rpc, &option).await
     }
 
@@ -244,9 +308,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         match select(pin!(cancel), sending).await {
             Either::Left((closed, _)) => Err(StreamingError::Closed(closed)),
             Either::Right((Ok(sent), _)) => Ok(sent),
-            Either::Right((Err(error), _)) => {
-                Err(StreamingError::Unreachable(Unreachable::from_string(error.to_string())))
-            }
+            Either::Right((Err(error), _)) => Err(StreamingError::Unreachable(
+                Unreachable::from_string(error.to_string()),
+            )),
         }
     }
 

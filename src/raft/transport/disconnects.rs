@@ -7,16 +7,17 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ottla_base::ids::BrokerId;
+use ottla_base::sync::{Mutex, MutexGuard};
+use ottla_net::PeerClosed;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Instant;
 
-use crate::ids::BrokerId;
-use crate::net::PeerClosed;
-use crate::sync::{Mutex, MutexGuard};
-
-/// A request about many partitions does not look for each. A client that lost its broker takes longer to ask another.
+/// A request about many partitions does not look for each. A client that lost its broker takes
+/// longer to ask another.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_micros(20);
-/// The same, as a multiple of how long a look takes: no more than this part of the time goes into looking.
+/// The same, as a multiple of how long a look takes: no more than this part of the time goes into
+/// looking.
 const LOOKS_PART: u32 = 8;
 
 /// Is told that a connection to a broker was ended, by the other side or by the network.
@@ -46,7 +47,8 @@ impl Ended {
         drop(self.0.hook.set(hook));
     }
 
-    /// Looks at all connections, unless it just has. Tells of those that have ended, though some bytes may be unread.
+    /// Looks at all connections, unless it just has. Tells of those that have ended, though some
+    /// bytes may be unread.
     pub(super) fn look(&self, now: impl Fn() -> Instant) {
         let again_at = || self.0.look_again_at.lock();
         let began = now();
@@ -71,7 +73,8 @@ impl Ended {
         if connection.is_told.load(Ordering::Relaxed) {
             return;
         }
-        // First the hook, then the note. Two threads may both tell it, but once `is_told` is set the hook has run.
+        // First the hook, then the note. Two threads may both tell it, but once `is_told` is set
+        // the hook has run.
         if let Some(hook) = self.0.hook.get() {
             hook(connection.broker);
         }
@@ -88,13 +91,21 @@ pub(super) struct Watched<R> {
 
 impl<R> Watched<R> {
     pub(super) fn new(inner: R, probe: Option<PeerClosed>, broker: BrokerId, ended: Ended) -> Self {
-        let connection = Arc::new(Open { broker, probe, is_told: AtomicBool::new(false) });
+        let connection = Arc::new(Open {
+            broker,
+            probe,
+            is_told: AtomicBool::new(false),
+        });
         {
             let mut open = ended.open();
             open.retain(|one| one.strong_count() > 0);
             open.push(Arc::downgrade(&connection));
         }
-        Self { inner, connection, ended }
+        Self {
+            inner,
+            connection,
+            ended,
+        }
     }
 }
 
@@ -127,7 +138,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_end_is_told_once() {
-        let told = Arc::new(Mutex::<_, crate::sync::order::Leaf>::new(Vec::new()));
+        let told = Arc::new(Mutex::<_, ottla_base::sync::order::Leaf>::new(Vec::new()));
         let (ended, noted) = (Ended::default(), Arc::clone(&told));
         ended.set(Box::new(move |broker| noted.lock().push(broker)));
         let mut watched = Watched::new(&b"something"[..], None, BrokerId(2), ended);
@@ -141,8 +152,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_end_that_was_found_is_not_told_again_when_it_is_read() {
-        let (told, is_over) =
-            (Arc::new(Mutex::<_, crate::sync::order::Leaf>::new(Vec::new())), Arc::new(AtomicBool::new(false)));
+        let (told, is_over) = (
+            Arc::new(Mutex::<_, ottla_base::sync::order::Leaf>::new(Vec::new())),
+            Arc::new(AtomicBool::new(false)),
+        );
         let (ended, noted, asked) = (Ended::default(), Arc::clone(&told), Arc::clone(&is_over));
         ended.set(Box::new(move |broker| noted.lock().push(broker)));
         let probe: PeerClosed = Box::new(move || asked.load(Ordering::Relaxed));
@@ -158,6 +171,10 @@ mod tests {
         assert_eq!(*told.lock(), [BrokerId(2)]);
         drop(watched);
         ended.look(|| began + 3 * LOOK_AGAIN_AFTER);
-        assert_eq!(told.lock().len(), 1, "a connection that is gone is not looked at");
+        assert_eq!(
+            told.lock().len(),
+            1,
+            "a connection that is gone is not looked at"
+        );
     }
 }

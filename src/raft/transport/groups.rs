@@ -6,15 +6,16 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures::stream::BoxStream;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, VoteRequest as Candidacy, VoteResponse,
+    AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, VoteRequest as Candidacy,
+    VoteResponse,
 };
+use ottla_base::ids::{BrokerId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
+use ottla_base::sync::RwLock;
+use ottla_log::{Checkpoint, Log, LogError};
+use ottla_net::BoxFuture;
 
-use crate::ids::{BrokerId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
-use crate::log::{Checkpoint, Log, LogError};
-use crate::net::BoxFuture;
-use crate::raft::reserve::Purpose;
-use crate::raft::types::{RaftVote, TypeConfig};
-use crate::sync::RwLock;
+use crate::reserve::Purpose;
+use crate::types::{RaftVote, TypeConfig};
 
 /// A follower's answers, one for each request. An error is the last.
 pub type Answers = BoxStream<'static, Result<StreamAppendResult<TypeConfig>, String>>;
@@ -57,22 +58,29 @@ pub trait ReplicaHandle: Send + Sync {
 
     /// Its state.
     fn standing(&self) -> ReplicaState;
-    /// The term that it had voted in when its core was started: its term at least, until the core reports one.
+    /// The term that it had voted in when its core was started: its term at least, until the core
+    /// reports one.
     fn voted(&self) -> Option<Term>;
     /// If it leads: the voters that are not known to hold everything up to `mark`.
     fn behind(&self, mark: Option<RaftIndex>) -> Behind;
     /// If it leads: whether the voter on that broker is not known to hold all that this one has.
     fn lacks(&self, broker: BrokerId) -> bool;
-    /// Has its followers confirm that it leads, and tells them what is committed. Tries unreachable ones at once.
+    /// Has its followers confirm that it leads, and tells them what is committed. Tries unreachable
+    /// ones at once.
     fn heartbeat(&self) -> BoxFuture<'_, ()>;
-    /// Stands for election if a majority would vote for it. openraft's leases up to the term `over` do not count.
+    /// Stands for election if a majority would vote for it. openraft's leases up to the term `over`
+    /// do not count.
     fn elect(&self, over: Option<Term>) -> BoxFuture<'_, ()>;
-    /// Reserves space at the log's end, as an append that fails ends the group's core. An error is one of the log.
+    /// Reserves space at the log's end, as an append that fails ends the group's core. An error is
+    /// one of the log.
     fn reserve(&self, bytes: u64, what: Purpose) -> BoxFuture<'_, Result<(), LogError>>;
     /// Takes a session's requests, one after the other, and returns the answers.
-    fn append(&self, requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>) -> BoxFuture<'_, Answers>;
-    /// Answers a candidate that asks for its vote; with `pre`, only whether it would get it. openraft's leases up to
-    /// the term `over` do not count, even if this replica is that leader.
+    fn append(
+        &self,
+        requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
+    ) -> BoxFuture<'_, Answers>;
+    /// Answers a candidate that asks for its vote; with `pre`, only whether it would get it.
+    /// openraft's leases up to the term `over` do not count, even if this replica is that leader.
     fn vote(
         &self,
         request: Candidacy<TypeConfig>,
@@ -80,9 +88,16 @@ pub trait ReplicaHandle: Send + Sync {
         over: Option<Term>,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, String>>;
     /// Takes the leader's request to lead in its place.
-    fn transfer(&self, request: TransferLeaderRequest<TypeConfig>) -> BoxFuture<'_, Result<(), String>>;
+    fn transfer(
+        &self,
+        request: TransferLeaderRequest<TypeConfig>,
+    ) -> BoxFuture<'_, Result<(), String>>;
     /// Installs a snapshot from the leader of `vote`, and returns its own vote then.
-    fn install(&self, vote: RaftVote, snapshot: Checkpoint) -> BoxFuture<'_, Result<RaftVote, String>>;
+    fn install(
+        &self,
+        vote: RaftVote,
+        snapshot: Checkpoint,
+    ) -> BoxFuture<'_, Result<RaftVote, String>>;
 }
 
 /// What a candidate asks for.
@@ -98,7 +113,8 @@ pub enum VoteKind {
 
 /// Decides about every vote that is asked for, by this broker or of it.
 pub trait VotePolicy: Send + Sync + std::fmt::Debug {
-    /// Whether the replica here may ask others now. Before a real vote it has already voted for itself.
+    /// Whether the replica here may ask others now. Before a real vote it has already voted for
+    /// itself.
     fn may_stand(&self, group: PartitionId, term: Term, asked: VoteKind) -> bool;
     /// Whether the replica here may give `candidate` what it asks for.
     ///
@@ -141,7 +157,10 @@ impl Groups {
     #[must_use]
     pub fn get(&self, group: PartitionId, replica: ReplicaId) -> Option<Arc<dyn ReplicaHandle>> {
         let members = self.members.read();
-        members.get(&group).filter(|member| member.replica() == replica).cloned()
+        members
+            .get(&group)
+            .filter(|member| member.replica() == replica)
+            .cloned()
     }
 
     /// The replica of a group here, whatever its incarnation.
@@ -167,7 +186,7 @@ impl Groups {
     }
 
     /// Lets peers ask for readable offsets, which the layer above publishes. To be called once.
-    pub(crate) fn report_offsets(&self, source: OffsetsSource) {
+    pub fn report_offsets(&self, source: OffsetsSource) {
         self.offsets.get_or_init(|| source);
     }
 

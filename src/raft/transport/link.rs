@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::StreamExt;
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::BrokerId;
+use ottla_base::sync::{Mutex, MutexGuard};
+use ottla_net::Network;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
@@ -17,10 +21,6 @@ use super::proto::membership_client::MembershipClient;
 use super::proto::replication_client::ReplicationClient;
 use super::proto::{AppendFrame, AppendReply};
 use super::{CLUSTER, MESSAGE_BYTES_MAX, WINDOW_BYTES, beats};
-use crate::flaws::Flaws;
-use crate::ids::BrokerId;
-use crate::net::Network;
-use crate::sync::{Mutex, MutexGuard};
 
 /// What may be sent to a peer and not be answered yet, in KiB, which the semaphores count.
 const UNDER_WAY_KIB: u32 = 64 << 10;
@@ -75,16 +75,25 @@ impl std::fmt::Debug for Link {
 
 impl Link {
     /// A link to the broker at `address`, of which nothing else is known yet.
-    pub(crate) fn to_stranger(
+    pub fn to_stranger(
         address: &str,
         cluster: &str,
         network: &Arc<dyn Network>,
     ) -> Result<Arc<Self>, tonic::transport::Error> {
-        Self::new(None, address, cluster, network, &Ended::default(), None, Flaws::NONE)
+        Self::new(
+            None,
+            address,
+            cluster,
+            network,
+            &Ended::default(),
+            None,
+            Flaws::NONE,
+        )
     }
 
-    /// A link to `broker` at `address`, which connects when it is first used. `ended` is told of connections that end.
-    /// The connection for beats lives on the runtime `beats_on`, if there is one.
+    /// A link to `broker` at `address`, which connects when it is first used. `ended` is told of
+    /// connections that end. The connection for beats lives on the runtime `beats_on`, if there is
+    /// one.
     pub(super) fn new(
         broker: Option<BrokerId>,
         address: &str,
@@ -97,7 +106,9 @@ impl Link {
         let destination = Arc::new(Destination {
             broker,
             address: address.to_owned(),
-            origin: Endpoint::from_shared(format!("http://{address}"))?.uri().clone(),
+            origin: Endpoint::from_shared(format!("http://{address}"))?
+                .uri()
+                .clone(),
             cluster: cluster.parse().expect("a cluster id is printable ASCII"),
             network: Arc::clone(network),
             ended: ended.clone(),
@@ -139,57 +150,75 @@ impl Link {
     }
 
     /// For the cluster's membership, and what its controller decides.
-    pub(crate) fn membership(&self) -> MembershipClient<Channel> {
+    pub fn membership(&self) -> MembershipClient<Channel> {
         MembershipClient::new(self.control.clone())
     }
 
-    /// For calls to transaction coordinators. A connection carries only so many calls at a time, and these wait for
-    /// commits: no vote may queue behind them.
-    pub(crate) fn coordinators(&self) -> MembershipClient<Channel> {
+    /// For calls to transaction coordinators. A connection carries only so many calls at a time,
+    /// and these wait for commits: no vote may queue behind them.
+    pub fn coordinators(&self) -> MembershipClient<Channel> {
         MembershipClient::new(self.coordinators.clone())
     }
 
     /// For markers, which calls to coordinators wait for.
-    pub(crate) fn markers(&self) -> MembershipClient<Channel> {
+    pub fn markers(&self) -> MembershipClient<Channel> {
         MembershipClient::new(self.markers.clone())
     }
 
     /// For beats.
-    pub(in crate::raft) fn liveness(&self) -> LivenessClient<Channel> {
+    pub fn liveness(&self) -> LivenessClient<Channel> {
         LivenessClient::new(self.beats.clone())
     }
 
     /// Drops the connection for heartbeats, on which the broker `found` has responded.
-    pub(in crate::raft) fn reject_heartbeat_connection(&self, found: BrokerId) {
+    pub(crate) fn reject_heartbeat_connection(&self, found: BrokerId) {
         self.beats.reject(found);
     }
 
     /// To be called when the peer has refused a heartbeat, which a wrong broker may do for ever.
-    pub(in crate::raft) fn heartbeat_refused(&self, refusal: &tonic::Status) {
+    pub(crate) fn heartbeat_refused(&self, refusal: &tonic::Status) {
         self.beats.reject_if_unverified(refusal);
     }
 
     /// For records and snapshots.
     pub(super) fn data(&self) -> ReplicationClient<Channel> {
         let client = ReplicationClient::new(self.data.clone());
-        client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
+        client
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// A call with the cluster's id.
-    pub(crate) fn request<T>(&self, message: T) -> tonic::Request<T> {
+    pub fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
-        request.metadata_mut().insert(CLUSTER, self.destination.cluster.clone());
+        request
+            .metadata_mut()
+            .insert(CLUSTER, self.destination.cluster.clone());
         request
     }
 
-    /// Waits until `bytes` more may be under way. `catches_up`: for a session that has much under way already.
-    pub(super) fn budget(&self, bytes: usize, catches_up: bool) -> impl Future<Output = Budget> + Send + use<> {
-        let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).max(1);
+    /// Waits until `bytes` more may be under way. `catches_up`: for a session that has much under
+    /// way already.
+    pub(super) fn budget(
+        &self,
+        bytes: usize,
+        catches_up: bool,
+    ) -> impl Future<Output = Budget> + Send + use<> {
+        let kib = u32::try_from(bytes.div_ceil(1024))
+            .unwrap_or(u32::MAX)
+            .max(1);
         let (all, bulk) = (Arc::clone(&self.under_way), Arc::clone(&self.catching_up));
         async move {
-            let bulk = if catches_up { Some(bulk.acquire_many_owned(kib.min(CATCH_UP_KIB)).await) } else { None };
+            let bulk = if catches_up {
+                Some(bulk.acquire_many_owned(kib.min(CATCH_UP_KIB)).await)
+            } else {
+                None
+            };
             let all = all.acquire_many_owned(kib.min(UNDER_WAY_KIB)).await;
-            Budget { _bulk: bulk.and_then(Result::ok), _all: all.ok() }
+            Budget {
+                _bulk: bulk.and_then(Result::ok),
+                _all: all.ok(),
+            }
         }
     }
 
@@ -208,19 +237,31 @@ impl Link {
         let mut guard = self.lane();
         let lane = guard.get_or_insert_with(|| self.open());
         lane.sessions.insert(number, tell);
-        Session { number, frames: lane.frames.clone(), replies, link: Arc::clone(self), lane: lane.number }
+        Session {
+            number,
+            frames: lane.frames.clone(),
+            replies,
+            link: Arc::clone(self),
+            lane: lane.number,
+        }
     }
 
     fn open(self: &Arc<Self>) -> AppendStream {
         let number = self.numbers.fetch_add(1, Ordering::Relaxed);
         let (frames, queue) = mpsc::unbounded_channel();
         let task = tokio::spawn(Arc::clone(self).carry(number, queue)).abort_handle();
-        AppendStream { number, frames, task, sessions: BTreeMap::new() }
+        AppendStream {
+            number,
+            frames,
+            task,
+            sessions: BTreeMap::new(),
+        }
     }
 
     /// Carries frames to the peer and replies back until the stream breaks.
     async fn carry(self: Arc<Self>, number: u64, mut queue: mpsc::UnboundedReceiver<Queued>) {
-        let frames = futures::stream::poll_fn(move |context| queue.poll_recv(context)).map(|queued| queued.frame);
+        let frames = futures::stream::poll_fn(move |context| queue.poll_recv(context))
+            .map(|queued| queued.frame);
         match self.data().append(self.request(frames)).await {
             Ok(response) => {
                 let mut replies = response.into_inner();
@@ -286,7 +327,8 @@ impl Session {
         self.number
     }
 
-    /// Whether the stream has broken or the peer has ended the session: unasked, it says nothing else.
+    /// Whether the stream has broken or the peer has ended the session: unasked, it says nothing
+    /// else.
     pub(super) fn is_over(&self) -> bool {
         self.replies.is_closed() || !self.replies.is_empty()
     }
@@ -297,7 +339,12 @@ impl Session {
 
     /// Sends a frame, and returns whether that was possible.
     pub(super) fn send(&self, frame: AppendFrame, budget: &Arc<Budget>) -> bool {
-        self.frames.send(Queued { frame, _budget: Some(Arc::clone(budget)) }).is_ok()
+        self.frames
+            .send(Queued {
+                frame,
+                _budget: Some(Arc::clone(budget)),
+            })
+            .is_ok()
     }
 
     /// Gives up the stream, for all sessions: the peer has not answered on it for too long.
@@ -308,10 +355,22 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        if let Some(lane) = self.link.lane().as_mut().filter(|lane| lane.number == self.lane) {
+        if let Some(lane) = self
+            .link
+            .lane()
+            .as_mut()
+            .filter(|lane| lane.number == self.lane)
+        {
             lane.sessions.remove(&self.number);
-            let frame = AppendFrame { session: self.number, closes: true, ..AppendFrame::default() };
-            drop(lane.frames.send(Queued { frame, _budget: None }));
+            let frame = AppendFrame {
+                session: self.number,
+                closes: true,
+                ..AppendFrame::default()
+            };
+            drop(lane.frames.send(Queued {
+                frame,
+                _budget: None,
+            }));
         }
     }
 }
@@ -323,7 +382,8 @@ const READ_KIB: u32 = 32 << 10;
 #[derive(Debug)]
 pub(super) struct Reads {
     pub(super) counting: Arc<Semaphore>,
-    /// For new replicas that lack much: they are filled at a limited pace, and what is read for them waits for it.
+    /// For new replicas that lack much: they are filled at a limited pace, and what is read for
+    /// them waits for it.
     pub(super) filled: Arc<Semaphore>,
     /// For replicas that did not take the last request.
     pub(super) tried: Arc<Semaphore>,
@@ -332,10 +392,16 @@ pub(super) struct Reads {
 impl Default for Reads {
     fn default() -> Self {
         let all = || Arc::new(Semaphore::new(READ_KIB as usize));
-        Self { counting: all(), filled: all(), tried: all() }
+        Self {
+            counting: all(),
+            filled: all(),
+            tried: all(),
+        }
     }
 }
 
 pub(super) fn kib(bytes: u64) -> u32 {
-    u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).clamp(1, READ_KIB)
+    u32::try_from(bytes.div_ceil(1024))
+        .unwrap_or(u32::MAX)
+        .clamp(1, READ_KIB)
 }

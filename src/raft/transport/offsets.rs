@@ -3,30 +3,37 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_base::ids::{Offset, PartitionId};
 use tonic::Status;
 
 use super::groups::Groups;
 use super::link::Link;
 use super::{proto, wire};
-use crate::ids::{Offset, PartitionId};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Partitions in one call.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// Returns the log start and the high watermark of those partitions that a peer reports in time. Older brokers report
-/// none.
-pub(crate) async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, Range<Offset>)> {
+/// Returns the log start and the high watermark of those partitions that a peer reports in time.
+/// Older brokers report none.
+pub async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, Range<Offset>)> {
     let mut found = Vec::new();
     for some in partitions.chunks(PARTITIONS_MAX) {
-        let request =
-            proto::EndRequest { offsets_of: some.iter().copied().map(wire::put_group).collect(), ..Default::default() };
-        let Ok(Ok(reply)) = tokio::time::timeout(TIMEOUT, link.data().end(link.request(request))).await else { break };
-        found.extend(
-            reply.into_inner().offsets.into_iter().filter_map(|it| {
-                Some((wire::group(&it.group?).ok()?, Offset(it.log_start)..Offset(it.high_watermark)))
-            }),
-        );
+        let request = proto::EndRequest {
+            offsets_of: some.iter().copied().map(wire::put_group).collect(),
+            ..Default::default()
+        };
+        let Ok(Ok(reply)) =
+            tokio::time::timeout(TIMEOUT, link.data().end(link.request(request))).await
+        else {
+            break;
+        };
+        found.extend(reply.into_inner().offsets.into_iter().filter_map(|it| {
+            Some((
+                wire::group(&it.group?).ok()?,
+                Offset(it.log_start)..Offset(it.high_watermark),
+            ))
+        }));
     }
     found
 }
@@ -39,7 +46,14 @@ pub(super) fn report(groups: &Groups, asked: Vec<proto::Group>) -> Result<proto:
     }
     let offsets = asked.into_iter().filter_map(|group| {
         let Range { start, end } = groups.readable_offsets(wire::group(&group).ok()?)?;
-        Some(proto::PartitionOffsets { group: Some(group), log_start: start.0, high_watermark: end.0 })
+        Some(proto::PartitionOffsets {
+            group: Some(group),
+            log_start: start.0,
+            high_watermark: end.0,
+        })
     });
-    Ok(proto::EndReply { offsets: offsets.collect(), ..Default::default() })
+    Ok(proto::EndReply {
+        offsets: offsets.collect(),
+        ..Default::default()
+    })
 }

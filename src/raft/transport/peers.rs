@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::BrokerId;
+use ottla_base::sync::RwLock;
+use ottla_net::Network;
 use tokio::runtime::Handle;
 
 use super::disconnects::{Ended, EndedHook};
 use super::link::Link;
 use super::rate_limit::RateLimit;
-use crate::flaws::Flaws;
-use crate::ids::BrokerId;
-use crate::net::Network;
-use crate::sync::RwLock;
 
 /// The links to all peers, which connect when first used.
 pub struct Peers {
@@ -22,7 +22,7 @@ pub struct Peers {
     pace: RateLimit,
     beats: Option<Handle>,
     /// Set by the node.
-    pub(in crate::raft) flaws: OnceLock<Flaws>,
+    pub(crate) flaws: OnceLock<Flaws>,
 }
 
 impl std::fmt::Debug for Peers {
@@ -38,9 +38,15 @@ impl Peers {
         Self::paced(network, cluster, 0, None)
     }
 
-    /// As [`Peers::new`], but fills new replicas at `bytes_per_second`, over all of them, and sends beats on `beats`.
+    /// As [`Peers::new`], but fills new replicas at `bytes_per_second`, over all of them, and sends
+    /// beats on `beats`.
     #[must_use]
-    pub fn paced(network: Arc<dyn Network>, cluster: &str, bytes_per_second: u64, beats: Option<Handle>) -> Arc<Self> {
+    pub fn paced(
+        network: Arc<dyn Network>,
+        cluster: &str,
+        bytes_per_second: u64,
+        beats: Option<Handle>,
+    ) -> Arc<Self> {
         let (pace, cluster) = (RateLimit::new(bytes_per_second), cluster.to_owned());
         Arc::new(Self {
             network,
@@ -54,7 +60,7 @@ impl Peers {
     }
 
     /// The runtime on which beats are sent; none: that of all other work.
-    pub(in crate::raft) fn beats(&self) -> Option<Handle> {
+    pub fn beats(&self) -> Option<Handle> {
         self.beats.clone()
     }
 
@@ -78,17 +84,32 @@ impl Peers {
         self.ended.look(tokio::time::Instant::now);
     }
 
-    /// Sets the address (`host:port`) where a broker listens for its peers. Gives up what is under way to an old one.
+    /// Sets the address (`host:port`) where a broker listens for its peers. Gives up what is under
+    /// way to an old one.
     ///
     /// # Errors
     /// If `address` is none.
-    pub fn set_address(&self, broker: BrokerId, address: &str) -> Result<(), tonic::transport::Error> {
-        if self.link(broker).is_some_and(|link| link.address() == address) {
+    pub fn set_address(
+        &self,
+        broker: BrokerId,
+        address: &str,
+    ) -> Result<(), tonic::transport::Error> {
+        if self
+            .link(broker)
+            .is_some_and(|link| link.address() == address)
+        {
             return Ok(());
         }
         let flaws = self.flaws.get().copied().unwrap_or_default();
-        let link =
-            Link::new(Some(broker), address, &self.cluster, &self.network, &self.ended, self.beats.as_ref(), flaws)?;
+        let link = Link::new(
+            Some(broker),
+            address,
+            &self.cluster,
+            &self.network,
+            &self.ended,
+            self.beats.as_ref(),
+            flaws,
+        )?;
         let before = self.links.write().insert(broker, link);
         if let Some(before) = before {
             before.break_off();
@@ -108,7 +129,10 @@ impl Peers {
     #[must_use]
     pub fn addresses(&self) -> Vec<(BrokerId, String)> {
         let links = self.links.read();
-        links.iter().map(|(broker, link)| (*broker, link.address().to_owned())).collect()
+        links
+            .iter()
+            .map(|(broker, link)| (*broker, link.address().to_owned()))
+            .collect()
     }
 
     /// The link to a broker, if its address is known.

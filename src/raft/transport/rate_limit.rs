@@ -1,11 +1,11 @@
-//! Limits how fast this broker fills new replicas, in bytes a second over all of them: clients must not wait for that.
+//! Limits how fast this broker fills new replicas, in bytes a second over all of them: clients must
+//! not wait for that.
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
-
-use crate::sync::Mutex;
 
 /// What may be sent at once after an idle time.
 const BURST: Duration = Duration::from_millis(100);
@@ -33,8 +33,15 @@ impl RateLimit {
     #[must_use]
     pub fn new(bytes_per_second: u64) -> Self {
         let rate = Some(bytes_per_second).filter(|rate| *rate > 0);
-        let turns = Turns { rate, bound: None, free: None };
-        Self { turns: Arc::new(Mutex::new(turns)), changed: watch::Sender::new(()) }
+        let turns = Turns {
+            rate,
+            bound: None,
+            free: None,
+        };
+        Self {
+            turns: Arc::new(Mutex::new(turns)),
+            changed: watch::Sender::new(()),
+        }
     }
 
     /// Sets an operator's limit, which does not raise the one from the start; none: removes it.
@@ -81,14 +88,21 @@ mod tests {
     use super::*;
 
     fn wait(pace: &RateLimit, bytes: usize, at: Instant) -> Duration {
-        pace.turns.lock().next(bytes, at).map_or(Duration::ZERO, |turn| turn - at)
+        pace.turns
+            .lock()
+            .next(bytes, at)
+            .map_or(Duration::ZERO, |turn| turn - at)
     }
 
     #[test]
     fn bytes_go_at_their_rate_and_a_rest_is_not_made_up_for() {
         let (pace, now) = (RateLimit::new(1_000_000), Instant::now());
         assert_eq!(wait(&pace, 100_000, now), Duration::ZERO);
-        assert_eq!(wait(&pace, 900_000, now), Duration::ZERO, "a little may go at once");
+        assert_eq!(
+            wait(&pace, 900_000, now),
+            Duration::ZERO,
+            "a little may go at once"
+        );
         assert_eq!(wait(&pace, 1, now), Duration::from_millis(900));
         let later = now + Duration::from_secs(60);
         assert_eq!(wait(&pace, 2_000_000, later), Duration::ZERO);
@@ -105,12 +119,22 @@ mod tests {
     async fn the_lower_of_both_rates_holds_and_who_waits_hears_of_a_new_one() {
         let (pace, now) = (RateLimit::new(1_000_000), Instant::now());
         pace.bound(Some(5_000_000));
-        assert_eq!((wait(&pace, 1_000_000, now), wait(&pace, 1, now)), (Duration::ZERO, Duration::from_millis(900)));
+        assert_eq!(
+            (wait(&pace, 1_000_000, now), wait(&pace, 1, now)),
+            (Duration::ZERO, Duration::from_millis(900))
+        );
         pace.bound(Some(1_000));
-        assert_eq!((wait(&pace, 1_000, now), wait(&pace, 1, now)), (Duration::ZERO, Duration::from_millis(900)));
+        assert_eq!(
+            (wait(&pace, 1_000, now), wait(&pace, 1, now)),
+            (Duration::ZERO, Duration::from_millis(900))
+        );
         pace.take(1_000_000).await;
         let mut slow = Box::pin(pace.take(1));
-        assert_eq!(slow.as_mut().now_or_never(), None, "a thousand seconds away");
+        assert_eq!(
+            slow.as_mut().now_or_never(),
+            None,
+            "a thousand seconds away"
+        );
         pace.bound(None);
         assert_eq!(slow.now_or_never(), Some(()), "not any more");
     }

@@ -9,6 +9,21 @@ use futures::stream::{self, StreamExt};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::AppendEntriesRequest;
 use openraft::{EntryPayload, RaftLogReader};
+use ottla_base::flaws::Flaws;
+use ottla_base::ids::{
+    BrokerId, Incarnation, LogId, PartitionId, PartitionIndex, RaftIndex, ReplicaId, Term, TopicId,
+};
+use ottla_base::sync::Mutex;
+use ottla_flush::flusher::{Flusher, LogFlusher};
+use ottla_log::disk::Disk;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::entry::{EntryBody, NewEntry};
+use ottla_log::journal::Journal;
+use ottla_log::{Log, LogConfig, PreviousShutdown};
+use ottla_metrics::Metrics;
+use ottla_net::{BoxFuture, Connection, Listener, Network};
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::{BatchBuilder, NewRecord};
 use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, yield_now};
@@ -17,23 +32,13 @@ use tokio::time::Instant;
 use super::client::{GroupNetwork, Peer};
 use super::groups::{VoteKind, VotePolicy};
 use super::peers::Peers;
-use crate::flaws::Flaws;
-use crate::ids::{BrokerId, Incarnation, LogId, PartitionId, PartitionIndex, RaftIndex, ReplicaId, Term, TopicId};
-use crate::log::disk::Disk;
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::entry::{EntryBody, NewEntry};
-use crate::log::journal::Journal;
-use crate::log::{Log, LogConfig, PreviousShutdown};
-use crate::metrics::Metrics;
-use crate::net::{BoxFuture, Connection, Listener, Network};
-use crate::protocol::compression::Compression;
-use crate::protocol::record::{BatchBuilder, NewRecord};
-use crate::raft::flusher::{Flusher, LogFlusher};
-use crate::raft::log_store::LogStore;
-use crate::raft::types::{Command, RaftEntry, RaftLogId, RaftVote, TypeConfig, raft_log_id};
-use crate::sync::Mutex;
+use crate::log_store::LogStore;
+use crate::types::{Command, RaftEntry, RaftLogId, RaftVote, TypeConfig, raft_log_id};
 
-const PEER: ReplicaId = ReplicaId { broker: BrokerId(2), incarnation: Incarnation(1) };
+const PEER: ReplicaId = ReplicaId {
+    broker: BrokerId(2),
+    incarnation: Incarnation(1),
+};
 const BATCH_BYTES: usize = 1 << 20;
 const BATCHES: u64 = 3;
 /// With the small ones after those: more than a replica lacks that is nearly filled.
@@ -52,9 +57,14 @@ impl Network for Deaf {
         let ((reader, theirs), (writer, ours)) = (tokio::io::duplex(1024), tokio::io::duplex(1024));
         self.0.lock().extend([theirs, ours]);
         let peer = "127.0.0.1:1".parse().unwrap();
-        Box::pin(
-            async move { Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer, probe: None }) },
-        )
+        Box::pin(async move {
+            Ok(Connection {
+                reader: Box::new(reader),
+                writer: Box::new(writer),
+                peer,
+                probe: None,
+            })
+        })
     }
 }
 
@@ -80,7 +90,13 @@ impl VotePolicy for Voters {
         false
     }
 
-    fn may_vote(&self, _: PartitionId, _: ReplicaId, _: Term, _: VoteKind) -> Result<(), &'static str> {
+    fn may_vote(
+        &self,
+        _: PartitionId,
+        _: ReplicaId,
+        _: Term,
+        _: VoteKind,
+    ) -> Result<(), &'static str> {
         Err("no replica votes here")
     }
 
@@ -94,7 +110,12 @@ impl VotePolicy for Voters {
 fn batch(bytes: usize) -> bytes::Bytes {
     let text = vec![b'x'; bytes];
     let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(&NewRecord { timestamp: 1, key: None, value: Some(&text), headers: &[] });
+    builder.push(&NewRecord {
+        timestamp: 1,
+        key: None,
+        value: Some(&text),
+        headers: &[],
+    });
     builder.build()
 }
 
@@ -102,15 +123,36 @@ fn batch(bytes: usize) -> bytes::Bytes {
 fn stores(count: i32) -> Vec<LogStore> {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::inline());
     let journal = Journal::create(Arc::clone(&disk)).unwrap();
-    let flusher =
-        Flusher::new(Arc::clone(&disk), Arc::new(Metrics::new(&[], &[])), Arc::new(|fatal| panic!("{fatal:?}")));
+    let flusher = Flusher::new(
+        Arc::clone(&disk),
+        Arc::new(Metrics::new(&[], &[])),
+        Arc::new(|fatal| panic!("{fatal:?}")),
+    );
     let store = |number| {
-        let id = PartitionId { topic: TopicId([1; 16]), partition: PartitionIndex(number) };
+        let id = PartitionId {
+            topic: TopicId([1; 16]),
+            partition: PartitionIndex(number),
+        };
         let after = PreviousShutdown { clean: false };
-        let (log, _) = Log::open(Arc::clone(&disk), Arc::clone(&journal), id, LogConfig::default(), after).unwrap();
+        let (log, _) = Log::open(
+            Arc::clone(&disk),
+            Arc::clone(&journal),
+            id,
+            LogConfig::default(),
+            after,
+        )
+        .unwrap();
         for index in 0..ENTRIES {
-            let body = EntryBody::Records(batch(if index < BATCHES { BATCH_BYTES - 200 } else { 10 }));
-            log.append(&[NewEntry { id: entry_id(index), body }]).unwrap();
+            let body = EntryBody::Records(batch(if index < BATCHES {
+                BATCH_BYTES - 200
+            } else {
+                10
+            }));
+            log.append(&[NewEntry {
+                id: entry_id(index),
+                body,
+            }])
+            .unwrap();
         }
         log.save_committed(entry_id(ENTRIES - 1));
         let log = Arc::new(log);
@@ -121,28 +163,47 @@ fn stores(count: i32) -> Vec<LogStore> {
 }
 
 fn entry_id(index: u64) -> LogId {
-    LogId { term: Term(1), index: RaftIndex(index) }
+    LogId {
+        term: Term(1),
+        index: RaftIndex(index),
+    }
 }
 
 async fn peer(group: i32, peers: &Arc<Peers>, votes: bool) -> Peer {
-    let group = PartitionId { topic: TopicId([1; 16]), partition: PartitionIndex(group) };
-    GroupNetwork::new(Arc::clone(peers), Arc::new(Voters(votes)), group).new_client(PEER, &()).await
+    let group = PartitionId {
+        topic: TopicId([1; 16]),
+        partition: PartitionIndex(group),
+    };
+    GroupNetwork::new(Arc::clone(peers), Arc::new(Voters(votes)), group)
+        .new_client(PEER, &())
+        .await
 }
 
 fn option() -> RPCOption {
     RPCOption::new(Duration::from_secs(1))
 }
 
-fn request(prev_log_id: Option<RaftLogId>, entries: Vec<RaftEntry>) -> AppendEntriesRequest<TypeConfig> {
+fn request(
+    prev_log_id: Option<RaftLogId>,
+    entries: Vec<RaftEntry>,
+) -> AppendEntriesRequest<TypeConfig> {
     let vote = RaftVote::new_committed(1, ReplicaId::default());
-    AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: Some(raft_log_id(entry_id(ENTRIES - 1))) }
+    AppendEntriesRequest {
+        vote,
+        prev_log_id,
+        entries,
+        leader_commit: Some(raft_log_id(entry_id(ENTRIES - 1))),
+    }
 }
 
-/// Sends a group's log from `first` on to the peer as openraft does, and counts what was read for it.
+/// Sends a group's log from `first` on to the peer as openraft does, and counts what was read for
+/// it.
 fn replicate(store: LogStore, first: u64, mut peer: Peer, read: &Arc<AtomicUsize>) -> AbortHandle {
     let read = Arc::clone(read);
     tokio::spawn(async move {
-        let before = first.checked_sub(1).map(|index| raft_log_id(entry_id(index)));
+        let before = first
+            .checked_sub(1)
+            .map(|index| raft_log_id(entry_id(index)));
         let requests = stream::unfold((store, before), move |(mut reader, last)| {
             let read = Arc::clone(&read);
             async move {
@@ -152,21 +213,26 @@ fn replicate(store: LogStore, first: u64, mut peer: Peer, read: &Arc<AtomicUsize
                 }
                 let entries = reader.limited_get_log_entries(next, ENTRIES).await.unwrap();
                 for entry in &entries {
-                    let EntryPayload::Normal(Command::Records(batch)) = &entry.payload else { panic!("a batch") };
+                    let EntryPayload::Normal(Command::Records(batch)) = &entry.payload else {
+                        panic!("a batch")
+                    };
                     read.fetch_add(batch.len(), Ordering::Relaxed);
                 }
                 let to = entries.last().map(|entry| entry.log_id);
                 Some((request(last, entries), (reader, to)))
             }
         });
-        let answers = peer.stream_append(requests.boxed(), option()).await.expect("it begins");
+        let answers = peer
+            .stream_append(requests.boxed(), option())
+            .await
+            .expect("it begins");
         answers.for_each(|_| async {}).await;
     })
     .abort_handle()
 }
 
-/// Tries once to send a group's log to a peer that cannot be reached. As openraft does, makes the request and keeps it
-/// for `rest` before it is sent. Returns how long the read took.
+/// Tries once to send a group's log to a peer that cannot be reached. As openraft does, makes the
+/// request and keeps it for `rest` before it is sent. Returns how long the read took.
 async fn attempt(store: &LogStore, peer: &mut Peer, rest: Duration) -> Duration {
     let (mut reader, began, (tell, took)) = (store.clone(), Instant::now(), oneshot::channel());
     let requests = stream::once(async move {
@@ -175,7 +241,10 @@ async fn attempt(store: &LogStore, peer: &mut Peer, rest: Duration) -> Duration 
         tokio::time::sleep(rest).await;
         request(None, entries)
     });
-    let mut answers = peer.stream_append(requests.boxed(), option()).await.expect("it begins");
+    let mut answers = peer
+        .stream_append(requests.boxed(), option())
+        .await
+        .expect("it begins");
     while let Some(answer) = answers.next().await {
         assert!(answer.is_err(), "the peer is not there");
     }
@@ -199,9 +268,13 @@ async fn what_is_read_for_a_peer_and_not_sent_is_bounded_over_all_groups() {
     // Two requests at most are with the connection.
     assert!(all <= BUDGET + (4 << 20), "{} MiB were read", all >> 20);
     assert!(all >= BUDGET / 2, "{} MiB were read", all >> 20);
-    // A group that gives up makes room for the next, in the order of asking, until all had their turn.
+    // A group that gives up makes room for the next, in the order of asking, until all had their
+    // turn.
     for (task, read) in tasks.iter().zip(&read) {
-        assert!(bytes(read) > 0, "each has its turn when those before it are done");
+        assert!(
+            bytes(read) > 0,
+            "each has its turn when those before it are done"
+        );
         task.abort();
         yield_now().await;
         tokio::time::sleep(Duration::from_micros(1)).await;
@@ -226,7 +299,10 @@ async fn groups_that_a_peer_refuses_keep_no_other_from_reading() {
         });
     }
     tokio::time::sleep(10 * REST + REST / 2).await;
-    assert_eq!(attempt(&new, &mut peer(60, &peers, true).await, Duration::ZERO).await, Duration::ZERO);
+    assert_eq!(
+        attempt(&new, &mut peer(60, &peers, true).await, Duration::ZERO).await,
+        Duration::ZERO
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -242,5 +318,8 @@ async fn a_new_replica_that_is_nearly_there_does_not_wait_for_those_that_are_fil
     let read = Arc::default();
     replicate(near, ENTRIES - 10, peer(40, &peers, false).await, &read);
     tokio::time::sleep(Duration::from_millis(1)).await;
-    assert!(read.load(Ordering::Relaxed) > 0, "it lacks ten entries, and falls behind again while it waits");
+    assert!(
+        read.load(Ordering::Relaxed) > 0,
+        "it lacks ten entries, and falls behind again while it waits"
+    );
 }

@@ -8,9 +8,10 @@ use openraft::raft::AppendEntriesRequest;
 use super::groups::VotePolicy;
 use super::peers::Peers;
 use super::wire::Target;
-use crate::raft::types::TypeConfig;
+use crate::types::TypeConfig;
 
-/// A new replica that lacks more entries than this is being filled. Closer up it will soon vote, and must not wait.
+/// A new replica that lacks more entries than this is being filled. Closer up it will soon vote,
+/// and must not wait.
 pub(super) const FAR_BEHIND: u64 = 64;
 
 /// The replica that a session is for, and what decides how fast it may be.
@@ -23,11 +24,14 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// Whether a request fills a replica that lacks much and does not vote: such requests go at a limited pace.
+    /// Whether a request fills a replica that lacks much and does not vote: such requests go at a
+    /// limited pace.
     pub(super) fn fills(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let committed = request.leader_commit.as_ref().map(|id| id.index());
         let last = request.entries.last().map(|entry| entry.log_id.index());
-        let is_far = last.zip(committed).is_some_and(|(last, committed)| last + FAR_BEHIND < committed);
+        let is_far = last
+            .zip(committed)
+            .is_some_and(|(last, committed)| last + FAR_BEHIND < committed);
         is_far && !self.votes.votes(self.target.group, self.target.replica)
     }
 }

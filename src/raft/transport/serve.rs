@@ -6,13 +6,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use ottla_net::Connection;
 use tonic::server::NamedService;
 
 use super::proto::liveness_server::LivenessServer;
 use super::proto::replication_server::ReplicationServer;
 use super::service::Service;
 use super::{CLUSTER, FRAME_BYTES_MAX, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, WINDOW_BYTES};
-use crate::net::Connection;
 
 /// Calls that a peer may cancel before they are looked at.
 const RESETS_MAX: usize = 16_384;
@@ -26,7 +26,8 @@ type Answering = Pin<Box<dyn Future<Output = Result<Answer, Infallible>> + Send>
 /// Is told the cluster's id of a call that came while this broker has no cluster.
 pub type Heard = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Serves a connection until it ends: the groups, as soon as this broker has a cluster, and another service.
+/// Serves a connection until it ends: the groups, as soon as this broker has a cluster, and another
+/// service.
 ///
 /// # Errors
 /// If the connection fails.
@@ -47,12 +48,21 @@ where
 ///
 /// # Errors
 /// If the connection fails.
-pub async fn serve_beats(groups: Option<Service>, heard: Heard, connection: Connection) -> io::Result<()> {
-    serve(ByPath::<LivenessServer<Service>>::new(groups, None, Some(heard), true), connection).await
+pub async fn serve_beats(
+    groups: Option<Service>,
+    heard: Heard,
+    connection: Connection,
+) -> io::Result<()> {
+    serve(
+        ByPath::<LivenessServer<Service>>::new(groups, None, Some(heard), true),
+        connection,
+    )
+    .await
 }
 
-/// As [`serve_beats`], and answers the Hello with which the caller checks which broker it has reached.
-pub(crate) async fn serve_beats_and_hello<O>(
+/// As [`serve_beats`], and answers the Hello with which the caller checks which broker it has
+/// reached.
+pub async fn serve_beats_and_hello<O>(
     groups: Option<Service>,
     membership: O,
     heard: Heard,
@@ -62,7 +72,11 @@ where
     O: tower::Service<Call, Response = Answer, Error = Infallible, Future = Answering>,
     O: NamedService + Clone + Send + Unpin + 'static,
 {
-    serve(ByPath::new(groups, Some(membership), Some(heard), true), connection).await
+    serve(
+        ByPath::new(groups, Some(membership), Some(heard), true),
+        connection,
+    )
+    .await
 }
 
 async fn serve<O>(service: ByPath<O>, connection: Connection) -> io::Result<()>
@@ -71,11 +85,13 @@ where
     O: NamedService + Clone + Send + Unpin + 'static,
 {
     let both = tokio::io::join(connection.reader, connection.writer);
-    // No "date" in answers: it would be the system's clock, and a simulation would not repeat itself.
+    // No "date" in answers: it would be the system's clock, and a simulation would not repeat
+    // itself.
     hyper::server::conn::http2::Builder::new(hyper_util::rt::TokioExecutor::new())
         .timer(hyper_util::rt::TokioTimer::new())
         .auto_date_header(false)
-        // Peers cancel votes and beats that take too long, many at a time when a broker was away: no attack.
+        // Peers cancel votes and beats that take too long, many at a time when a broker was away:
+        // no attack.
         .max_pending_accept_reset_streams(RESETS_MAX)
         .keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE_PATIENCE)
@@ -83,7 +99,10 @@ where
         .initial_stream_window_size(WINDOW_BYTES)
         // A batch in one piece instead of in five.
         .max_frame_size(FRAME_BYTES_MAX)
-        .serve_connection(hyper_util::rt::TokioIo::new(both), hyper_util::service::TowerToHyperService::new(service))
+        .serve_connection(
+            hyper_util::rt::TokioIo::new(both),
+            hyper_util::service::TowerToHyperService::new(service),
+        )
         .await
         .map_err(io::Error::other)
 }
@@ -99,14 +118,26 @@ struct ByPath<O> {
 }
 
 impl<O> ByPath<O> {
-    fn new(service: Option<Service>, other: Option<O>, heard: Option<Heard>, only_beats: bool) -> Self {
-        Self { groups: service.clone().map(Service::servers), other, heard, only_beats, service }
+    fn new(
+        service: Option<Service>,
+        other: Option<O>,
+        heard: Option<Heard>,
+        only_beats: bool,
+    ) -> Self {
+        Self {
+            groups: service.clone().map(Service::servers),
+            other,
+            heard,
+            only_beats,
+            service,
+        }
     }
 }
 
 impl<O> tower::Service<Call> for ByPath<O>
 where
-    O: tower::Service<Call, Response = Answer, Error = Infallible, Future = Answering> + NamedService,
+    O: tower::Service<Call, Response = Answer, Error = Infallible, Future = Answering>
+        + NamedService,
 {
     type Response = Answer;
     type Error = Infallible;
@@ -119,27 +150,43 @@ where
     fn call(&mut self, call: Call) -> Self::Future {
         let name = call.uri().path().split('/').nth(1).unwrap_or_default();
         let is_hello = call.uri().path() == HELLO;
-        // A Hello that names a cluster precedes other calls, which are never made if it is another cluster.
-        if let (true, Some(service), Some(cluster)) = (is_hello, &self.service, call.headers().get(CLUSTER))
+        // A Hello that names a cluster precedes other calls, which are never made if it is another
+        // cluster.
+        if let (true, Some(service), Some(cluster)) =
+            (is_hello, &self.service, call.headers().get(CLUSTER))
             && !cluster.is_empty()
             && let Err(status) = service.check_id(Some(cluster.as_bytes()))
         {
             return Box::pin(async { Ok(status.into_http()) });
         }
         match (&mut self.groups, &mut self.other) {
-            (_, Some(other)) if name == O::NAME && (is_hello || !self.only_beats) => other.call(call),
-            (Some((_, liveness)), _) if name == <LivenessServer<Service> as NamedService>::NAME => liveness.call(call),
-            (Some(_), _) if self.only_beats => {
-                Box::pin(async { Ok(tonic::Status::unimplemented("this connection only serves heartbeats").into_http()) })
+            (_, Some(other)) if name == O::NAME && (is_hello || !self.only_beats) => {
+                other.call(call)
             }
+            (Some((_, liveness)), _) if name == <LivenessServer<Service> as NamedService>::NAME => {
+                liveness.call(call)
+            }
+            (Some(_), _) if self.only_beats => Box::pin(async {
+                Ok(
+                    tonic::Status::unimplemented("this connection only serves heartbeats")
+                        .into_http(),
+                )
+            }),
             // An unknown call is answered as gRPC has it.
             (Some((replication, _)), _) => replication.call(call),
             (None, _) => {
                 let cluster = call.headers().get(CLUSTER).and_then(|id| id.to_str().ok());
-                if let (Some(heard), Some(cluster)) = (&self.heard, cluster.filter(|id| !id.is_empty())) {
+                if let (Some(heard), Some(cluster)) =
+                    (&self.heard, cluster.filter(|id| !id.is_empty()))
+                {
                     heard(cluster);
                 }
-                Box::pin(async { Ok(tonic::Status::unavailable("this broker has not joined a cluster yet").into_http()) })
+                Box::pin(async {
+                    Ok(
+                        tonic::Status::unavailable("this broker has not joined a cluster yet")
+                            .into_http(),
+                    )
+                })
             }
         }
     }

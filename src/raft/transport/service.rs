@@ -8,6 +8,11 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{BrokerId, Incarnation, Offset, PartitionId, ReplicaId, Term};
+use ottla_base::sync::{Mutex, MutexGuard};
+use ottla_log::{Checkpoint, LogError};
+use ottla_protocol::batch::crc32c;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -16,18 +21,14 @@ use super::groups::{Answers, ReplicaHandle, VoteKind, VotePolicy};
 use super::proto::liveness_server::{Liveness, LivenessServer};
 use super::proto::refusal::Reason;
 use super::proto::replication_server::{Replication, ReplicationServer};
-use super::proto::{self, vote_request::Kind};
+use super::proto::vote_request::Kind;
+use super::proto::{self};
 use super::wire::{self, Malformed};
 use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX, cleaned, lending, offsets};
-use crate::flaws::Flaw;
-use crate::ids::{BrokerId, Incarnation, Offset, PartitionId, ReplicaId, Term};
-use crate::log::{Checkpoint, LogError};
-use crate::protocol::batch::crc32c;
-use crate::raft::liveness::BUSY_FOR;
-use crate::raft::node::Node;
-use crate::raft::reserve::Purpose;
-use crate::raft::types::{AppendRequest, TypeConfig, encode_vote};
-use crate::sync::{Mutex, MutexGuard};
+use crate::liveness::BUSY_FOR;
+use crate::node::Node;
+use crate::reserve::Purpose;
+use crate::types::{AppendRequest, TypeConfig, encode_vote};
 
 /// How often it is logged that a broker of another cluster calls.
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(30);
@@ -45,7 +46,11 @@ impl Service {
     /// For peers of the cluster with this id.
     #[must_use]
     pub fn new(cluster: &str, node: Arc<Node>) -> Self {
-        Self { cluster: cluster.to_owned(), node, said: Arc::default() }
+        Self {
+            cluster: cluster.to_owned(),
+            node,
+            said: Arc::default(),
+        }
     }
 
     /// The id of the cluster.
@@ -74,25 +79,39 @@ impl Service {
                 *said = Some(Instant::now());
                 tracing::error!(
                     status = status.message(),
-                    "a broker of another cluster calls, and is refused: one of the two has lost its data directory and founded a cluster of its own, or has \
-                     an address that was another's"
+                    "a broker of another cluster connected and was rejected: one of the two \
+                     brokers lost its data directory and bootstrapped a new cluster, or uses the \
+                     former address of another broker"
                 );
             }
         })
     }
 
-    fn member(&self, target: Option<proto::Target>) -> Result<Arc<dyn ReplicaHandle>, (Reason, String)> {
-        let target = wire::target(target).map_err(|error| (Reason::Malformed, error.to_string()))?;
-        self.node.groups().get(target.group, target.replica).ok_or_else(|| {
-            let text = format!("replica {} of {} is not open on this broker", target.replica, target.group);
-            (Reason::NoReplica, text)
-        })
+    fn member(
+        &self,
+        target: Option<proto::Target>,
+    ) -> Result<Arc<dyn ReplicaHandle>, (Reason, String)> {
+        let target =
+            wire::target(target).map_err(|error| (Reason::Malformed, error.to_string()))?;
+        self.node
+            .groups()
+            .get(target.group, target.replica)
+            .ok_or_else(|| {
+                let text = format!(
+                    "replica {} of {} is not open on this broker",
+                    target.replica, target.group
+                );
+                (Reason::NoReplica, text)
+            })
     }
 }
 
 /// Refuses a broker of another cluster.
-pub(crate) fn check_cluster<T>(mine: &str, request: &Request<T>) -> Result<(), Status> {
-    compare_clusters(mine, request.metadata().get(CLUSTER).map(|id| id.as_bytes()))
+pub fn check_cluster<T>(mine: &str, request: &Request<T>) -> Result<(), Status> {
+    compare_clusters(
+        mine,
+        request.metadata().get(CLUSTER).map(|id| id.as_bytes()),
+    )
 }
 
 fn compare_clusters(mine: &str, theirs: Option<&[u8]>) -> Result<(), Status> {
@@ -100,7 +119,9 @@ fn compare_clusters(mine: &str, theirs: Option<&[u8]>) -> Result<(), Status> {
         return Ok(());
     }
     let theirs = String::from_utf8_lossy(theirs.unwrap_or_default()).into_owned();
-    Err(Status::failed_precondition(format!("this broker belongs to cluster {mine}, not {theirs:?}")))
+    Err(Status::failed_precondition(format!(
+        "this broker belongs to cluster {mine}, not {theirs:?}"
+    )))
 }
 
 impl From<Malformed> for Status {
@@ -115,20 +136,32 @@ type Replies = Pin<Box<dyn Stream<Item = Result<proto::AppendReply, Status>> + S
 impl Replication for Service {
     type AppendStream = Replies;
 
-    async fn append(&self, request: Request<Streaming<proto::AppendFrame>>) -> Result<Response<Replies>, Status> {
+    async fn append(
+        &self,
+        request: Request<Streaming<proto::AppendFrame>>,
+    ) -> Result<Response<Replies>, Status> {
         self.check(&request)?;
         let (tell, mut replies) = mpsc::unbounded_channel();
-        let stream = Incoming { service: self.clone(), tell, sessions: BTreeMap::new() };
+        let stream = Incoming {
+            service: self.clone(),
+            tell,
+            sessions: BTreeMap::new(),
+        };
         tokio::spawn(stream.run(request.into_inner()));
         let replies = futures::stream::poll_fn(move |context| replies.poll_recv(context)).map(Ok);
         Ok(Response::new(replies.boxed()))
     }
 
-    async fn vote(&self, request: Request<proto::VoteRequest>) -> Result<Response<proto::VoteReply>, Status> {
+    async fn vote(
+        &self,
+        request: Request<proto::VoteRequest>,
+    ) -> Result<Response<proto::VoteReply>, Status> {
         self.check(&request)?;
         let request = request.into_inner();
         let target = wire::target(request.target.clone())?;
-        let member = self.member(request.target.clone()).map_err(|(_, text)| Status::not_found(text))?;
+        let member = self
+            .member(request.target.clone())
+            .map_err(|(_, text)| Status::not_found(text))?;
         let vote = wire::vote(&request.vote)?;
         let last = request.last.as_ref().map(wire::id);
         let asked = match request.kind() {
@@ -137,18 +170,41 @@ impl Replication for Service {
             Kind::PreVote => VoteKind::PreVote,
             Kind::Transfer => {
                 let broker = BrokerId(request.to_broker);
-                let to = ReplicaId { broker, incarnation: Incarnation(request.to_incarnation) };
-                let asked = member.transfer(TransferLeaderRequest::new(vote, to, last)).await;
+                let to = ReplicaId {
+                    broker,
+                    incarnation: Incarnation(request.to_incarnation),
+                };
+                let asked = member
+                    .transfer(TransferLeaderRequest::new(vote, to, last))
+                    .await;
                 asked.map_err(Status::unavailable)?;
                 return Ok(Response::new(proto::VoteReply::default()));
             }
-            Kind::Unspecified => return Err(Status::invalid_argument("the vote request kind is unspecified")),
+            Kind::Unspecified => {
+                return Err(Status::invalid_argument(
+                    "the vote request kind is unspecified",
+                ));
+            }
         };
-        let candidacy = VoteRequest { vote, last_log_id: last, leadership_transfer: request.transfer };
+        let candidacy = VoteRequest {
+            vote,
+            last_log_id: last,
+            leadership_transfer: request.transfer,
+        };
         let is_pre = request.kind() == Kind::PreVote;
-        // In a task of its own: what became of the vote must be noted even if the candidate stops waiting.
-        let voting = vote_for(Arc::clone(&self.node), member, target.group, candidacy, asked, is_pre);
-        let answer = tokio::spawn(voting).await.map_err(|_| Status::aborted("this broker is stopping"))??;
+        // In a task of its own: what became of the vote must be noted even if the candidate stops
+        // waiting.
+        let voting = vote_for(
+            Arc::clone(&self.node),
+            member,
+            target.group,
+            candidacy,
+            asked,
+            is_pre,
+        );
+        let answer = tokio::spawn(voting)
+            .await
+            .map_err(|_| Status::aborted("this broker is stopping"))??;
         Ok(Response::new(proto::VoteReply {
             vote: encode_vote(&answer.vote),
             granted: answer.vote_granted,
@@ -165,40 +221,62 @@ impl Replication for Service {
         let first = chunks.message().await?.and_then(|chunk| chunk.head);
         let head = first.ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         if head.size_bytes > SNAPSHOT_BYTES_MAX {
-            return Err(Status::out_of_range(format!("the snapshot is too large: {} bytes", head.size_bytes)));
+            return Err(Status::out_of_range(format!(
+                "the snapshot is too large: {} bytes",
+                head.size_bytes
+            )));
         }
-        let member = self.member(head.target).map_err(|(_, text)| Status::not_found(text))?;
+        let member = self
+            .member(head.target)
+            .map_err(|(_, text)| Status::not_found(text))?;
         let vote = wire::vote(&head.vote)?;
         let mut bytes = Vec::new();
         while let Some(chunk) = chunks.message().await? {
             bytes.extend_from_slice(&chunk.data);
             if bytes.len() as u64 > head.size_bytes {
-                return Err(Status::out_of_range("the snapshot is longer than its declared size"));
+                return Err(Status::out_of_range(
+                    "the snapshot is longer than its declared size",
+                ));
             }
         }
         if (bytes.len() as u64) < head.size_bytes {
-            return Err(Status::data_loss("the snapshot is shorter than its declared size"));
+            return Err(Status::data_loss(
+                "the snapshot is shorter than its declared size",
+            ));
         }
         if crc32c(&[&bytes]) != head.crc {
             return Err(Status::data_loss("the snapshot was corrupted in transit"));
         }
         let snapshot = Checkpoint::from_bytes(bytes.into())
             .ok_or_else(|| Status::invalid_argument("the snapshot cannot be decoded"))?;
-        // A leader that does not know how far this replica is may send a snapshot that it has applied already.
+        // A leader that does not know how far this replica is may send a snapshot that it has
+        // applied already.
         let needs_cleaned = head.is_cleaned && !member.has_applied(snapshot.id.index);
-        if let Some(log) =
-            member.log().filter(|_| needs_cleaned && !self.node.flaws().has(Flaw::SnapshotWithoutCleaned))
+        if let Some(log) = member
+            .log()
+            .filter(|_| needs_cleaned && !self.node.flaws().has(Flaw::SnapshotWithoutCleaned))
         {
-            let copied = cleaned::copy_for_snapshot(&self.node, &log, vote.leader_id.voted_for, &snapshot);
+            let copied =
+                cleaned::copy_for_snapshot(&self.node, &log, vote.leader_id.voted_for, &snapshot);
             copied.await.map_err(Status::unavailable)?;
         }
-        let vote = member.install(vote, snapshot).await.map_err(Status::unavailable)?;
-        Ok(Response::new(proto::SnapshotReply { vote: encode_vote(&vote) }))
+        let vote = member
+            .install(vote, snapshot)
+            .await
+            .map_err(Status::unavailable)?;
+        Ok(Response::new(proto::SnapshotReply {
+            vote: encode_vote(&vote),
+        }))
     }
 
-    async fn lend(&self, request: Request<proto::LendRequest>) -> Result<Response<proto::LendReply>, Status> {
+    async fn lend(
+        &self,
+        request: Request<proto::LendRequest>,
+    ) -> Result<Response<proto::LendReply>, Status> {
         self.check(&request)?;
-        lending::lend(self.node.groups(), request.into_inner()).await.map(Response::new)
+        lending::lend(self.node.groups(), request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn lend_cleaned(
@@ -207,12 +285,21 @@ impl Replication for Service {
     ) -> Result<Response<proto::LendCleanedReply>, Status> {
         self.check(&request)?;
         let proto::LendCleanedRequest { target, first, end } = request.into_inner();
-        let member = self.member(target).map_err(|(_, text)| Status::not_found(text))?;
-        let log = member.log().ok_or_else(|| Status::not_found("the replica has no log"))?;
-        cleaned::lend(&self.node, log, Offset(first)..Offset(end)).await.map(Response::new)
+        let member = self
+            .member(target)
+            .map_err(|(_, text)| Status::not_found(text))?;
+        let log = member
+            .log()
+            .ok_or_else(|| Status::not_found("the replica has no log"))?;
+        cleaned::lend(&self.node, log, Offset(first)..Offset(end))
+            .await
+            .map(Response::new)
     }
 
-    async fn end(&self, request: Request<proto::EndRequest>) -> Result<Response<proto::EndReply>, Status> {
+    async fn end(
+        &self,
+        request: Request<proto::EndRequest>,
+    ) -> Result<Response<proto::EndReply>, Status> {
         self.check(&request)?;
         let request = request.into_inner();
         if request.offsets_of.is_empty() {
@@ -232,9 +319,16 @@ async fn vote_for(
     asked: VoteKind,
     is_pre: bool,
 ) -> Result<VoteResponse<TypeConfig>, Status> {
-    let (candidate, term) = (candidacy.vote.leader_id.voted_for, Term(candidacy.vote.leader_id.term));
-    node.may_vote(group, candidate, term, asked).map_err(Status::unavailable)?;
-    let answer = member.vote(candidacy, is_pre, node.expired_lease_term(group, &*member)).await.map_err(Status::unavailable)?;
+    let (candidate, term) = (
+        candidacy.vote.leader_id.voted_for,
+        Term(candidacy.vote.leader_id.term),
+    );
+    node.may_vote(group, candidate, term, asked)
+        .map_err(Status::unavailable)?;
+    let answer = member
+        .vote(candidacy, is_pre, node.expired_lease_term(group, &*member))
+        .await
+        .map_err(Status::unavailable)?;
     // A core that has reached the term may have voted for the candidate, or may still do so.
     if asked != VoteKind::PreVote && !answer.vote_granted && answer.vote.leader_id.term < term.0 {
         node.did_not_vote(group, candidate, term);
@@ -244,13 +338,19 @@ async fn vote_for(
 
 #[tonic::async_trait]
 impl Liveness for Service {
-    async fn beat(&self, request: Request<proto::BeatRequest>) -> Result<Response<proto::BeatReply>, Status> {
+    async fn beat(
+        &self,
+        request: Request<proto::BeatRequest>,
+    ) -> Result<Response<proto::BeatReply>, Status> {
         self.check(&request)?;
         let is_disk_full = request.get_ref().is_disk_full;
         let (from, beat) = wire::beat(request.into_inner())?;
         let ack = self.node.handle_heartbeat(from, beat);
         let ack = ack.ok_or_else(|| {
-            Status::not_found(format!("broker {} does not belong to this cluster, or has already sent a newer heartbeat", from.0))
+            Status::not_found(format!(
+                "broker {} does not belong to this cluster, or has already sent a newer heartbeat",
+                from.0
+            ))
         })?;
         self.node.full_disks.set(from, is_disk_full);
         Ok(Response::new(wire::put_ack(ack)))
@@ -277,7 +377,8 @@ struct Open {
     /// Set when the session ends: the core gets nothing more of what is queued.
     is_over: Arc<AtomicBool>,
     group: PartitionId,
-    /// When the failure detector was last told of records. That takes its lock, so not each request does it.
+    /// When the failure detector was last told of records. That takes its lock, so not each request
+    /// does it.
     noted: Option<Instant>,
 }
 
@@ -287,7 +388,8 @@ impl Drop for Open {
     }
 }
 
-/// Hands a session's requests to its core, each when there is disk space for it. Other sessions do not wait meanwhile.
+/// Hands a session's requests to its core, each when there is disk space for it. Other sessions do
+/// not wait meanwhile.
 struct Admission {
     session: u64,
     member: Arc<dyn ReplicaHandle>,
@@ -309,7 +411,8 @@ impl Admission {
         self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Reserves disk space for a request and for earlier ones that are not appended yet, or else ends the session.
+    /// Reserves disk space for a request and for earlier ones that are not appended yet, or else
+    /// ends the session.
     async fn make_room(&self, bytes: u64, has_records: bool) {
         let total = {
             let mut under_way = lock(&self.under_way);
@@ -320,12 +423,23 @@ impl Admission {
         if bytes == 0 {
             return;
         }
-        let what = if has_records { Purpose::Records } else { Purpose::Commands };
+        let what = if has_records {
+            Purpose::Records
+        } else {
+            Purpose::Commands
+        };
         if let Err(error) = self.member.reserve(total, what).await {
-            let reason = if matches!(error, LogError::Full) { Reason::Full } else { Reason::Stopped };
+            let reason = if matches!(error, LogError::Full) {
+                Reason::Full
+            } else {
+                Reason::Stopped
+            };
             self.is_over.store(true, Ordering::Relaxed);
             // This fails only when the peer has closed the stream.
-            drop(self.tell.send(wire::refuse(self.session, reason, error.to_string())));
+            drop(
+                self.tell
+                    .send(wire::refuse(self.session, reason, error.to_string())),
+            );
         }
     }
 }
@@ -371,10 +485,16 @@ impl Incoming {
     }
 
     async fn open(&mut self, session: u64, target: proto::Target) -> Result<(), (Reason, String)> {
-        let group = wire::target(Some(target.clone())).map_err(|error| (Reason::Malformed, error.to_string()))?.group;
+        let group = wire::target(Some(target.clone()))
+            .map_err(|error| (Reason::Malformed, error.to_string()))?
+            .group;
         let member = self.service.member(Some(target))?;
         let (requests, queue) = mpsc::unbounded_channel();
-        let (is_over, under_way, tell) = (Arc::<AtomicBool>::default(), Arc::default(), self.tell.clone());
+        let (is_over, under_way, tell) = (
+            Arc::<AtomicBool>::default(),
+            Arc::default(),
+            self.tell.clone(),
+        );
         let admission = Admission {
             session,
             member: Arc::clone(&member),
@@ -389,22 +509,37 @@ impl Incoming {
         });
         let answers = member.append(admitted.boxed()).await;
         tokio::spawn(answer(session, answers, under_way, self.tell.clone()));
-        self.sessions.insert(session, Open { requests, is_over, group, noted: None });
+        self.sessions.insert(
+            session,
+            Open {
+                requests,
+                is_over,
+                group,
+                noted: None,
+            },
+        );
         Ok(())
     }
 
     fn hand_on(&mut self, frame: proto::AppendFrame) -> Result<(), (Reason, String)> {
         // A frame that was on its way when its session ended.
-        let Some(open) = self.sessions.get_mut(&frame.session) else { return Ok(()) };
+        let Some(open) = self.sessions.get_mut(&frame.session) else {
+            return Ok(());
+        };
         let bytes = u64::try_from(wire::size_bytes(&frame)).expect("a length fits");
         let has_records = wire::has_records(&frame);
         if has_records && open.noted.is_none_or(|at| at.elapsed() > BUSY_FOR / 4) {
             open.noted = Some(Instant::now());
             self.service.node.note_records(open.group);
         }
-        let request = wire::append(frame).map_err(|error| (Reason::Malformed, error.to_string()))?;
+        let request =
+            wire::append(frame).map_err(|error| (Reason::Malformed, error.to_string()))?;
         // A core that has stopped says so in its answers.
-        drop(open.requests.send(Received { request, bytes, has_records }));
+        drop(open.requests.send(Received {
+            request,
+            bytes,
+            has_records,
+        }));
         Ok(())
     }
 }

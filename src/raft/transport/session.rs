@@ -1,4 +1,5 @@
-//! The leader's side of a session: sends openraft's requests, several at a time, and returns the answers in order.
+//! The leader's side of a session: sends openraft's requests, several at a time, and returns the
+//! answers in order.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -20,7 +21,7 @@ use super::read_budget::reading_for;
 use super::route::Route;
 use super::wire::{self, Target};
 use super::{FRAME_BYTES, MESSAGE_BYTES_MAX};
-use crate::raft::types::TypeConfig;
+use crate::types::TypeConfig;
 
 /// Requests of a session that may be under way: what the follower's core takes in one go.
 const REQUESTS_MAX: usize = 64;
@@ -31,8 +32,9 @@ const BYTES_MAX: usize = 8 << 20;
 /// A peer that does not answer a request for this long is gone. Far longer than a slow sync.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long the news that records are committed waits for the next entries, which carry it, too. No client waits for a
-/// follower to apply records, and a request of its own would double the messages of a busy group.
+/// How long the news that records are committed waits for the next entries, which carry it, too. No
+/// client waits for a follower to apply records, and a request of its own would double the messages
+/// of a busy group.
 const NOTICE_WAITS: Duration = Duration::from_millis(50);
 
 /// One answer, or why there are no more.
@@ -47,7 +49,8 @@ struct Sent {
 }
 
 struct State<S> {
-    /// Opened when the last session cannot carry a request any more: a peer that is back is tried on a new connection.
+    /// Opened when the last session cannot carry a request any more: a peer that is back is tried
+    /// on a new connection.
     session: Option<Session>,
     requests: Option<S>,
     route: Arc<Route>,
@@ -57,11 +60,13 @@ struct State<S> {
     next: Option<(AppendFrame, usize, Waiting)>,
     sent: VecDeque<Sent>,
     sent_bytes: usize,
-    /// Looks whether the peer still answers. One timer, reset when it fires and not with each request.
+    /// Looks whether the peer still answers. One timer, reset when it fires and not with each
+    /// request.
     watch: Pin<Box<Sleep>>,
     /// Whether the last request had records. Heartbeats and probes have sessions of their own.
     after_records: bool,
-    /// A request without entries that waits, and until when. openraft matches answers by their log ids, and misses none.
+    /// A request without entries that waits, and until when. openraft matches answers by their log
+    /// ids, and misses none.
     notice: Option<AppendEntriesRequest<TypeConfig>>,
     notice_due: Pin<Box<Sleep>>,
     over: bool,
@@ -110,7 +115,11 @@ where
             return None;
         }
         loop {
-            if self.requests.is_none() && self.notice.is_none() && self.next.is_none() && self.sent.is_empty() {
+            if self.requests.is_none()
+                && self.notice.is_none()
+                && self.next.is_none()
+                && self.sent.is_empty()
+            {
                 return None;
             }
             match self.event().await {
@@ -135,16 +144,28 @@ where
                 Event::Allowed(budget) => {
                     let (frame, bytes, _) = self.next.take().expect("it was waited for");
                     let budget = Arc::new(budget);
-                    if !self.session.as_ref().is_some_and(|session| session.send(frame, &budget)) {
+                    if !self
+                        .session
+                        .as_ref()
+                        .is_some_and(|session| session.send(frame, &budget))
+                    {
                         return Some(self.end("the connection was lost"));
                     }
-                    self.sent.push_back(Sent { bytes, at: Instant::now(), _budget: budget });
+                    self.sent.push_back(Sent {
+                        bytes,
+                        at: Instant::now(),
+                        _budget: budget,
+                    });
                     self.sent_bytes += bytes;
                 }
                 Event::Request(None) => self.requests = None,
-                Event::Request(Some(request)) if request.entries.is_empty() && self.after_records => {
+                Event::Request(Some(request))
+                    if request.entries.is_empty() && self.after_records =>
+                {
                     self.notice = Some(request);
-                    self.notice_due.as_mut().reset(Instant::now() + NOTICE_WAITS);
+                    self.notice_due
+                        .as_mut()
+                        .reset(Instant::now() + NOTICE_WAITS);
                 }
                 Event::NoticeDue => {
                     let notice = self.notice.take().expect("it was waited for");
@@ -190,8 +211,8 @@ where
         Ok(())
     }
 
-    /// Returns whether a session carries the next request. Opens a new one if there is none, or if the last one ended
-    /// while nothing was under way.
+    /// Returns whether a session carries the next request. Opens a new one if there is none, or if
+    /// the last one ended while nothing was under way.
     fn is_on_its_way(&mut self) -> bool {
         if self.sent.is_empty() && self.session.as_ref().is_none_or(Session::is_over) {
             let link = self.route.peers.link(self.route.target.replica.broker);
@@ -202,8 +223,19 @@ where
     }
 
     async fn event(&mut self) -> Event {
-        let has_room = self.sent.len() < REQUESTS_MAX && self.sent_bytes < BYTES_MAX && self.next.is_none();
-        let Self { session, requests, route, next, sent, watch, notice, notice_due, .. } = self;
+        let has_room =
+            self.sent.len() < REQUESTS_MAX && self.sent_bytes < BYTES_MAX && self.next.is_none();
+        let Self {
+            session,
+            requests,
+            route,
+            next,
+            sent,
+            watch,
+            notice,
+            notice_due,
+            ..
+        } = self;
         if requests.is_none() && notice.is_some() {
             return Event::NoticeDue;
         }
@@ -215,7 +247,9 @@ where
         };
         let silence = async {
             loop {
-                let Some(oldest) = sent.front() else { return std::future::pending().await };
+                let Some(oldest) = sent.front() else {
+                    return std::future::pending().await;
+                };
                 let due = oldest.at + PATIENCE;
                 watch.as_mut().await;
                 if due <= Instant::now() {
@@ -224,8 +258,9 @@ where
                 watch.as_mut().reset(due);
             }
         };
-        // A stream that broke while nothing was asked is not reported. openraft waits before its next request to a peer
-        // that was away, but not before the next stream: it would try again at once, for ever.
+        // A stream that broke while nothing was asked is not reported. openraft waits before its
+        // next request to a peer that was away, but not before the next stream: it would try again
+        // at once, for ever.
         let is_asked = !sent.is_empty() || next.is_some();
         let reply = async {
             match session {
@@ -252,8 +287,15 @@ where
     fn end(&mut self, why: &str) -> Answer {
         self.over = true;
         self.route.is_refused.store(true, Ordering::Relaxed);
-        let at = self.session.as_ref().map(|session| format!(" at {}", session.link().address()));
-        let why = format!("broker {}{}: {why}", self.route.target.replica.broker.0, at.unwrap_or_default());
+        let at = self
+            .session
+            .as_ref()
+            .map(|session| format!(" at {}", session.link().address()));
+        let why = format!(
+            "broker {}{}: {why}",
+            self.route.target.replica.broker.0,
+            at.unwrap_or_default()
+        );
         Err(RPCError::Unreachable(Unreachable::from_string(why)))
     }
 }

@@ -5,14 +5,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use ottla_base::ids::{
+    BrokerId, Incarnation, LogId, PartitionId, PartitionIndex, RaftIndex, ReplicaId, Term, TopicId,
+};
+use ottla_protocol::batch::{BatchHeader, MAGIC, crc_matches, crc32c};
 
 use super::proto::{self, append_reply, entry, refusal};
-use crate::ids::{BrokerId, Incarnation, LogId, PartitionId, PartitionIndex, RaftIndex, ReplicaId, Term, TopicId};
-use crate::protocol::batch::{BatchHeader, MAGIC, crc_matches, crc32c};
-use crate::raft::liveness::{Ack, Beat, Relay};
-use crate::raft::types::{
-    Command, RaftEntry, RaftLogId, RaftVote, TypeConfig, decode_membership, decode_vote, encode_membership,
-    encode_vote, log_id, raft_log_id,
+use crate::liveness::{Ack, Beat, Relay};
+use crate::types::{
+    Command, RaftEntry, RaftLogId, RaftVote, TypeConfig, decode_membership, decode_vote,
+    encode_membership, encode_vote, log_id, raft_log_id,
 };
 
 /// What a peer sent cannot be read.
@@ -43,21 +45,37 @@ impl From<Target> for proto::Target {
 /// Reads a target.
 pub fn target(wire: Option<proto::Target>) -> Result<Target, Malformed> {
     let wire = wire.ok_or(Malformed("missing target"))?;
-    let topic = wire.topic_id.as_ref().try_into().map_err(|_| Malformed("invalid topic id length"))?;
-    let group = PartitionId { topic: TopicId(topic), partition: PartitionIndex(wire.partition) };
-    let replica = ReplicaId { broker: BrokerId(wire.broker), incarnation: Incarnation(wire.incarnation) };
+    let topic = wire
+        .topic_id
+        .as_ref()
+        .try_into()
+        .map_err(|_| Malformed("invalid topic id length"))?;
+    let group = PartitionId {
+        topic: TopicId(topic),
+        partition: PartitionIndex(wire.partition),
+    };
+    let replica = ReplicaId {
+        broker: BrokerId(wire.broker),
+        incarnation: Incarnation(wire.incarnation),
+    };
     Ok(Target { group, replica })
 }
 
 /// A log id on the wire.
 pub fn put_id(id: &RaftLogId) -> proto::LogId {
     let id = log_id(id);
-    proto::LogId { term: id.term.0, index: id.index.0 }
+    proto::LogId {
+        term: id.term.0,
+        index: id.index.0,
+    }
 }
 
 /// Reads a log id.
 pub fn id(wire: &proto::LogId) -> RaftLogId {
-    raft_log_id(LogId { term: Term(wire.term), index: RaftIndex(wire.index) })
+    raft_log_id(LogId {
+        term: Term(wire.term),
+        index: RaftIndex(wire.index),
+    })
 }
 
 /// Reads a vote.
@@ -81,7 +99,9 @@ pub fn put_append(session: u64, request: AppendEntriesRequest<TypeConfig>) -> pr
 fn put_entry(from: RaftEntry) -> proto::Entry {
     let payload = match from.payload {
         EntryPayload::Blank => None,
-        EntryPayload::Membership(membership) => Some(entry::Payload::Membership(encode_membership(&membership))),
+        EntryPayload::Membership(membership) => {
+            Some(entry::Payload::Membership(encode_membership(&membership)))
+        }
         EntryPayload::Normal(Command::Records(batch) | Command::Replicated(batch)) => {
             Some(entry::Payload::Records(batch))
         }
@@ -91,7 +111,11 @@ fn put_entry(from: RaftEntry) -> proto::Entry {
         }
     };
     let crc = checked(payload.as_ref()).map_or(0, |bytes| crc32c(&[bytes]));
-    proto::Entry { id: Some(put_id(&from.log_id)), payload, crc }
+    proto::Entry {
+        id: Some(put_id(&from.log_id)),
+        payload,
+        crc,
+    }
 }
 
 /// The bytes of a payload that have no CRC of their own.
@@ -124,26 +148,35 @@ pub fn append(frame: proto::AppendFrame) -> Result<AppendEntriesRequest<TypeConf
 }
 
 fn read_entry(wire: proto::Entry) -> Result<RaftEntry, Malformed> {
-    let log_id = wire.id.as_ref().map(id).ok_or(Malformed("missing entry id"))?;
+    let log_id = wire
+        .id
+        .as_ref()
+        .map(id)
+        .ok_or(Malformed("missing entry id"))?;
     if checked(wire.payload.as_ref()).is_some_and(|bytes| crc32c(&[bytes]) != wire.crc) {
         return Err(Malformed("CRC mismatch in a command or membership entry"));
     }
     let payload = match wire.payload {
-        None if wire.crc != 0 => return Err(Malformed("unknown entry type that requires a newer version of Ottla")),
+        None if wire.crc != 0 => {
+            return Err(Malformed(
+                "unknown entry type that requires a newer version of Ottla",
+            ));
+        }
         None => EntryPayload::Blank,
         Some(entry::Payload::Records(batch)) => {
             check_batch(&batch, wire.id.as_ref().map_or(0, |id| id.term))?;
             EntryPayload::Normal(Command::Replicated(batch))
         }
         Some(entry::Payload::Command(command)) => EntryPayload::Normal(Command::Machine(command)),
-        Some(entry::Payload::Membership(bytes)) => {
-            EntryPayload::Membership(decode_membership(&bytes).map_err(|_| Malformed("invalid membership"))?)
-        }
+        Some(entry::Payload::Membership(bytes)) => EntryPayload::Membership(
+            decode_membership(&bytes).map_err(|_| Malformed("invalid membership"))?,
+        ),
     };
     Ok(RaftEntry { log_id, payload })
 }
 
-/// Checks a batch: one that was damaged on its way must not be stored, or end the core that would store it.
+/// Checks a batch: one that was damaged on its way must not be stored, or end the core that would
+/// store it.
 fn check_batch(batch: &Bytes, term: u64) -> Result<(), Malformed> {
     let header = BatchHeader::parse(batch).map_err(|_| Malformed("invalid batch header"))?;
     if header.size_bytes() != batch.len() || header.magic != MAGIC {
@@ -151,15 +184,24 @@ fn check_batch(batch: &Bytes, term: u64) -> Result<(), Malformed> {
     }
     // Base offset and epoch lie outside the CRC; the log compares the offset with its own.
     if u64::try_from(header.leader_epoch) != Ok(term) || header.last_offset_delta < 0 {
-        return Err(Malformed("the batch's leader epoch does not match the entry's term"));
+        return Err(Malformed(
+            "the batch's leader epoch does not match the entry's term",
+        ));
     }
-    if crc_matches(batch) { Ok(()) } else { Err(Malformed("CRC mismatch in a batch")) }
+    if crc_matches(batch) {
+        Ok(())
+    } else {
+        Err(Malformed("CRC mismatch in a batch"))
+    }
 }
 
 /// A group on the wire.
 #[must_use]
 pub fn put_group(group: PartitionId) -> proto::Group {
-    proto::Group { topic_id: Bytes::copy_from_slice(&group.topic.0), partition: group.partition.0 }
+    proto::Group {
+        topic_id: Bytes::copy_from_slice(&group.topic.0),
+        partition: group.partition.0,
+    }
 }
 
 /// Reads a group.
@@ -167,8 +209,15 @@ pub fn put_group(group: PartitionId) -> proto::Group {
 /// # Errors
 /// If its topic id has another size.
 pub fn group(wire: &proto::Group) -> Result<PartitionId, Malformed> {
-    let topic = wire.topic_id.as_ref().try_into().map_err(|_| Malformed("invalid topic id length"))?;
-    Ok(PartitionId { topic: TopicId(topic), partition: PartitionIndex(wire.partition) })
+    let topic = wire
+        .topic_id
+        .as_ref()
+        .try_into()
+        .map_err(|_| Malformed("invalid topic id length"))?;
+    Ok(PartitionId {
+        topic: TopicId(topic),
+        partition: PartitionIndex(wire.partition),
+    })
 }
 
 fn micros(time: Duration) -> u64 {
@@ -177,9 +226,14 @@ fn micros(time: Duration) -> u64 {
 
 /// A beat on the wire.
 pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
-    let claim = |(group, term): (PartitionId, Term)| proto::Claim { group: Some(put_group(group)), term: term.0 };
-    let relay =
-        |relay: Relay| proto::Relay { broker: relay.broker.0, claimed: relay.claimed.into_iter().map(claim).collect() };
+    let claim = |(group, term): (PartitionId, Term)| proto::Claim {
+        group: Some(put_group(group)),
+        term: term.0,
+    };
+    let relay = |relay: Relay| proto::Relay {
+        broker: relay.broker.0,
+        claimed: relay.claimed.into_iter().map(claim).collect(),
+    };
     let behind = |(group, brokers): (PartitionId, Vec<BrokerId>)| proto::Behind {
         group: Some(put_group(group)),
         brokers: brokers.into_iter().map(|broker| broker.0).collect(),
@@ -202,16 +256,28 @@ pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
 /// Reads a beat, and its sender.
 pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
     let claim = |claim: &proto::Claim| {
-        let named = claim.group.as_ref().ok_or(Malformed("missing group in a leadership claim"))?;
+        let named = claim
+            .group
+            .as_ref()
+            .ok_or(Malformed("missing group in a leadership claim"))?;
         Ok((group(named)?, Term(claim.term)))
     };
     let relay = |relay: &proto::Relay| {
         let claimed = relay.claimed.iter().map(claim).collect::<Result<_, _>>()?;
-        Ok(Relay { broker: BrokerId(relay.broker), claimed })
+        Ok(Relay {
+            broker: BrokerId(relay.broker),
+            claimed,
+        })
     };
     let behind = |behind: &proto::Behind| {
-        let named = behind.group.as_ref().ok_or(Malformed("missing group in a lag report"))?;
-        Ok((group(named)?, behind.brokers.iter().copied().map(BrokerId).collect()))
+        let named = behind
+            .group
+            .as_ref()
+            .ok_or(Malformed("missing group in a lag report"))?;
+        Ok((
+            group(named)?,
+            behind.brokers.iter().copied().map(BrokerId).collect(),
+        ))
     };
     let beat = Beat {
         boot: wire.boot,
@@ -229,21 +295,46 @@ pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
 
 /// An ack on the wire.
 pub fn put_ack(ack: Ack) -> proto::BeatReply {
-    let groups = |refused: Vec<PartitionId>| proto::Groups { groups: refused.into_iter().map(put_group).collect() };
+    let groups = |refused: Vec<PartitionId>| proto::Groups {
+        groups: refused.into_iter().map(put_group).collect(),
+    };
     let (sent_us, refused) = (micros(ack.sent), ack.refused.map(groups));
     let unheard = ack.unheard.into_iter().map(|broker| broker.0).collect();
-    let by = ack.by.map(|(broker, boot)| proto::Life { broker: broker.0, boot });
-    proto::BeatReply { to: ack.to, sent_us, version: ack.version, refusals: ack.refusals, refused, unheard, by }
+    let by = ack.by.map(|(broker, boot)| proto::Life {
+        broker: broker.0,
+        boot,
+    });
+    proto::BeatReply {
+        to: ack.to,
+        sent_us,
+        version: ack.version,
+        refusals: ack.refusals,
+        refused,
+        unheard,
+        by,
+    }
 }
 
 /// Reads an ack.
 pub fn ack(wire: &proto::BeatReply) -> Result<Ack, Malformed> {
-    let groups = |refused: &proto::Groups| refused.groups.iter().map(group).collect::<Result<_, _>>();
+    let groups =
+        |refused: &proto::Groups| refused.groups.iter().map(group).collect::<Result<_, _>>();
     let refused = wire.refused.as_ref().map(groups).transpose()?;
     let (sent, refusals) = (Duration::from_micros(wire.sent_us), wire.refusals);
     let unheard = wire.unheard.iter().copied().map(BrokerId).collect();
-    let by = wire.by.as_ref().map(|life| (BrokerId(life.broker), life.boot));
-    Ok(Ack { to: wire.to, sent, version: wire.version, refusals, refused, unheard, by })
+    let by = wire
+        .by
+        .as_ref()
+        .map(|life| (BrokerId(life.broker), life.boot));
+    Ok(Ack {
+        to: wire.to,
+        sent,
+        version: wire.version,
+        refusals,
+        refused,
+        unheard,
+        by,
+    })
 }
 
 /// The size of a request's entries.
@@ -252,37 +343,61 @@ pub fn size_bytes(frame: &proto::AppendFrame) -> usize {
     const ENTRY_BYTES: usize = 64;
     let payload = |entry: &proto::Entry| match &entry.payload {
         None => 0,
-        Some(entry::Payload::Records(bytes) | entry::Payload::Command(bytes) | entry::Payload::Membership(bytes)) => {
-            bytes.len()
-        }
+        Some(
+            entry::Payload::Records(bytes)
+            | entry::Payload::Command(bytes)
+            | entry::Payload::Membership(bytes),
+        ) => bytes.len(),
     };
-    frame.entries.iter().map(|entry| ENTRY_BYTES + payload(entry)).sum()
+    frame
+        .entries
+        .iter()
+        .map(|entry| ENTRY_BYTES + payload(entry))
+        .sum()
 }
 
 /// Whether a request has batches among its entries.
 pub fn has_records(frame: &proto::AppendFrame) -> bool {
-    // A transaction's marker is no client's record: like a command, it may use the reserve of a full disk.
-    let is_marker = |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|header| header.is_control());
-    frame
-        .entries
-        .iter()
-        .any(|entry| matches!(&entry.payload, Some(entry::Payload::Records(batch)) if !is_marker(batch)))
+    // A transaction's marker is no client's record: like a command, it may use the reserve of a
+    // full disk.
+    let is_marker =
+        |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|header| header.is_control());
+    frame.entries.iter().any(
+        |entry| matches!(&entry.payload, Some(entry::Payload::Records(batch)) if !is_marker(batch)),
+    )
 }
 
 /// A follower's answer on the wire.
 pub fn put_result(session: u64, result: StreamAppendResult<TypeConfig>) -> proto::AppendReply {
     let outcome = match result {
-        Ok(upto) => append_reply::Outcome::Matching(proto::Matching { upto: upto.as_ref().map(put_id) }),
+        Ok(upto) => append_reply::Outcome::Matching(proto::Matching {
+            upto: upto.as_ref().map(put_id),
+        }),
         Err(StreamAppendError::Conflict(id)) => append_reply::Outcome::Conflict(put_id(&id)),
-        Err(StreamAppendError::HigherVote(vote)) => append_reply::Outcome::HigherVote(encode_vote(&vote)),
+        Err(StreamAppendError::HigherVote(vote)) => {
+            append_reply::Outcome::HigherVote(encode_vote(&vote))
+        }
     };
-    proto::AppendReply { session, outcome: Some(outcome) }
+    proto::AppendReply {
+        session,
+        outcome: Some(outcome),
+    }
 }
 
 /// A refusal on the wire, which ends a session.
-pub fn refuse(session: u64, reason: refusal::Reason, message: impl Into<String>) -> proto::AppendReply {
-    let refusal = proto::Refusal { reason: reason.into(), message: message.into() };
-    proto::AppendReply { session, outcome: Some(append_reply::Outcome::Refusal(refusal)) }
+pub fn refuse(
+    session: u64,
+    reason: refusal::Reason,
+    message: impl Into<String>,
+) -> proto::AppendReply {
+    let refusal = proto::Refusal {
+        reason: reason.into(),
+        message: message.into(),
+    };
+    proto::AppendReply {
+        session,
+        outcome: Some(append_reply::Outcome::Refusal(refusal)),
+    }
 }
 
 /// Reads a follower's answer; a refusal is an error with its text.
@@ -301,34 +416,60 @@ pub fn result(reply: proto::AppendReply) -> Result<StreamAppendResult<TypeConfig
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::compression::Compression;
+    use ottla_protocol::record::{BatchBuilder, NewRecord};
+
     use super::*;
-    use crate::protocol::compression::Compression;
-    use crate::protocol::record::{BatchBuilder, NewRecord};
 
     fn batch(epoch: i32) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::None);
-        builder.push(&NewRecord { timestamp: 1, key: None, value: Some(b"value"), headers: &[] });
+        builder.push(&NewRecord {
+            timestamp: 1,
+            key: None,
+            value: Some(b"value"),
+            headers: &[],
+        });
         let mut batch = builder.build().to_vec();
         batch[12..16].copy_from_slice(&epoch.to_be_bytes());
         batch
     }
 
     fn frame(entries: Vec<proto::Entry>) -> proto::AppendFrame {
-        let leader = openraft::impls::leader_id_std::LeaderId { term: 3, voted_for: ReplicaId::default() };
-        let vote = encode_vote(&RaftVote { leader_id: leader, committed: true });
+        let leader = openraft::impls::leader_id_std::LeaderId {
+            term: 3,
+            voted_for: ReplicaId::default(),
+        };
+        let vote = encode_vote(&RaftVote {
+            leader_id: leader,
+            committed: true,
+        });
         let previous = Some(proto::LogId { term: 2, index: 6 });
-        proto::AppendFrame { session: 1, vote, previous, entries, ..proto::AppendFrame::default() }
+        proto::AppendFrame {
+            session: 1,
+            vote,
+            previous,
+            entries,
+            ..proto::AppendFrame::default()
+        }
     }
 
     fn entry(index: u64, payload: Option<entry::Payload>) -> proto::Entry {
         let crc = checked(payload.as_ref()).map_or(0, |bytes| crc32c(&[bytes]));
-        proto::Entry { id: Some(proto::LogId { term: 3, index }), payload, crc }
+        proto::Entry {
+            id: Some(proto::LogId { term: 3, index }),
+            payload,
+            crc,
+        }
     }
 
     #[test]
     fn a_request_reads_back_as_it_was_sent() {
         let records = Some(entry::Payload::Records(batch(3).into()));
-        let sent = frame(vec![entry(7, None), entry(8, records), entry(9, Some(entry::Payload::Command("c".into())))]);
+        let sent = frame(vec![
+            entry(7, None),
+            entry(8, records),
+            entry(9, Some(entry::Payload::Command("c".into()))),
+        ]);
         let request = append(sent.clone()).unwrap();
         assert_eq!(request.entries.len(), 3);
         assert_eq!(put_append(1, request), sent);
@@ -336,7 +477,12 @@ mod tests {
 
     #[test]
     fn what_was_damaged_on_its_way_is_refused() {
-        let read = |bytes: Vec<u8>| append(frame(vec![entry(7, Some(entry::Payload::Records(bytes.into())))]));
+        let read = |bytes: Vec<u8>| {
+            append(frame(vec![entry(
+                7,
+                Some(entry::Payload::Records(bytes.into())),
+            )]))
+        };
         assert!(read(batch(3)).is_ok());
         assert!(read(batch(2)).is_err(), "of another epoch");
         let good = batch(3);
@@ -358,7 +504,13 @@ mod tests {
         let blank = entry(7, None);
         assert!(append(frame(vec![blank.clone()])).is_ok());
         // Of a payload that is not known here, only the CRC is left.
-        assert!(append(frame(vec![proto::Entry { crc: 0x00c0_ffee, ..blank }])).is_err());
+        assert!(
+            append(frame(vec![proto::Entry {
+                crc: 0x00c0_ffee,
+                ..blank
+            }]))
+            .is_err()
+        );
     }
 
     #[test]
@@ -367,6 +519,12 @@ mod tests {
         assert!(append(frame(vec![entry(7, None), entry(9, None)])).is_err());
         assert!(append(frame(vec![entry(8, None)])).is_err());
         assert!(append(frame(vec![proto::Entry::default()])).is_err());
-        assert!(append(proto::AppendFrame { vote: "short".into(), ..frame(vec![]) }).is_err());
+        assert!(
+            append(proto::AppendFrame {
+                vote: "short".into(),
+                ..frame(vec![])
+            })
+            .is_err()
+        );
     }
 }

@@ -1,20 +1,24 @@
 //! Shared code for the user, ACL and quota handlers: committing changes and decoding ACL filters.
 
-use super::alter::{ApiError, change_failed, denied};
-use crate::controller::handle::ChangeError;
-use crate::machine::access::{
-    Access, AclFilter, AccessChange, NAME_BYTES_MAX, Operation, Pattern, PatternFilter, Permission, ResourceType,
+use ottla_controller::handle::ChangeError;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::delete_acls::DeleteAclsFilter;
+use ottla_state::access::{
+    Access, AccessChange, AclFilter, NAME_BYTES_MAX, Operation, Pattern, PatternFilter, Permission,
+    ResourceType,
 };
-use crate::machine::controller::record::encode_entry;
-use crate::machine::controller::{ClusterMetadata, ClusterVersion, Record};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_acls::DeleteAclsFilter;
-use crate::server::call::Call;
+use ottla_state::metadata::record::encode_entry;
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
 
-/// The maximum number of changes per request (Kafka's limit). Their encoded size is also limited, because they must fit in one RPC to the controller leader.
+use super::alter::{ApiError, change_failed, denied};
+use crate::call::Call;
+
+/// The maximum number of changes per request (Kafka's limit). Their encoded size is also limited,
+/// because they must fit in one RPC to the controller leader.
 pub(super) const CHANGES_MAX: usize = 10_000;
 const ENTRY_BYTES_MAX: usize = 3 << 20;
-/// The wire codes for the ACL filter values `ANY` (any value) and `MATCH` (every pattern that matches a name).
+/// The wire codes for the ACL filter values `ANY` (any value) and `MATCH` (every pattern that
+/// matches a name).
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
 
@@ -23,18 +27,30 @@ pub(super) fn invalid(why: impl Into<String>) -> ApiError {
 }
 
 pub(super) fn too_many(what: &str, limit: usize) -> ApiError {
-    (ErrorCode::POLICY_VIOLATION, format!("There can be at most {limit} {what}."))
+    (
+        ErrorCode::POLICY_VIOLATION,
+        format!("There can be at most {limit} {what}."),
+    )
 }
 
-/// Rejects a name that is too long or contains control characters, which would garble the output of tools.
+/// Rejects a name that is too long or contains control characters, which would garble the output of
+/// tools.
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(format!("A name may be at most {NAME_BYTES_MAX} bytes long, not {}", name.len()));
+        return Err(format!(
+            "A name may be at most {NAME_BYTES_MAX} bytes long, not {}",
+            name.len()
+        ));
     }
-    if name.contains(char::is_control) { Err(format!("{name:?} has a control character")) } else { Ok(()) }
+    if name.contains(char::is_control) {
+        Err(format!("{name:?} has a control character"))
+    } else {
+        Ok(())
+    }
 }
 
-/// Checks that security is enabled on this broker and that the client may perform `operation` on the cluster.
+/// Checks that security is enabled on this broker and that the client may perform `operation` on
+/// the cluster.
 pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), ApiError> {
     if !call.is_enforced && !call.context.security.is_configured {
         let why = "This broker has no authorizer: every client may do everything.";
@@ -43,20 +59,25 @@ pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), Ap
     call.check_cluster(operation).map_err(denied)
 }
 
-/// Runs `decide` on the latest controller state, commits the resulting changes and waits until every reachable broker has applied them.
+/// Runs `decide` on the latest controller state, commits the resulting changes and waits until
+/// every reachable broker has applied them.
 pub(super) async fn commit_access_changes<T>(
     call: &Call,
     decide: impl Fn(&Access) -> Result<(Vec<AccessChange>, T), ApiError>,
 ) -> Result<T, ApiError> {
     let decide = |controller: &ClusterMetadata| {
         if controller.cluster_version() < ClusterVersion::SECURITY {
-            let why = "Users, ACLs and quotas need a newer cluster version: run `ottla cluster upgrade`.";
+            let why =
+                "Users, ACLs and quotas need a newer cluster version: run `ottla cluster upgrade`.";
             return Err((ErrorCode::UNSUPPORTED_VERSION, why.to_owned()));
         }
         let (changes, value) = decide(controller.access())?;
         let records: Vec<Record> = changes.iter().cloned().map(Record::Access).collect();
         if records.len() > CHANGES_MAX || encode_entry(&records).len() > ENTRY_BYTES_MAX {
-            let why = format!("A request may make at most {CHANGES_MAX} changes, totaling at most {ENTRY_BYTES_MAX} bytes.");
+            let why = format!(
+                "A request may make at most {CHANGES_MAX} changes, totaling at most \
+                 {ENTRY_BYTES_MAX} bytes."
+            );
             return Err((ErrorCode::POLICY_VIOLATION, why));
         }
         Ok((records, (changes, value)))
@@ -71,16 +92,21 @@ pub(super) async fn commit_access_changes<T>(
 
     match call.context.controller.await_everywhere().await {
         Ok(()) => Ok(value),
-        Err(broker) => {
-            Err((ErrorCode::REQUEST_TIMED_OUT, format!("The change is committed, but broker {broker} has not applied it yet.")))
-        }
+        Err(broker) => Err((
+            ErrorCode::REQUEST_TIMED_OUT,
+            format!("The change is committed, but broker {broker} has not applied it yet."),
+        )),
     }
 }
 
 /// Decodes the ACL filter of a DeleteAcls or DescribeAcls request.
 pub(super) fn filter(wire: &DeleteAclsFilter) -> Result<AclFilter, ApiError> {
     fn any_or<T>(code: i8, of: fn(i8) -> Option<T>, unknown: &str) -> Result<Option<T>, ApiError> {
-        if code == ANY { Ok(None) } else { of(code).map(Some).ok_or_else(|| invalid(unknown)) }
+        if code == ANY {
+            Ok(None)
+        } else {
+            of(code).map(Some).ok_or_else(|| invalid(unknown))
+        }
     }
     let (pattern, entry) = ("Unknown patternFilter.", "Unknown entryFilter.");
     Ok(AclFilter {
@@ -88,7 +114,8 @@ pub(super) fn filter(wire: &DeleteAclsFilter) -> Result<AclFilter, ApiError> {
         name: wire.resource_name_filter.as_deref().map(str::to_owned),
         pattern: match wire.pattern_type_filter {
             MATCH => PatternFilter::Match,
-            code => any_or(code, Pattern::from_code, pattern)?.map_or(PatternFilter::Any, PatternFilter::Only),
+            code => any_or(code, Pattern::from_code, pattern)?
+                .map_or(PatternFilter::Any, PatternFilter::Only),
         },
         principal: wire.principal_filter.as_deref().map(str::to_owned),
         host: wire.host_filter.as_deref().map(str::to_owned),

@@ -2,18 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{PartitionId, ProducerIdentity};
-use crate::machine::access::Operation;
-use crate::machine::controller::names::{OFFSETS_TOPIC, is_internal};
-use crate::machine::transactions::{AddPartitions, Partitions};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn::{
-    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
-    AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
+use ottla_base::ids::{PartitionId, ProducerIdentity};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
 };
-use crate::protocol::value::Text;
-use crate::server::call::Call;
-use crate::server::error;
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::metadata::CoordinatorKind;
+use ottla_state::metadata::names::is_internal;
+use ottla_state::transactions::{AddPartitions, Partitions};
+
+use crate::call::Call;
+use crate::error;
 
 /// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 2;
@@ -33,42 +35,72 @@ pub async fn handle(call: &Call, request: AddPartitionsToTxnRequest) -> AddParti
         };
         response.results_by_topic_v3_and_below = add(call, &only).await;
     } else if let Err(error_code) = call.check_cluster(Operation::ClusterAction) {
-        return AddPartitionsToTxnResponse { error_code, ..response };
+        return AddPartitionsToTxnResponse {
+            error_code,
+            ..response
+        };
     }
     for transaction in request.transactions {
         let topic_results = add(call, &transaction).await;
         response
             .results_by_transaction
-            .push(AddPartitionsToTxnResult { transactional_id: transaction.transactional_id, topic_results });
+            .push(AddPartitionsToTxnResult {
+                transactional_id: transaction.transactional_id,
+                topic_results,
+            });
     }
     response
 }
 
-async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddPartitionsToTxnTopicResult> {
+async fn add(
+    call: &Call,
+    asked: &AddPartitionsToTxnTransaction,
+) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut named: BTreeMap<&Text, BTreeSet<i32>> = BTreeMap::new();
     for topic in &asked.topics {
-        named.entry(&topic.name).or_default().extend(&topic.partitions);
+        named
+            .entry(&topic.name)
+            .or_default()
+            .extend(&topic.partitions);
     }
     let allowed = authorize(call, &asked.transactional_id, named.keys().copied());
 
     let look_up = || {
-        let topics = named.iter().zip(&allowed).flat_map(|((name, indexes), allowed)| {
-            indexes.iter().map(move |index| Ok((allowed.and_then(|()| resolve_partition(call, name, *index))?, *name)))
-        });
+        let topics = named
+            .iter()
+            .zip(&allowed)
+            .flat_map(|((name, indexes), allowed)| {
+                indexes.iter().map(move |index| {
+                    Ok((
+                        allowed.and_then(|()| resolve_partition(call, name, *index))?,
+                        *name,
+                    ))
+                })
+            });
         topics.collect::<Vec<Result<_, ErrorCode>>>()
     };
     let mut found = look_up();
-    // This broker may not know a newly created topic yet, so catch up with the controller and retry.
+    // This broker may not know a newly created topic yet, so catch up with the controller and
+    // retry.
     if found.iter().any(Result::is_err) && call.context.controller.catch_up().await {
         found = look_up();
     }
 
-    // The last element of `allowed` is the transactional id check, which also rejects a request without partitions.
+    // The last element of `allowed` is the transactional id check, which also rejects a request
+    // without partitions.
     let lacking = if found.iter().all(Result::is_ok) && allowed.iter().all(Result::is_ok) {
         let mut partitions = Partitions::default();
-        found.iter().flatten().for_each(|(id, name)| partitions.insert(*id, name));
+        found
+            .iter()
+            .flatten()
+            .for_each(|(id, name)| partitions.insert(*id, name));
         let producer = ProducerIdentity::new(asked.producer_id, asked.producer_epoch);
-        let join = AddPartitions { producer, partitions, adds: !asked.verify_only, connection: Some(call.connection) };
+        let join = AddPartitions {
+            producer,
+            partitions,
+            adds: !asked.verify_only,
+            connection: Some(call.connection),
+        };
         call.context
             .transactions
             .join_here(&asked.transactional_id, join)
@@ -87,26 +119,58 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
         partition_index,
         partition_error_code,
     };
-    let topics = named.iter().map(|(&name, indexes)| AddPartitionsToTxnTopicResult {
-        name: name.clone(),
-        results_by_partition: indexes.iter().copied().zip(&mut codes).map(result).collect(),
-    });
+    let topics = named
+        .iter()
+        .map(|(&name, indexes)| AddPartitionsToTxnTopicResult {
+            name: name.clone(),
+            results_by_partition: indexes
+                .iter()
+                .copied()
+                .zip(&mut codes)
+                .map(result)
+                .collect(),
+        });
     topics.collect()
 }
 
-/// Returns the authorization result for writing to each topic, followed by the result for the transactional id itself.
-fn authorize<'a>(call: &Call, id: &str, topics: impl Iterator<Item = &'a Text>) -> Vec<Result<(), ErrorCode>> {
+/// Returns the authorization result for writing to each topic, followed by the result for the
+/// transactional id itself.
+fn authorize<'a>(
+    call: &Call,
+    id: &str,
+    topics: impl Iterator<Item = &'a Text>,
+) -> Vec<Result<(), ErrorCode>> {
     // Batched requests (v4 and later) were already authorized with `ClusterAction`.
     let is_checked = call.version() >= BATCHED_FROM;
-    let whole = if is_checked { Ok(()) } else { call.check_transaction(Operation::Write, id) };
-    let of_topic = |name: &Text| if is_checked { Ok(()) } else { call.check_topic(Operation::Write, name) };
-    topics.map(|name| whole.and_then(|()| of_topic(name))).chain([whole]).collect()
+    let whole = if is_checked {
+        Ok(())
+    } else {
+        call.check_transaction(Operation::Write, id)
+    };
+    let of_topic = |name: &Text| {
+        if is_checked {
+            Ok(())
+        } else {
+            call.check_topic(Operation::Write, name)
+        }
+    };
+    topics
+        .map(|name| whole.and_then(|()| of_topic(name)))
+        .chain([whole])
+        .collect()
 }
 
 fn resolve_partition(call: &Call, topic: &str, index: i32) -> Result<PartitionId, ErrorCode> {
-    // `__consumer_offsets` is the only internal topic that accepts transaction markers, and only brokers (v4 and later) may add it directly.
-    if is_internal(topic) && (topic != OFFSETS_TOPIC || call.version() < BATCHED_FROM) {
+    // `__consumer_offsets` is the only internal topic that accepts transaction markers, and only
+    // brokers (v4 and later) may add it directly.
+    if is_internal(topic)
+        && (CoordinatorKind::of_topic(topic) != Some(CoordinatorKind::Group)
+            || call.version() < BATCHED_FROM)
+    {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     }
-    call.context.controller.partition(topic, index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    call.context
+        .controller
+        .partition(topic, index)
+        .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }

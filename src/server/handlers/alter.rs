@@ -1,15 +1,17 @@
-//! Shared code for AlterConfigs and IncrementalAlterConfigs, and the conversion of controller rejections into error responses.
+//! Shared code for AlterConfigs and IncrementalAlterConfigs, and the conversion of controller
+//! rejections into error responses.
 
 use std::collections::BTreeSet;
 
-use crate::controller::handle::ChangeError;
-use crate::machine::access::Operation;
-use crate::machine::controller::configs::DRAIN;
-use crate::machine::controller::{ClusterMetadata, Record, ControllerError, Resource};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::server::call::Call;
-use crate::server::error;
+use ottla_controller::handle::ChangeError;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::metadata::configs::DRAIN;
+use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Resource};
+
+use crate::call::Call;
+use crate::error;
 
 const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
@@ -24,22 +26,35 @@ pub(super) fn controller_error(refusal: ControllerError) -> ApiError {
     (error::controller(refusal.kind), refusal.message)
 }
 
-/// Pairs an authorization or quota error code with its message. The messages match Kafka's, because clients display them.
+/// Pairs an authorization or quota error code with its message. The messages match Kafka's, because
+/// clients display them.
 pub(super) fn denied(code: ErrorCode) -> ApiError {
     let why = match code {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic authorization failed.",
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group authorization failed.",
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "Cluster authorization failed.",
-        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => "Transactional Id authorization failed.",
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => {
+            "Transactional Id authorization failed."
+        }
         other => other.meaning(),
     };
     (code, why.to_owned())
 }
 
-/// Authorizes a config operation: against the topic for a topic resource, and against the cluster otherwise.
-pub(super) fn check_configs(call: &Call, operation: Operation, resource_type: i8, name: &str) -> Outcome {
-    if resource_type == TOPIC { call.check_topic(operation, name) } else { call.check_cluster(operation) }
-        .map_err(denied)
+/// Authorizes a config operation: against the topic for a topic resource, and against the cluster
+/// otherwise.
+pub(super) fn check_configs(
+    call: &Call,
+    operation: Operation,
+    resource_type: i8,
+    name: &str,
+) -> Outcome {
+    if resource_type == TOPIC {
+        call.check_topic(operation, name)
+    } else {
+        call.check_cluster(operation)
+    }
+    .map_err(denied)
 }
 
 /// Converts a failed controller change into an error code and message.
@@ -47,11 +62,14 @@ pub(super) fn change_failed(failure: ChangeError<ApiError>) -> ApiError {
     match failure {
         ChangeError::Refused(refused) => refused,
         // Clients retry on `NOT_CONTROLLER`, either on this broker or on another one.
-        ChangeError::Unavailable(unavailable) => (ErrorCode::NOT_CONTROLLER, unavailable.to_string()),
+        ChangeError::Unavailable(unavailable) => {
+            (ErrorCode::NOT_CONTROLLER, unavailable.to_string())
+        }
     }
 }
 
-/// Alters each resource of a request in order, and rejects resources that are listed more than once. Returns each resource's type and name with its error code and message.
+/// Alters each resource of a request in order, and rejects resources that are listed more than
+/// once. Returns each resource's type and name with its error code and message.
 pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
     call: &Call,
     resources: Vec<R>,
@@ -63,7 +81,10 @@ pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
     let mut altered = Vec::with_capacity(named.len());
     for (resource, name) in resources.into_iter().zip(named) {
         let outcome = match repeated.contains(&name) {
-            true => Err((ErrorCode::INVALID_REQUEST, "Each resource must appear at most once.".to_owned())),
+            true => Err((
+                ErrorCode::INVALID_REQUEST,
+                "Each resource must appear at most once.".to_owned(),
+            )),
             false => alter(resource).await,
         };
         altered.push((name, into_result(call, outcome)));
@@ -72,7 +93,10 @@ pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
 }
 
 /// Splits the items of a request into those that pass `check` and those that `check` rejects.
-pub(super) fn partition_by_check<T: Clone>(parts: &[T], check: impl Fn(&T) -> Outcome) -> (Vec<T>, Vec<(T, ApiError)>) {
+pub(super) fn partition_by_check<T: Clone>(
+    parts: &[T],
+    check: impl Fn(&T) -> Outcome,
+) -> (Vec<T>, Vec<(T, ApiError)>) {
     let (mut admitted, mut refusals) = (Vec::new(), Vec::new());
     for part in parts {
         match check(part) {
@@ -86,7 +110,11 @@ pub(super) fn partition_by_check<T: Clone>(parts: &[T], check: impl Fn(&T) -> Ou
 /// Returns the resources that are listed more than once.
 fn repeated(named: &[(i8, Text)]) -> BTreeSet<(i8, Text)> {
     let mut seen = BTreeSet::new();
-    named.iter().filter(|resource| !seen.insert(*resource)).cloned().collect()
+    named
+        .iter()
+        .filter(|resource| !seen.insert(*resource))
+        .cloned()
+        .collect()
 }
 
 /// Converts an outcome into an error code and message, and records any error in the metrics.
@@ -95,7 +123,8 @@ pub(super) fn into_result(call: &Call, outcome: Outcome) -> (ErrorCode, Option<T
         Ok(()) => (ErrorCode::NONE, None),
         Err((code, mut message)) => {
             call.context.metrics.error(call.header.api.key(), code.0);
-            // The message may quote names from the request, so truncate it to fit the string type of the oldest API versions.
+            // The message may quote names from the request, so truncate it to fit the string type
+            // of the oldest API versions.
             message.truncate(message.floor_char_boundary(16 << 10));
             (code, Some(message.into()))
         }
@@ -106,26 +135,46 @@ pub(super) fn into_result(call: &Call, outcome: Outcome) -> (ErrorCode, Option<T
 pub(super) fn check_names<'a>(names: &[&str], nulls: impl Iterator<Item = &'a str>) -> Outcome {
     let distinct: BTreeSet<_> = names.iter().collect();
     if distinct.len() < names.len() {
-        return Err((ErrorCode::INVALID_REQUEST, "Error due to duplicate config keys".to_owned()));
+        return Err((
+            ErrorCode::INVALID_REQUEST,
+            "Error due to duplicate config keys".to_owned(),
+        ));
     }
     let nulls: Vec<_> = nulls.collect();
     match nulls.is_empty() {
         true => Ok(()),
-        false => Err((ErrorCode::INVALID_REQUEST, format!("Null value not supported for : {}", nulls.join(", ")))),
+        false => Err((
+            ErrorCode::INVALID_REQUEST,
+            format!("Null value not supported for : {}", nulls.join(", ")),
+        )),
     }
 }
 
 /// Checks that the resource type has configs and that the client is authorized to alter them.
 ///
-/// As in Kafka, a broker resource must refer to this broker. The exception is `DRAIN`, which can be set for any broker because the controller stores it. This lets an operator drain a broker that is down.
-pub(super) fn check_resource(call: &Call, resource_type: i8, name: &str, configs: &[&str]) -> Outcome {
+/// As in Kafka, a broker resource must refer to this broker. The exception is `DRAIN`, which can be
+/// set for any broker because the controller stores it. This lets an operator drain a broker that
+/// is down.
+pub(super) fn check_resource(
+    call: &Call,
+    resource_type: i8,
+    name: &str,
+    configs: &[&str],
+) -> Outcome {
     let invalid = |message: String| Err((ErrorCode::INVALID_REQUEST, message));
     let me = call.context.broker.0;
     let checked = match (resource_type, name) {
         (TOPIC, _) | (BROKER, "") => Ok(()),
         (BROKER, name) => match name.parse::<i32>() {
-            Ok(id) if id == me || !configs.is_empty() && configs.iter().all(|config| *config == DRAIN) => Ok(()),
-            Ok(_) => invalid(format!("Unexpected broker id, expected {me}, but received {name}")),
+            Ok(id)
+                if id == me
+                    || !configs.is_empty() && configs.iter().all(|config| *config == DRAIN) =>
+            {
+                Ok(())
+            }
+            Ok(_) => invalid(format!(
+                "Unexpected broker id, expected {me}, but received {name}"
+            )),
             Err(_) => invalid(format!("Node id must be an integer, but it is: {name}")),
         },
         (other, _) => invalid(format!("Unknown resource type {other}")),
@@ -134,7 +183,11 @@ pub(super) fn check_resource(call: &Call, resource_type: i8, name: &str, configs
 
     // Draining reassigns replicas, so it needs the same permission as a reassignment.
     let drains = resource_type == BROKER && configs.contains(&DRAIN);
-    if drains { check_configs(call, Operation::Alter, resource_type, name) } else { Ok(()) }
+    if drains {
+        check_configs(call, Operation::Alter, resource_type, name)
+    } else {
+        Ok(())
+    }
 }
 
 /// Changes a resource's configs, or only validates the change if `validate_only` is set.
@@ -145,19 +198,26 @@ pub(super) async fn change(
     decide: impl Fn(&ClusterMetadata, Resource) -> Result<Vec<Record>, ControllerError>,
 ) -> Outcome {
     let changed = call.context.controller.change(|controller| {
-        let resource = controller.find_resource(resource_type, name).map_err(controller_error)?;
+        let resource = controller
+            .find_resource(resource_type, name)
+            .map_err(controller_error)?;
         let records = decide(controller, resource).map_err(controller_error)?;
         let records = if validate_only { Vec::new() } else { records };
         Ok((records.clone(), records))
     });
 
-    let of = if resource_type == TOPIC { "topic" } else { "broker" };
-    // Values are safe to write to the audit log: only known configs get this far, and none of them is secret.
+    let of = if resource_type == TOPIC {
+        "topic"
+    } else {
+        "broker"
+    };
+    // Values are safe to write to the audit log: only known configs get this far, and none of them
+    // is secret.
     for record in changed.await.map_err(change_failed)? {
         match record {
-            Record::ConfigSet { name: key, value, .. } => {
-                call.audit_change(format_args!("set: {key}={value} of {of} {name:?}"))
-            }
+            Record::ConfigSet {
+                name: key, value, ..
+            } => call.audit_change(format_args!("set: {key}={value} of {of} {name:?}")),
             Record::ConfigRemoved { name: key, .. } => {
                 call.audit_change(format_args!("removed: {key} of {of} {name:?}"))
             }
@@ -173,7 +233,11 @@ mod tests {
 
     #[test]
     fn a_resource_named_twice_is_found() {
-        let named = [(2, Text::from("a")), (4, Text::from("a")), (2, Text::from("a"))];
+        let named = [
+            (2, Text::from("a")),
+            (4, Text::from("a")),
+            (2, Text::from("a")),
+        ];
         assert_eq!(repeated(&named), BTreeSet::from([(2, Text::from("a"))]));
     }
 

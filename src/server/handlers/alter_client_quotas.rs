@@ -1,50 +1,89 @@
-//! AlterClientQuotas: sets and removes quotas (KIP-546). The changes to one entity are applied atomically.
+//! AlterClientQuotas: sets and removes quotas (KIP-546). The changes to one entity are applied
+//! atomically.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use ottla_protocol::messages::alter_client_quotas::{
+    AlterClientQuotasEntry, AlterClientQuotasResult, OpData,
+};
+use ottla_protocol::messages::describe_client_quotas::EntityData;
+use ottla_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+use ottla_state::access::{
+    Access, AccessChange, ENTRIES_MAX, Entity, EntityType, Operation, Quota, Rate,
+};
+
 use super::access::{self, check_name, invalid, too_many};
-use super::alter::{self, Outcome, ApiError, denied};
-use crate::machine::access::{Access, AccessChange, ENTRIES_MAX, Entity, EntityType, Operation, Quota, Rate};
-use crate::protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, AlterClientQuotasResult, OpData};
-use crate::protocol::messages::describe_client_quotas::EntityData;
-use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use crate::server::call::Call;
+use super::alter::{self, ApiError, Outcome, denied};
+use crate::call::Call;
 
 type QuotaAlteration = Result<(Entity, Vec<(Quota, Option<Rate>)>), ApiError>;
 
 /// Handles one AlterClientQuotas request.
 pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
-    let outcomes = alter(call, &request).await.unwrap_or_else(|why| vec![Err(why); request.entries.len()]);
+    let outcomes = alter(call, &request)
+        .await
+        .unwrap_or_else(|why| vec![Err(why); request.entries.len()]);
     // Return only one result for an entity that is listed more than once.
     let mut seen = BTreeSet::new();
     let part = |part: &EntityData| (part.entity_type.clone(), part.entity_name.clone());
     let is_first = |(entry, _): &(AlterClientQuotasEntry, Outcome)| {
         seen.insert(BTreeSet::from_iter(entry.entity.iter().map(part)))
     };
-    let entries = request.entries.into_iter().zip(outcomes).filter(is_first).map(|(entry, outcome)| {
-        let (error_code, error_message) = alter::into_result(call, outcome);
-        AlterClientQuotasResult { error_code, error_message, entity: entry.entity }
-    });
-    AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
+    let entries = request
+        .entries
+        .into_iter()
+        .zip(outcomes)
+        .filter(is_first)
+        .map(|(entry, outcome)| {
+            let (error_code, error_message) = alter::into_result(call, outcome);
+            AlterClientQuotasResult {
+                error_code,
+                error_message,
+                entity: entry.entity,
+            }
+        });
+    AlterClientQuotasResponse {
+        entries: entries.collect(),
+        ..Default::default()
+    }
 }
 
 async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Outcome>, ApiError> {
-    call.check_cluster(Operation::AlterConfigs).map_err(denied)?;
-    let mut wanted: Vec<QuotaAlteration> = request.entries.iter().map(|entry| parse_entry(entry).map_err(invalid)).collect();
+    call.check_cluster(Operation::AlterConfigs)
+        .map_err(denied)?;
+    let mut wanted: Vec<QuotaAlteration> = request
+        .entries
+        .iter()
+        .map(|entry| parse_entry(entry).map_err(invalid))
+        .collect();
     let mut counts: BTreeMap<Entity, usize> = BTreeMap::new();
-    wanted.iter().flatten().for_each(|(entity, _)| *counts.entry(entity.clone()).or_default() += 1);
-    for one in wanted.iter_mut().filter(|one| one.as_ref().is_ok_and(|(entity, _)| counts[entity] > 1)) {
+    wanted
+        .iter()
+        .flatten()
+        .for_each(|(entity, _)| *counts.entry(entity.clone()).or_default() += 1);
+    for one in wanted
+        .iter_mut()
+        .filter(|one| one.as_ref().is_ok_and(|(entity, _)| counts[entity] > 1))
+    {
         *one = Err(invalid("Ignoring duplicate entity"));
     }
 
     let decide = |access: &Access| {
         let (known, mut changes) = (&access.quotas, Vec::new());
         for (entity, rates) in wanted.iter().flatten().filter(|_| !request.validate_only) {
-            let news = rates.iter().filter(|(quota, rate)| known.get(entity, *quota) != *rate);
-            changes.extend(news.map(|(quota, rate)| AccessChange::Quota(entity.clone(), *quota, *rate)));
+            let news = rates
+                .iter()
+                .filter(|(quota, rate)| known.get(entity, *quota) != *rate);
+            changes.extend(
+                news.map(|(quota, rate)| AccessChange::Quota(entity.clone(), *quota, *rate)),
+            );
         }
-        let new = wanted.iter().flatten().filter(|(entity, _)| !known.0.contains_key(entity)).count();
+        let new = wanted
+            .iter()
+            .flatten()
+            .filter(|(entity, _)| !known.0.contains_key(entity))
+            .count();
         if known.0.len() + new > ENTRIES_MAX {
             Err(too_many("entities with quotas", ENTRIES_MAX))
         } else {
@@ -52,7 +91,10 @@ async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Ou
         }
     };
     let made = access::commit_access_changes(call, decide).await;
-    Ok(wanted.into_iter().map(|one| one.and(made.clone())).collect())
+    Ok(wanted
+        .into_iter()
+        .map(|one| one.and(made.clone()))
+        .collect())
 }
 
 /// The quota changes for one entity. A rate of `None` removes the quota.
@@ -66,7 +108,9 @@ fn parse_entry(entry: &AlterClientQuotasEntry) -> Result<(Entity, Rates), String
             return Err(format!("Duplicate quota key {}", op.key));
         }
         let is_of_address = entity.contains_key(&EntityType::Ip);
-        match Quota::from_name(&op.key).filter(|quota| (*quota == Quota::Connections) == is_of_address) {
+        match Quota::from_name(&op.key)
+            .filter(|quota| (*quota == Quota::Connections) == is_of_address)
+        {
             Some(quota) => rates.push((quota, rate(quota, op)?)),
             None if op.remove => {}
             None => return Err(format!("Invalid configuration key {}", op.key)),
@@ -77,10 +121,18 @@ fn parse_entry(entry: &AlterClientQuotasEntry) -> Result<(Entity, Rates), String
 
 fn entity(parts: &[EntityData]) -> Result<Entity, String> {
     let mut entity = Entity::new();
-    for EntityData { entity_type, entity_name } in parts {
-        entity_name.iter().chain([entity_type]).try_for_each(|name| check_name(name))?;
+    for EntityData {
+        entity_type,
+        entity_name,
+    } in parts
+    {
+        entity_name
+            .iter()
+            .chain([entity_type])
+            .try_for_each(|name| check_name(name))?;
         let kind = EntityType::from_name(entity_type);
-        let kind = kind.ok_or_else(|| format!("Unhandled client quota entity type: {entity_type}"))?;
+        let kind =
+            kind.ok_or_else(|| format!("Unhandled client quota entity type: {entity_type}"))?;
         let name = match entity_name.as_deref() {
             Some("") => return Err(format!("Empty {kind} not supported")),
             Some(address) if kind == EntityType::Ip => match address.parse::<IpAddr>() {
@@ -90,14 +142,17 @@ fn entity(parts: &[EntityData]) -> Result<Entity, String> {
             name => name.map(str::to_owned),
         };
         if entity.insert(kind, name).is_some() {
-            return Err(format!("Entity type {kind} cannot appear more than once in an entity"));
+            return Err(format!(
+                "Entity type {kind} cannot appear more than once in an entity"
+            ));
         }
     }
     match entity.len() {
         0 => Err("Invalid empty client quota entity".to_owned()),
-        2.. if entity.contains_key(&EntityType::Ip) => {
-            Err("Invalid quota entity combination, IP entity should not be combined with User or ClientId".to_owned())
-        }
+        2.. if entity.contains_key(&EntityType::Ip) => Err("Invalid quota entity combination, IP \
+                                                            entity should not be combined with \
+                                                            User or ClientId"
+            .to_owned()),
         _ => Ok(entity),
     }
 }
@@ -106,13 +161,16 @@ fn rate(quota: Quota, op: &OpData) -> Result<Option<Rate>, String> {
     if op.remove {
         return Ok(None);
     }
-    let rate = Rate::new(op.value).ok_or_else(|| format!("Quota {quota} must be greater than 0"))?;
+    let rate =
+        Rate::new(op.value).ok_or_else(|| format!("Quota {quota} must be greater than 0"))?;
     match quota {
         Quota::RequestTime | Quota::Mutations => Ok(Some(rate)),
-        Quota::Connections if op.value > f64::from(i32::MAX) => {
-            Err(format!("Proposed value for {quota} is too large for an INT."))
-        }
-        _ if op.value > i64::MAX as f64 => Err(format!("Proposed value for {quota} is too large for a LONG.")),
+        Quota::Connections if op.value > f64::from(i32::MAX) => Err(format!(
+            "Proposed value for {quota} is too large for an INT."
+        )),
+        _ if op.value > i64::MAX as f64 => Err(format!(
+            "Proposed value for {quota} is too large for a LONG."
+        )),
         _ if op.value.fract() > 0.0 => Err(format!("{quota} cannot be a fractional value.")),
         _ => Ok(Some(rate)),
     }

@@ -1,35 +1,56 @@
-//! AlterConfigs: replaces a resource's entire configuration. Supported for old clients; newer clients use IncrementalAlterConfigs.
+//! AlterConfigs: replaces a resource's entire configuration. Supported for old clients; newer
+//! clients use IncrementalAlterConfigs.
+
+use ottla_protocol::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
+use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use ottla_protocol::value::Text;
+use ottla_state::metadata::ClusterMetadata;
 
 use super::alter::{self, Outcome};
-use crate::machine::controller::ClusterMetadata;
-use crate::protocol::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
-use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// Handles one AlterConfigs request.
 pub async fn handle(call: &Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let name = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
+    let name =
+        |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let alter = |resource| replace(call, resource, request.validate_only);
     let altered = alter::alter_each(call, request.resources, name, alter).await;
-    let response = |((resource_type, resource_name), (error_code, error_message))| AlterConfigsResourceResponse {
-        error_code,
-        error_message,
-        resource_type,
-        resource_name,
+    let response = |((resource_type, resource_name), (error_code, error_message))| {
+        AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type,
+            resource_name,
+        }
     };
-    AlterConfigsResponse { responses: altered.into_iter().map(response).collect(), ..Default::default() }
+    AlterConfigsResponse {
+        responses: altered.into_iter().map(response).collect(),
+        ..Default::default()
+    }
 }
 
 async fn replace(call: &Call, resource: AlterConfigsResource, validate_only: bool) -> Outcome {
-    let names: Vec<&str> = resource.configs.iter().map(|config| &*config.name).collect();
-    let nulls = resource.configs.iter().filter(|config| config.value.is_none()).map(|config| &*config.name);
+    let names: Vec<&str> = resource
+        .configs
+        .iter()
+        .map(|config| &*config.name)
+        .collect();
+    let nulls = resource
+        .configs
+        .iter()
+        .filter(|config| config.value.is_none())
+        .map(|config| &*config.name);
     alter::check_names(&names, nulls)?;
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
     alter::check_resource(call, resource_type, name, &names)?;
     let value = |value: &Option<Text>| value.as_deref().map(str::to_owned);
-    let configs: Vec<_> =
-        resource.configs.iter().map(|config| (config.name.to_string(), value(&config.value))).collect();
-    let decide = |controller: &ClusterMetadata, resource| controller.decide_replace_configs(resource, &configs);
+    let configs: Vec<_> = resource
+        .configs
+        .iter()
+        .map(|config| (config.name.to_string(), value(&config.value)))
+        .collect();
+    let decide = |controller: &ClusterMetadata, resource| {
+        controller.decide_replace_configs(resource, &configs)
+    };
     alter::change(call, (resource_type, name), validate_only, decide).await
 }

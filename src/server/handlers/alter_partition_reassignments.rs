@@ -1,19 +1,26 @@
 //! AlterPartitionReassignments: starts or cancels partition reassignments (KIP-455).
 
-use super::alter::{self, ApiError, change_failed, denied, controller_error};
-use crate::ids::BrokerId;
-use crate::machine::access::Operation;
-use crate::machine::controller::ClusterMetadata;
-use crate::machine::controller::reassign::ReassignmentRequest;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_partition_reassignments::{
+use ottla_base::ids::BrokerId;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::alter_partition_reassignments::{
     ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse,
 };
-use crate::protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
-use crate::server::call::Call;
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use ottla_state::access::Operation;
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::metadata::reassign::ReassignmentRequest;
 
-/// Handles one AlterPartitionReassignments request. Responds once the reassignments have started, without waiting for them to complete.
-pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse {
+use super::alter::{self, ApiError, change_failed, controller_error, denied};
+use crate::call::Call;
+
+/// Handles one AlterPartitionReassignments request. Responds once the reassignments have started,
+/// without waiting for them to complete.
+pub async fn handle(
+    call: &Call,
+    request: AlterPartitionReassignmentsRequest,
+) -> AlterPartitionReassignmentsResponse {
     // Version 0 does not have this field, so it gets Kafka's default.
     let may_resize = request.allow_replication_factor_change;
     let empty = AlterPartitionReassignmentsResponse {
@@ -39,7 +46,11 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
         };
     }
 
-    let wanted: Vec<ReassignmentRequest> = request.topics.iter().flat_map(reassignment_requests).collect();
+    let wanted: Vec<ReassignmentRequest> = request
+        .topics
+        .iter()
+        .flat_map(reassignment_requests)
+        .collect();
     let decide = |controller: &ClusterMetadata| {
         let decided = controller.decide_reassign(&wanted, may_resize);
         let records = decided.iter().flatten().flatten().cloned().collect();
@@ -49,18 +60,37 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
         Ok(decided) => decided,
         Err(failure) => {
             let (error_code, why) = change_failed(failure);
-            call.context.metrics.error(call.header.api.key(), error_code.0);
-            return AlterPartitionReassignmentsResponse { error_code, error_message: Some(why.into()), ..empty };
+            call.context
+                .metrics
+                .error(call.header.api.key(), error_code.0);
+            return AlterPartitionReassignmentsResponse {
+                error_code,
+                error_message: Some(why.into()),
+                ..empty
+            };
         }
     };
 
-    for (ReassignmentRequest { topic, partition, brokers }, _) in wanted.iter().zip(&decided).filter(|it| it.1.is_ok())
+    for (
+        ReassignmentRequest {
+            topic,
+            partition,
+            brokers,
+        },
+        _,
+    ) in wanted.iter().zip(&decided).filter(|it| it.1.is_ok())
     {
         call.audit_change(format_args!("replicas of {topic}-{partition}: {brokers:?}"));
     }
-    let outcomes = decided.into_iter().map(|outcome| outcome.map(drop).map_err(controller_error));
+    let outcomes = decided
+        .into_iter()
+        .map(|outcome| outcome.map(drop).map_err(controller_error));
     let responses = topic_responses(call, request.topics, outcomes);
-    AlterPartitionReassignmentsResponse { error_code: ErrorCode::NONE, responses, ..empty }
+    AlterPartitionReassignmentsResponse {
+        error_code: ErrorCode::NONE,
+        responses,
+        ..empty
+    }
 }
 
 fn topic_responses(
@@ -72,18 +102,31 @@ fn topic_responses(
         let partitions = topic.partitions.iter().map(|partition| {
             let outcome = outcomes.next().unwrap_or(Ok(()));
             let (error_code, error_message) = alter::into_result(call, outcome);
-            ReassignablePartitionResponse { partition_index: partition.partition_index, error_code, error_message }
+            ReassignablePartitionResponse {
+                partition_index: partition.partition_index,
+                error_code,
+                error_message,
+            }
         });
         let partitions = partitions.collect();
-        ReassignableTopicResponse { name: topic.name, partitions }
+        ReassignableTopicResponse {
+            name: topic.name,
+            partitions,
+        }
     });
     responses.collect()
 }
 
 fn reassignment_requests(topic: &ReassignableTopic) -> impl Iterator<Item = ReassignmentRequest> {
-    topic.partitions.iter().map(|partition| ReassignmentRequest {
-        topic: topic.name.to_string(),
-        partition: partition.partition_index,
-        brokers: partition.replicas.as_ref().map(|brokers| brokers.iter().copied().map(BrokerId).collect()),
-    })
+    topic
+        .partitions
+        .iter()
+        .map(|partition| ReassignmentRequest {
+            topic: topic.name.to_string(),
+            partition: partition.partition_index,
+            brokers: partition
+                .replicas
+                .as_ref()
+                .map(|brokers| brokers.iter().copied().map(BrokerId).collect()),
+        })
 }

@@ -1,32 +1,53 @@
-//! AlterUserScramCredentials: sets and removes passwords (KIP-554). Removing a user does not end that user's existing sessions.
+//! AlterUserScramCredentials: sets and removes passwords (KIP-554). Removing a user does not end
+//! that user's existing sessions.
 
 use std::collections::BTreeMap;
 
-use super::access::{self, check_name, too_many};
-use super::alter::{self, Outcome, ApiError, denied};
-use crate::machine::access::{Access, AccessChange, Credential, ENTRIES_MAX, NAME_BYTES_MAX, Operation, ScramHash};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_user_scram_credentials::{
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, ScramCredentialUpsertion,
 };
-use crate::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
-use crate::protocol::value::Text;
-use crate::security::scram;
-use crate::server::call::Call;
+use ottla_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
+use ottla_protocol::value::Text;
+use ottla_security::scram;
+use ottla_state::access::{
+    Access, AccessChange, Credential, ENTRIES_MAX, NAME_BYTES_MAX, Operation, ScramHash,
+};
+
+use super::access::{self, check_name, too_many};
+use super::alter::{self, ApiError, Outcome, denied};
+use crate::call::Call;
 
 /// The requested change to a user's credential. `None` deletes the credential.
 type CredentialAlteration = Result<(ScramHash, Option<Credential>), ApiError>;
 
 /// Handles one AlterUserScramCredentials request.
-pub async fn handle(call: &Call, request: AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse {
+pub async fn handle(
+    call: &Call,
+    request: AlterUserScramCredentialsRequest,
+) -> AlterUserScramCredentialsResponse {
     let allowed = call.check_cluster(Operation::Alter).map_err(denied);
-    let deletions =
-        request.deletions.iter().map(|it| (&it.name, hash(&it.name, it.mechanism).map(|hash| (hash, None))));
-    let upsertions = request.upsertions.iter().map(|it| (&it.name, allowed.clone().and_then(|()| upsertion(call, it))));
+    let deletions = request.deletions.iter().map(|it| {
+        (
+            &it.name,
+            hash(&it.name, it.mechanism).map(|hash| (hash, None)),
+        )
+    });
+    let upsertions = request
+        .upsertions
+        .iter()
+        .map(|it| (&it.name, allowed.clone().and_then(|()| upsertion(call, it))));
     let mut wanted: BTreeMap<&Text, CredentialAlteration> = BTreeMap::new();
     for (user, one) in deletions.chain(upsertions) {
-        let twice = (ErrorCode::DUPLICATE_RESOURCE, "A user credential cannot be altered twice in the same request");
-        let one = wanted.remove(user).map_or(one, |first| first.and(Err((twice.0, twice.1.to_owned()))));
+        let twice = (
+            ErrorCode::DUPLICATE_RESOURCE,
+            "A user credential cannot be altered twice in the same request",
+        );
+        let one = wanted
+            .remove(user)
+            .map_or(one, |first| first.and(Err((twice.0, twice.1.to_owned()))));
         wanted.insert(user, one);
     }
 
@@ -37,9 +58,16 @@ pub async fn handle(call: &Call, request: AlterUserScramCredentialsRequest) -> A
     let outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); wanted.len()]);
     let results = wanted.keys().zip(outcomes).map(|(user, outcome)| {
         let (error_code, error_message) = alter::into_result(call, outcome);
-        AlterUserScramCredentialsResult { user: (*user).clone(), error_code, error_message }
+        AlterUserScramCredentialsResult {
+            user: (*user).clone(),
+            error_code,
+            error_message,
+        }
     });
-    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+    AlterUserScramCredentialsResponse {
+        results: results.collect(),
+        ..Default::default()
+    }
 }
 
 fn unacceptable(why: impl Into<String>) -> ApiError {
@@ -50,11 +78,17 @@ fn hash(user: &str, mechanism: i8) -> Result<ScramHash, ApiError> {
     if user.is_empty() {
         return Err(unacceptable("Username must not be empty"));
     }
-    ScramHash::from_code(mechanism).ok_or((ErrorCode::UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism".to_owned()))
+    ScramHash::from_code(mechanism).ok_or((
+        ErrorCode::UNSUPPORTED_SASL_MECHANISM,
+        "Unknown SCRAM mechanism".to_owned(),
+    ))
 }
 
 fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> CredentialAlteration {
-    let (hash, iterations) = (hash(&wire.name, wire.mechanism)?, u32::try_from(wire.iterations).unwrap_or(0));
+    let (hash, iterations) = (
+        hash(&wire.name, wire.mechanism)?,
+        u32::try_from(wire.iterations).unwrap_or(0),
+    );
     check_name(&wire.name).map_err(unacceptable)?;
     Err(unacceptable(match iterations {
         few if few < *Credential::ITERATIONS.start() => "Too few iterations",
@@ -63,11 +97,24 @@ fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> CredentialAlterati
         _ if call.context.security.has_password_of(&wire.name) => {
             "This user's password is set by security.admin_password"
         }
-        _ => return Ok((hash, Some(scram::credential(hash, &wire.salted_password, &wire.salt, iterations)))),
+        _ => {
+            return Ok((
+                hash,
+                Some(scram::credential(
+                    hash,
+                    &wire.salted_password,
+                    &wire.salt,
+                    iterations,
+                )),
+            ));
+        }
     }))
 }
 
-fn decide(access: &Access, wanted: &BTreeMap<&Text, CredentialAlteration>) -> (Vec<AccessChange>, Vec<Outcome>) {
+fn decide(
+    access: &Access,
+    wanted: &BTreeMap<&Text, CredentialAlteration>,
+) -> (Vec<AccessChange>, Vec<Outcome>) {
     let mut changes = Vec::new();
     let outcomes = wanted.iter().map(|(user, one)| {
         let ((hash, credential), known) = (one.clone()?, access.users.get(user.as_str()));

@@ -1,11 +1,16 @@
-//! ApiVersions: reports the supported APIs and the cluster's features. Needs no authentication, and responds even if the request version is unsupported.
+//! ApiVersions: reports the supported APIs and the cluster's features. Needs no authentication, and
+//! responds even if the request version is unsupported.
 
-use crate::machine::controller::{ClusterMetadata, ClusterVersion};
-use crate::protocol::api::ApiKey;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use crate::server::call::Call;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::extension::{ADMIN_SOFTWARE_NAME, LEVEL_FEATURE};
+use ottla_protocol::messages::api_versions::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
+use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
+
+use crate::call::Call;
 
 /// The first version in which the client sends its software name and version (KIP-511).
 const SOFTWARE_FROM: i16 = 3;
@@ -13,13 +18,11 @@ const SOFTWARE_FROM: i16 = 3;
 /// The first version whose clients accept 0 as a feature's minimum level (KAFKA-17492).
 const LEVEL_ZERO_FROM: i16 = 4;
 
-/// The name of the feature that holds the cluster version.
-pub const LEVEL_FEATURE: &str = "ottla.version";
-
 /// The name of the feature that selects the transaction protocol for clients (KIP-890).
 pub(super) const TRANSACTION_FEATURE: &str = "transaction.version";
 
-/// A cluster feature (KIP-584), with the range of levels that this broker supports and the finalized level.
+/// A cluster feature (KIP-584), with the range of levels that this broker supports and the
+/// finalized level.
 pub(super) struct Feature {
     pub(super) name: &'static str,
     lowest: i16,
@@ -27,14 +30,25 @@ pub(super) struct Feature {
     pub(super) now: i16,
 }
 
-/// Returns the supported Kafka 4.4 features and the cluster version feature. Kafka's other features enable share groups and streams groups, which Ottla does not implement.
+/// Returns the supported Kafka 4.4 features and the cluster version feature. Kafka's other features
+/// enable share groups and streams groups, which Ottla does not implement.
 pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feature; 4] {
     let number = |level: ClusterVersion| i16::try_from(level.0).unwrap_or(i16::MAX);
     [
         // Enables the consumer group protocol (KIP-848).
-        Feature { name: "group.version", lowest: 0, highest: 1, now: 1 },
+        Feature {
+            name: "group.version",
+            lowest: 0,
+            highest: 1,
+            now: 1,
+        },
         // Clients infer the Kafka release from this feature. Level 33 corresponds to Kafka 4.4.
-        Feature { name: "metadata.version", lowest: 7, highest: 33, now: 33 },
+        Feature {
+            name: "metadata.version",
+            lowest: 7,
+            highest: 33,
+            now: 33,
+        },
         Feature {
             name: LEVEL_FEATURE,
             lowest: number(ClusterVersion::FIRST),
@@ -45,59 +59,100 @@ pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feat
             name: TRANSACTION_FEATURE,
             lowest: 0,
             highest: 2,
-            now: if level >= ClusterVersion::TRANSACTIONS { transaction_version } else { 0 },
+            now: if level >= ClusterVersion::TRANSACTIONS {
+                transaction_version
+            } else {
+                0
+            },
         },
     ]
 }
 
-/// Returns the finalized features epoch, which increases with the cluster version. Clients trust the broker with the highest epoch and ignore negative epochs. The first Ottla release reports 1.
+/// Returns the finalized features epoch, which increases with the cluster version. Clients trust
+/// the broker with the highest epoch and ignore negative epochs. The first Ottla release reports 1.
 fn features_epoch(level: ClusterVersion) -> i64 {
     1 + i64::from(level.0)
 }
 
 /// Handles one ApiVersions request.
 pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
-    let names = [&request.client_software_name, &request.client_software_version];
+    let names = [
+        &request.client_software_name,
+        &request.client_software_version,
+    ];
     if call.version() >= SOFTWARE_FROM && !names.iter().all(|name| is_software_name(name)) {
-        return ApiVersionsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() };
+        return ApiVersionsResponse {
+            error_code: ErrorCode::INVALID_REQUEST,
+            ..Default::default()
+        };
     }
     if let Err(error_code) = check_destination(call, &request) {
-        return ApiVersionsResponse { error_code, ..Default::default() };
+        return ApiVersionsResponse {
+            error_code,
+            ..Default::default()
+        };
     }
 
-    let api_keys = ApiKey::advertised().map(|(api, versions)| row(api, *versions.start(), *versions.end()));
-    let level = call.context.controller.read(ClusterMetadata::cluster_version);
+    let is_admin_client = *request.client_software_name == *ADMIN_SOFTWARE_NAME;
+    let extensions = ApiKey::ALL
+        .iter()
+        .filter(|api| is_admin_client && api.is_extension());
+    let api_keys = ApiKey::advertised()
+        .chain(extensions.map(|api| (*api, &api.spec().versions)))
+        .map(|(api, versions)| row(api, *versions.start(), *versions.end()));
+    let level = call
+        .context
+        .controller
+        .read(ClusterMetadata::cluster_version);
     let features = features(level, call.context.transaction_rules.version);
     let can_read = |feature: &&Feature| feature.lowest > 0 || call.version() >= LEVEL_ZERO_FROM;
     ApiVersionsResponse {
         api_keys: api_keys.collect(),
         supported_features: features.iter().filter(can_read).map(supported).collect(),
         finalized_features_epoch: features_epoch(level),
-        finalized_features: features.iter().filter(|feature| feature.now > 0).map(finalized).collect(),
+        finalized_features: features
+            .iter()
+            .filter(|feature| feature.now > 0)
+            .map(finalized)
+            .collect(),
         ..Default::default()
     }
 }
 
-/// Checks that the client has reached the intended cluster and broker, if the request specifies them (KIP-1242).
+/// Checks that the client has reached the intended cluster and broker, if the request specifies
+/// them (KIP-1242).
 fn check_destination(call: &Call, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
     match (request.cluster_id.as_deref(), request.node_id) {
         (None, -1) => Ok(()),
         (None, _) | (_, -1) => Err(ErrorCode::INVALID_REQUEST),
-        (Some(cluster), broker) if cluster == call.context.cluster_id && broker == call.context.broker.0 => Ok(()),
+        (Some(cluster), broker)
+            if cluster == call.context.cluster_id && broker == call.context.broker.0 =>
+        {
+            Ok(())
+        }
         (Some(_), _) => Err(ErrorCode::REBOOTSTRAP_REQUIRED),
     }
 }
 
 fn supported(feature: &Feature) -> SupportedFeatureKey {
-    SupportedFeatureKey { name: feature.name.into(), min_version: feature.lowest, max_version: feature.highest }
+    SupportedFeatureKey {
+        name: feature.name.into(),
+        min_version: feature.lowest,
+        max_version: feature.highest,
+    }
 }
 
 fn finalized(feature: &Feature) -> FinalizedFeatureKey {
     let level = feature.now;
-    FinalizedFeatureKey { name: feature.name.into(), max_version_level: level, min_version_level: level }
+    FinalizedFeatureKey {
+        name: feature.name.into(),
+        max_version_level: level,
+        min_version_level: level,
+    }
 }
 
-/// Returns the response to an ApiVersions request with an unsupported version. The response is encoded as version 0 and lists the versions that the client can retry with (KIP-511).
+/// Returns the response to an ApiVersions request with an unsupported version. The response is
+/// encoded as version 0 and lists the versions that the client can retry with (KIP-511).
 #[must_use]
 pub fn unsupported() -> ApiVersionsResponse {
     let versions = &ApiKey::ApiVersions.spec().versions;
@@ -109,17 +164,24 @@ pub fn unsupported() -> ApiVersionsResponse {
 }
 
 fn row(api: ApiKey, min_version: i16, max_version: i16) -> ApiVersion {
-    ApiVersion { api_key: api.key(), min_version, max_version }
+    ApiVersion {
+        api_key: api.key(),
+        min_version,
+        max_version,
+    }
 }
 
-/// Returns whether `name` is a valid client software name: letters and digits, with dashes and dots allowed in between.
+/// Returns whether `name` is a valid client software name: letters and digits, with dashes and dots
+/// allowed in between.
 fn is_software_name(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     match name.as_bytes() {
         [] => false,
         [only] => only.is_ascii_alphanumeric(),
         [first, middle @ .., last] => {
-            first.is_ascii_alphanumeric() && last.is_ascii_alphanumeric() && middle.iter().all(|byte| inner(*byte))
+            first.is_ascii_alphanumeric()
+                && last.is_ascii_alphanumeric()
+                && middle.iter().all(|byte| inner(*byte))
         }
     }
 }
@@ -130,7 +192,14 @@ mod tests {
 
     #[test]
     fn software_names_are_those_that_kafka_accepts() {
-        for good in ["a", "1", "apache-kafka-java", "4.1.0", "librdkafka", "2.3.0-RC1"] {
+        for good in [
+            "a",
+            "1",
+            "apache-kafka-java",
+            "4.1.0",
+            "librdkafka",
+            "2.3.0-RC1",
+        ] {
             assert!(is_software_name(good), "{good}");
         }
         for bad in ["", "-", "a-", ".a", "a b", "a_b", "ä", "unknown?"] {
@@ -142,6 +211,13 @@ mod tests {
     fn an_unknown_version_is_answered_with_the_versions_to_ask_in() {
         let response = unsupported();
         assert_eq!(response.error_code, ErrorCode::UNSUPPORTED_VERSION);
-        assert_eq!(response.api_keys, [ApiVersion { api_key: 18, min_version: 0, max_version: 5 }]);
+        assert_eq!(
+            response.api_keys,
+            [ApiVersion {
+                api_key: 18,
+                min_version: 0,
+                max_version: 5
+            }]
+        );
     }
 }

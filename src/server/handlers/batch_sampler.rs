@@ -1,10 +1,13 @@
 //! Selects which of a connection's compressed batches have their records validated.
 //!
-//! Decompressing every batch would cost 33% to 50% more CPU. A client library encodes all its batches the same way, so the broker validates the first batches of a connection and a sample of the later ones.
+//! Decompressing every batch would cost 33% to 50% more CPU. A client library encodes all its
+//! batches the same way, so the broker validates the first batches of a connection and a sample of
+//! the later ones.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 
-use crate::protocol::compression::Compression;
+use ottla_protocol::compression::Compression;
 
 /// The number of batches per codec that are always validated at the start of a connection.
 const FIRST: u32 = 16;
@@ -25,7 +28,8 @@ impl BatchSampler {
         before < FIRST || before.is_multiple_of(ONE_IN) || self.was_wrong.load(Relaxed)
     }
 
-    /// Turns off sampling after a batch did not match its header. All later batches on the connection are validated.
+    /// Turns off sampling after a batch did not match its header. All later batches on the
+    /// connection are validated.
     pub fn distrust(&self) {
         self.was_wrong.store(true, Relaxed);
     }
@@ -41,7 +45,11 @@ mod tests {
         let taken = |codec, count: u32| (0..count).filter(|_| samples.take(codec)).count();
         assert_eq!(taken(Compression::Zstd, FIRST), 16);
         assert_eq!(taken(Compression::Zstd, 64 * ONE_IN - FIRST), 63);
-        assert_eq!(taken(Compression::Lz4, FIRST), 16, "each codec is counted separately");
+        assert_eq!(
+            taken(Compression::Lz4, FIRST),
+            16,
+            "each codec is counted separately"
+        );
         samples.distrust();
         assert_eq!(taken(Compression::Zstd, 100), 100);
     }

@@ -2,20 +2,25 @@
 
 use std::collections::HashSet;
 
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::consumer_group_describe::DescribedGroup;
+use ottla_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::{Operation, ResourceType};
+use ottla_state::groups::GroupResponse;
+
 use super::group;
-use crate::machine::access::{Operation, ResourceType};
-use crate::machine::groups::GroupResponse;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::consumer_group_describe::DescribedGroup;
-use crate::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// Handles one ConsumerGroupDescribe request.
-pub async fn handle(call: &Call, request: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse {
+pub async fn handle(
+    call: &Call,
+    request: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
     let mut groups = Vec::with_capacity(request.group_ids.len());
     let mut seen = HashSet::new();
-    // Describe each group only once even if it is listed repeatedly, because a description can be large.
+    // Describe each group only once even if it is listed repeatedly, because a description can be
+    // large.
     for id in request.group_ids.iter().filter(|id| seen.insert(*id)) {
         let mut described = describe(call, id).await;
         if request.include_authorized_operations && !described.error_code.is_error() {
@@ -24,16 +29,28 @@ pub async fn handle(call: &Call, request: ConsumerGroupDescribeRequest) -> Consu
         groups.push(described);
     }
     groups.sort_by_key(|group| group.error_code != ErrorCode::GROUP_AUTHORIZATION_FAILED);
-    ConsumerGroupDescribeResponse { groups, ..Default::default() }
+    ConsumerGroupDescribeResponse {
+        groups,
+        ..Default::default()
+    }
 }
 
 fn sees_topics(call: &Call, group: &DescribedGroup) -> bool {
-    let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
-    assignments.flat_map(|assignment| &assignment.topic_partitions).all(|topic| call.sees_topic(&topic.topic_name))
+    let assignments = group
+        .members
+        .iter()
+        .flat_map(|member| [&member.assignment, &member.target_assignment]);
+    assignments
+        .flat_map(|assignment| &assignment.topic_partitions)
+        .all(|topic| call.sees_topic(&topic.topic_name))
 }
 
 async fn describe(call: &Call, id: &Text) -> DescribedGroup {
-    let failed = |error_code| DescribedGroup { error_code, group_id: id.clone(), ..Default::default() };
+    let failed = |error_code| DescribedGroup {
+        error_code,
+        group_id: id.clone(),
+        ..Default::default()
+    };
     if let Err(code) = call.check_group(Operation::Describe, id) {
         return failed(code);
     }
@@ -44,15 +61,19 @@ async fn describe(call: &Call, id: &Text) -> DescribedGroup {
     let group_id = id.detached();
     let asked = group::call_coordinator(call, id, false, move |turn, ticket| {
         let described = turn.shard.describe_consumers(&group_id);
-        turn.out.respond(ticket, GroupResponse::DescribedConsumers(described));
+        turn.out
+            .respond(ticket, GroupResponse::DescribedConsumers(described));
     });
     match asked.await {
-        Ok(GroupResponse::DescribedConsumers(described)) if !call.is_restricted() || sees_topics(call, &described) => {
+        Ok(GroupResponse::DescribedConsumers(described))
+            if !call.is_restricted() || sees_topics(call, &described) =>
+        {
             described
         }
         Ok(GroupResponse::DescribedConsumers(_)) => DescribedGroup {
             error_message: Some(
-                "The group has described topic(s) that the client is not authorized to describe.".into(),
+                "The group has described topic(s) that the client is not authorized to describe."
+                    .into(),
             ),
             ..failed(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
         },

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::consumer_group_heartbeat::TopicPartitions;
+use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::groups::consumer::heartbeat::PendingHeartbeat;
+use ottla_state::groups::consumer::record::Partitions;
+use ottla_state::groups::consumer::{Heartbeat, compile};
+use ottla_state::groups::{AclIdentity, GroupResponse};
+
 use super::group;
-use crate::machine::access::Operation;
-use crate::machine::groups::consumer::heartbeat::PendingHeartbeat;
-use crate::machine::groups::consumer::record::Partitions;
-use crate::machine::groups::consumer::{Heartbeat, compile};
-use crate::machine::groups::{GroupResponse, AclIdentity};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::consumer_group_heartbeat::TopicPartitions;
-use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
-use crate::server::memory::MemoryPermit;
+use crate::call::Call;
+use crate::memory::MemoryPermit;
 
 /// The first version in which a member must generate its own member id (KIP-1082).
 const MUST_HAVE_ID_FROM: i16 = 1;
@@ -26,12 +27,25 @@ pub async fn handle(
 ) -> ConsumerGroupHeartbeatResponse {
     let mut topics = request.subscribed_topic_names.iter().flatten();
     let allowed = call.check_group(Operation::Read, &request.group_id);
-    if let Err(code) = allowed.and_then(|()| topics.try_for_each(|name| call.check_topic(Operation::Describe, name))) {
+    if let Err(code) = allowed
+        .and_then(|()| topics.try_for_each(|name| call.check_topic(Operation::Describe, name)))
+    {
         return error_response(code, None);
     }
-    let names = [Some(&request.member_id), request.instance_id.as_ref(), request.rack_id.as_ref()];
-    if names.into_iter().flatten().any(|name| name.len() > group::NAME_BYTES_MAX) {
-        let message = format!("MemberId, InstanceId and RackId may be at most {} bytes long.", group::NAME_BYTES_MAX);
+    let names = [
+        Some(&request.member_id),
+        request.instance_id.as_ref(),
+        request.rack_id.as_ref(),
+    ];
+    if names
+        .into_iter()
+        .flatten()
+        .any(|name| name.len() > group::NAME_BYTES_MAX)
+    {
+        let message = format!(
+            "MemberId, InstanceId and RackId may be at most {} bytes long.",
+            group::NAME_BYTES_MAX
+        );
         return error_response(ErrorCode::INVALID_REQUEST, Some(message));
     }
 
@@ -41,24 +55,43 @@ pub async fn handle(
     let new_id = group::consumer_id(group::new_uuid(call));
     let mut heartbeat = heartbeat(call, request);
     // Compile the regex here rather than in the coordinator, where it would delay other requests.
-    match heartbeat.regex.as_deref().filter(|regex| !regex.is_empty()).map(compile).transpose() {
+    match heartbeat
+        .regex
+        .as_deref()
+        .filter(|regex| !regex.is_empty())
+        .map(compile)
+        .transpose()
+    {
         Ok(compiled) => heartbeat.compiled = compiled,
         Err(refusal) => return error_response(refusal.code, Some(refusal.message)),
     }
 
-    // The frame has been freed. Hold its memory permit until the coordinator has processed the copied data.
+    // The frame has been freed. Hold its memory permit until the coordinator has processed the
+    // copied data.
     let held = std::mem::take(memory);
     let asked = group::call_coordinator(call, &group_id, false, move |turn, ticket| {
-        let beat = PendingHeartbeat { ticket, heartbeat, must_have_id, new_id };
+        let beat = PendingHeartbeat {
+            ticket,
+            heartbeat,
+            must_have_id,
+            new_id,
+        };
         turn.shard.consumer_heartbeat(turn.now, &id, beat, turn.out);
         drop(held);
     });
     match asked.await {
         Ok(GroupResponse::Heartbeat(mut response)) => {
-            // Filter the assignment, because the regex may have been resolved with another member's permissions.
-            if let Some(assignment) = response.assignment.as_mut().filter(|_| call.is_restricted()) {
+            // Filter the assignment, because the regex may have been resolved with another member's
+            // permissions.
+            if let Some(assignment) = response
+                .assignment
+                .as_mut()
+                .filter(|_| call.is_restricted())
+            {
                 let name = |it: &TopicPartitions| call.context.controller.topic_name(it.topic_id);
-                assignment.topic_partitions.retain(|it| name(it).is_none_or(|name| call.sees_topic(&name)));
+                assignment
+                    .topic_partitions
+                    .retain(|it| name(it).is_none_or(|name| call.sees_topic(&name)));
             }
             response
         }
@@ -76,14 +109,21 @@ fn heartbeat(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Heartbeat {
         instance_id: detached(&request.instance_id),
         rack_id: detached(&request.rack_id),
         rebalance_timeout_ms: request.rebalance_timeout_ms,
-        topics: request.subscribed_topic_names.map(|names| names.iter().map(Text::detached).collect()),
+        topics: request
+            .subscribed_topic_names
+            .map(|names| names.iter().map(Text::detached).collect()),
         regex: detached(&request.subscribed_topic_regex),
         compiled: None,
         assignor: detached(&request.server_assignor),
         owned: request.topic_partitions.map(partitions),
-        client_id: Text::from(group::truncate_name(call.header.client_id.as_deref().unwrap_or_default())),
+        client_id: Text::from(group::truncate_name(
+            call.header.client_id.as_deref().unwrap_or_default(),
+        )),
         client_host: format!("/{}", call.peer.ip()).into(),
-        viewer: call.is_restricted().then(|| AclIdentity { principal: principal.name().into(), address: call.peer.ip() }),
+        viewer: call.is_restricted().then(|| AclIdentity {
+            principal: principal.name().into(),
+            address: call.peer.ip(),
+        }),
     }
 }
 
@@ -96,6 +136,13 @@ fn partitions(told: Vec<TopicPartitions>) -> Partitions {
     partitions
 }
 
-fn error_response(error_code: ErrorCode, message: Option<String>) -> ConsumerGroupHeartbeatResponse {
-    ConsumerGroupHeartbeatResponse { error_code, error_message: message.map(Text::from), ..Default::default() }
+fn error_response(
+    error_code: ErrorCode,
+    message: Option<String>,
+) -> ConsumerGroupHeartbeatResponse {
+    ConsumerGroupHeartbeatResponse {
+        error_code,
+        error_message: message.map(Text::from),
+        ..Default::default()
+    }
 }

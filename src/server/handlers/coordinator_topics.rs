@@ -1,16 +1,19 @@
-//! Creates the internal topics of the group and transaction coordinators when a client first needs them.
+//! Creates the internal topics of the group and transaction coordinators when a client first needs
+//! them.
 
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::value::Text;
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion, CoordinatorKind};
 use tokio::time::{Duration, Instant};
 
 use super::create_topics;
-use crate::machine::controller::{ClusterMetadata, ClusterVersion};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use crate::call::Call;
 
 const PARTITIONS: i32 = 16;
-/// The topic configs, which match Kafka's with two exceptions. Segments are smaller, because old segments are deleted once a coordinator snapshot covers their records. Writes are always fsynced, regardless of the broker's default durability.
+/// The topic configs, which match Kafka's with two exceptions. Segments are smaller, because old
+/// segments are deleted once a coordinator snapshot covers their records. Writes are always
+/// fsynced, regardless of the broker's default durability.
 const CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "producer"),
@@ -21,7 +24,8 @@ const CONFIGS: [(&str, &str); 4] = [
 const CREATE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Creates the topic if it does not exist, and waits until its partitions have leaders.
-pub(super) async fn create(call: &Call, name: &'static str) -> Result<(), ErrorCode> {
+pub(super) async fn create(call: &Call, kind: CoordinatorKind) -> Result<(), ErrorCode> {
+    let name = kind.topic();
     if call.context.controller.topic_id(name).is_some() {
         return Ok(());
     }
@@ -40,9 +44,11 @@ pub(super) async fn create(call: &Call, name: &'static str) -> Result<(), ErrorC
     made.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)
 }
 
-/// Returns whether the cluster version supports transactions. Catches up with the controller before returning `false`, in case the cluster was just upgraded.
+/// Returns whether the cluster version supports transactions. Catches up with the controller before
+/// returning `false`, in case the cluster was just upgraded.
 pub(super) async fn has_transactions(call: &Call) -> bool {
     let controller = &call.context.controller;
-    let has_level = || controller.read(ClusterMetadata::cluster_version) >= ClusterVersion::TRANSACTIONS;
+    let has_level =
+        || controller.read(ClusterMetadata::cluster_version) >= ClusterVersion::TRANSACTIONS;
     has_level() || (controller.catch_up().await && has_level())
 }

@@ -3,35 +3,50 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use ottla_base::ids::{BrokerId, TopicId};
+use ottla_protocol::messages::create_partitions::{
+    CreatePartitionsTopic, CreatePartitionsTopicResult,
+};
+use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+use ottla_state::access::Operation;
+use ottla_state::metadata::topics::NewPartitions;
+use ottla_state::metadata::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX, Record};
 use tokio::time::Instant;
 
-use super::alter::{self, change_failed, denied, controller_error};
+use super::alter::{self, change_failed, controller_error, denied};
 use super::create_topics::wait_until_served;
-use crate::ids::{BrokerId, TopicId};
-use crate::machine::access::Operation;
-use crate::machine::controller::topics::NewPartitions;
-use crate::machine::controller::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX, Record};
-use crate::protocol::messages::create_partitions::{CreatePartitionsTopic, CreatePartitionsTopicResult};
-use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// The first version that supports `THROTTLING_QUOTA_EXCEEDED`.
 const QUOTA_FROM: i16 = 3;
 
 /// Handles one CreatePartitions request.
 pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
-    let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let deadline =
+        Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let admit = |topic: &CreatePartitionsTopic| {
-        call.check_topic(Operation::Alter, &topic.name).map_err(denied)?;
-        let present = call.context.controller.read(|it| it.topic(&topic.name).map(|topic| topic.partitions.len()));
-        let added = present.map_or(0, |present| usize::try_from(topic.count).unwrap_or(0).saturating_sub(present));
+        call.check_topic(Operation::Alter, &topic.name)
+            .map_err(denied)?;
+        let present = call
+            .context
+            .controller
+            .read(|it| it.topic(&topic.name).map(|topic| topic.partitions.len()));
+        let added = present.map_or(0, |present| {
+            usize::try_from(topic.count)
+                .unwrap_or(0)
+                .saturating_sub(present)
+        });
         let is_made = !request.validate_only && added <= PARTITIONS_PER_REQUEST_MAX;
-        call.charge_mutation(if is_made { added } else { 0 }, QUOTA_FROM).map_err(denied)
+        call.charge_mutation(if is_made { added } else { 0 }, QUOTA_FROM)
+            .map_err(denied)
     };
     let (admitted, refusals) = alter::partition_by_check(&request.topics, admit);
 
-    let outcomes =
-        if admitted.is_empty() { Vec::new() } else { add_partitions(call, &admitted, request.validate_only).await };
+    let outcomes = if admitted.is_empty() {
+        Vec::new()
+    } else {
+        add_partitions(call, &admitted, request.validate_only).await
+    };
     if !request.validate_only {
         let ids: Vec<TopicId> = outcomes.iter().flatten().copied().collect();
         wait_until_served(call, &ids, deadline).await;
@@ -40,30 +55,47 @@ pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePart
     // Return only one result for a topic that is listed more than once.
     let mut seen = HashSet::new();
     let mut results = Vec::with_capacity(outcomes.len());
-    for (topic, outcome) in
-        refusals.into_iter().map(|(topic, why)| (topic, Err(why))).chain(admitted.into_iter().zip(outcomes))
+    for (topic, outcome) in refusals
+        .into_iter()
+        .map(|(topic, why)| (topic, Err(why)))
+        .chain(admitted.into_iter().zip(outcomes))
     {
         if seen.insert(topic.name.clone()) {
             if outcome.is_ok() && !request.validate_only {
-                call.audit_change(format_args!("topic {} has {} partitions", topic.name, topic.count));
+                call.audit_change(format_args!(
+                    "topic {} has {} partitions",
+                    topic.name, topic.count
+                ));
             }
             let (error_code, error_message) = alter::into_result(call, outcome.map(drop));
-            results.push(CreatePartitionsTopicResult { name: topic.name, error_code, error_message });
+            results.push(CreatePartitionsTopicResult {
+                name: topic.name,
+                error_code,
+                error_message,
+            });
         }
     }
-    CreatePartitionsResponse { results, ..Default::default() }
+    CreatePartitionsResponse {
+        results,
+        ..Default::default()
+    }
 }
 
-/// Validates all topics against the same committed controller state and commits the valid changes together.
+/// Validates all topics against the same committed controller state and commits the valid changes
+/// together.
 async fn add_partitions(
     call: &Call,
     topics: &[CreatePartitionsTopic],
     validate_only: bool,
 ) -> Vec<Result<TopicId, alter::ApiError>> {
-    let wanted: Vec<NewPartitions> = topics.iter().map(|topic| to_partition_increase(call, topic)).collect();
+    let wanted: Vec<NewPartitions> = topics
+        .iter()
+        .map(|topic| to_partition_increase(call, topic))
+        .collect();
     let alive = call.context.alive();
     let decide = |controller: &ClusterMetadata| {
-        let decided = controller.decide_create_partitions(&wanted, &|broker| alive.contains(&broker));
+        let decided =
+            controller.decide_create_partitions(&wanted, &|broker| alive.contains(&broker));
         let records: Vec<Record> = match validate_only {
             true => Vec::new(),
             false => decided.iter().flatten().cloned().collect(),
@@ -71,7 +103,10 @@ async fn add_partitions(
         Ok((records, decided))
     };
     match call.context.controller.change(decide).await {
-        Ok(decided) => decided.into_iter().map(|widened| widened.map(id_of).map_err(controller_error)).collect(),
+        Ok(decided) => decided
+            .into_iter()
+            .map(|widened| widened.map(id_of).map_err(controller_error))
+            .collect(),
         Err(failure) => {
             let why = change_failed(failure);
             topics.iter().map(|_| Err(why.clone())).collect()
@@ -85,7 +120,11 @@ fn to_partition_increase(call: &Call, topic: &CreatePartitionsTopic) -> NewParti
     NewPartitions {
         name: topic.name.to_string(),
         count: topic.count,
-        assignments: assignments.map(|all| all.iter().map(|assignment| brokers(&assignment.broker_ids)).collect()),
+        assignments: assignments.map(|all| {
+            all.iter()
+                .map(|assignment| brokers(&assignment.broker_ids))
+                .collect()
+        }),
         start: call.context.draw_start(),
     }
 }

@@ -1,18 +1,23 @@
 //! DeleteGroups.
 
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::delete_groups::DeletableGroupResult;
+use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use ottla_state::access::Operation;
+
 use super::group;
-use crate::machine::access::Operation;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_groups::DeletableGroupResult;
-use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// Handles one DeleteGroups request.
 pub async fn handle(call: &Call, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for name in &request.groups_names {
         if let Err(error_code) = call.check_group(Operation::Delete, name) {
-            results.push(DeletableGroupResult { group_id: name.clone(), error_code, error_message: None });
+            results.push(DeletableGroupResult {
+                group_id: name.clone(),
+                error_code,
+                error_message: None,
+            });
             continue;
         }
         let id = name.detached();
@@ -20,8 +25,15 @@ pub async fn handle(call: &Call, request: DeleteGroupsRequest) -> DeleteGroupsRe
             turn.shard.delete(&id, turn.committed, ticket, turn.out);
         });
         let error_code = group::code(asked.await);
-        results.push(DeletableGroupResult { group_id: name.clone(), error_code, error_message: None });
+        results.push(DeletableGroupResult {
+            group_id: name.clone(),
+            error_code,
+            error_message: None,
+        });
     }
     results.sort_by_key(|result| result.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED);
-    DeleteGroupsResponse { results, ..Default::default() }
+    DeleteGroupsResponse {
+        results,
+        ..Default::default()
+    }
 }

@@ -1,16 +1,18 @@
-//! DeleteTopics: deletes topics by name or by id. The topics are deleted by the time the client gets the response, but their files are removed later.
+//! DeleteTopics: deletes topics by name or by id. The topics are deleted by the time the client
+//! gets the response, but their files are removed later.
 
 use std::collections::HashMap;
 
-use super::alter::{self, Outcome, ApiError, change_failed, denied, controller_error};
-use crate::ids::TopicId;
-use crate::machine::access::Operation;
-use crate::machine::controller::{ClusterMetadata, Record, Topic};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_topics::DeletableTopicResult;
-use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use ottla_base::ids::TopicId;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::delete_topics::DeletableTopicResult;
+use ottla_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::metadata::{ClusterMetadata, Record, Topic};
+
+use super::alter::{self, ApiError, Outcome, change_failed, controller_error, denied};
+use crate::call::Call;
 
 /// The first version that supports `THROTTLING_QUOTA_EXCEEDED`.
 const QUOTA_FROM: i16 = 5;
@@ -27,12 +29,15 @@ enum TopicRef {
 /// Handles one DeleteTopics request.
 pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let by_name = request.topic_names.into_iter().map(TopicRef::Name);
-    let by_state = request.topics.into_iter().map(|topic| match (topic.name, topic.topic_id) {
-        (None, TopicId::ZERO) => TopicRef::Neither,
-        (None, id) => TopicRef::Id(id),
-        (Some(name), TopicId::ZERO) => TopicRef::Name(name),
-        (Some(name), id) => TopicRef::Both(name, id),
-    });
+    let by_state = request
+        .topics
+        .into_iter()
+        .map(|topic| match (topic.name, topic.topic_id) {
+            (None, TopicId::ZERO) => TopicRef::Neither,
+            (None, id) => TopicRef::Id(id),
+            (Some(name), TopicId::ZERO) => TopicRef::Name(name),
+            (Some(name), id) => TopicRef::Both(name, id),
+        });
     let mut counts: HashMap<TopicRef, usize> = HashMap::new();
     let mut order = Vec::new();
     for named in by_name.chain(by_state) {
@@ -43,7 +48,13 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
         }
     }
 
-    let (order, refusals) = alter::partition_by_check(&order, |named| if counts[named] > 1 { Ok(()) } else { authorize_and_charge(call, named) });
+    let (order, refusals) = alter::partition_by_check(&order, |named| {
+        if counts[named] > 1 {
+            Ok(())
+        } else {
+            authorize_and_charge(call, named)
+        }
+    });
     let decide = |controller: &ClusterMetadata| {
         let mut records = Vec::new();
         let resolved = order.iter().filter_map(|named| resolve(controller, named));
@@ -61,35 +72,61 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
     };
 
     let mut responses: Vec<_> = match call.context.controller.change(decide).await {
-        Ok(outcomes) => order.iter().zip(outcomes).map(|(named, outcome)| result(call, named, outcome)).collect(),
+        Ok(outcomes) => order
+            .iter()
+            .zip(outcomes)
+            .map(|(named, outcome)| result(call, named, outcome))
+            .collect(),
         Err(failure) => {
             let why = change_failed(failure);
-            order.iter().map(|named| result(call, named, Err(why.clone()))).collect()
+            order
+                .iter()
+                .map(|named| result(call, named, Err(why.clone())))
+                .collect()
         }
     };
     responses.extend(refusals.into_iter().map(|(named, why)| {
         let name = match named {
-            TopicRef::Id(id) => call.context.controller.topic_name(id).filter(|name| call.sees_topic(name)),
+            TopicRef::Id(id) => call
+                .context
+                .controller
+                .topic_name(id)
+                .filter(|name| call.sees_topic(name)),
             _ => None,
         };
         let refused = result(call, &named, Err(why));
-        DeletableTopicResult { name: refused.name.clone().or(name), ..refused }
+        DeletableTopicResult {
+            name: refused.name.clone().or(name),
+            ..refused
+        }
     }));
-    DeleteTopicsResponse { responses, ..Default::default() }
+    DeleteTopicsResponse {
+        responses,
+        ..Default::default()
+    }
 }
 
-/// Checks the client's permission and quota for one topic. A malformed topic reference passes this check and is rejected later as an invalid request.
+/// Checks the client's permission and quota for one topic. A malformed topic reference passes this
+/// check and is rejected later as an invalid request.
 fn authorize_and_charge(call: &Call, named: &TopicRef) -> Outcome {
-    let found = call.context.controller.read(|it| resolve(it, named).map(|it| (it.name.clone(), it.partitions.len())));
+    let found = call
+        .context
+        .controller
+        .read(|it| resolve(it, named).map(|it| (it.name.clone(), it.partitions.len())));
     let (name, partitions) = match (named, found) {
         (_, Some(found)) => found,
         (TopicRef::Neither | TopicRef::Both(..), None) => return Ok(()),
-        // The topic may exist in a newer controller state, so an unknown id must not skip authorization.
-        (TopicRef::Id(_), None) if call.is_restricted() => return Err(denied(ErrorCode::UNKNOWN_TOPIC_ID)),
+        // The topic may exist in a newer controller state, so an unknown id must not skip
+        // authorization.
+        (TopicRef::Id(_), None) if call.is_restricted() => {
+            return Err(denied(ErrorCode::UNKNOWN_TOPIC_ID));
+        }
         (TopicRef::Id(_), None) => return Ok(()),
         (TopicRef::Name(name), None) => (name.to_string(), 0),
     };
-    let is_hidden = matches!(named, TopicRef::Name(_)) && !call.may_cluster(Operation::Delete) && !call.sees_topic(&name);
+    let is_hidden = matches!(named, TopicRef::Name(_))
+        && !call.may_cluster(Operation::Delete)
+        && !call.sees_topic(&name);
     match call.check_topic_or_cluster(Operation::Delete, &name) {
         _ if is_hidden => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
         Err(_) if partitions == 0 => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
@@ -117,7 +154,9 @@ fn decide_one(
     let invalid = |message: &str| (ErrorCode::INVALID_REQUEST, message.to_owned());
     match named {
         TopicRef::Neither => return Err(invalid("Neither topic name nor id were specified.")),
-        TopicRef::Both(..) => return Err(invalid("You may not specify both topic name and topic id.")),
+        TopicRef::Both(..) => {
+            return Err(invalid("You may not specify both topic name and topic id."));
+        }
         TopicRef::Name(_) if is_repeated => return Err(invalid("Duplicate topic name.")),
         TopicRef::Id(_) if is_repeated => return Err(invalid("Duplicate topic id.")),
         TopicRef::Name(_) | TopicRef::Id(_) => {}
@@ -131,9 +170,13 @@ fn decide_one(
     })?;
     let (name, id) = (Text::from(topic.name.as_str()), topic.id);
     if references[&id] > 1 {
-        return Err(invalid("The provided topic name maps to an ID that was already supplied."));
+        return Err(invalid(
+            "The provided topic name maps to an ID that was already supplied.",
+        ));
     }
-    let record = controller.decide_delete_topic_id(id).map_err(controller_error)?;
+    let record = controller
+        .decide_delete_topic_id(id)
+        .map_err(controller_error)?;
     Ok((name, id, record))
 }
 
@@ -141,17 +184,28 @@ fn result(call: &Call, named: &TopicRef, outcome: DeleteOutcome) -> DeletableTop
     match outcome {
         Ok((name, topic_id)) => {
             call.audit_change(format_args!("deleted: topic {name}"));
-            DeletableTopicResult { name: Some(name), topic_id, ..Default::default() }
+            DeletableTopicResult {
+                name: Some(name),
+                topic_id,
+                ..Default::default()
+            }
         }
         Err((error_code, message)) => {
-            call.context.metrics.error(call.header.api.key(), error_code.0);
+            call.context
+                .metrics
+                .error(call.header.api.key(), error_code.0);
             let (name, topic_id) = match named {
                 TopicRef::Name(name) => (Some(name.clone()), TopicId::ZERO),
                 TopicRef::Id(id) => (None, *id),
                 TopicRef::Neither => (None, TopicId::ZERO),
                 TopicRef::Both(name, id) => (Some(name.clone()), *id),
             };
-            DeletableTopicResult { name, topic_id, error_code, error_message: Some(message.into()) }
+            DeletableTopicResult {
+                name,
+                topic_id,
+                error_code,
+                error_message: Some(message.into()),
+            }
         }
     }
 }

@@ -1,18 +1,26 @@
 //! DescribeAcls: lists the ACLs that this broker currently enforces.
 
+use ottla_protocol::messages::delete_acls::DeleteAclsFilter;
+use ottla_protocol::messages::describe_acls::{AclDescription, DescribeAclsResource};
+use ottla_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use ottla_state::access::{Acl, Operation};
+
 use super::access;
 use super::alter::{self, ApiError};
-use crate::machine::access::{Acl, Operation};
-use crate::protocol::messages::delete_acls::DeleteAclsFilter;
-use crate::protocol::messages::describe_acls::{AclDescription, DescribeAclsResource};
-use crate::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// Handles one DescribeAcls request.
 pub async fn handle(call: &Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let found = find_matching_acls(call, request);
-    let is_same = |a: &Acl, b: &Acl| (a.resource_type, &a.name, a.pattern) == (b.resource_type, &b.name, b.pattern);
-    let resources = found.as_deref().unwrap_or_default().chunk_by(is_same).map(resource).collect();
+    let is_same = |a: &Acl, b: &Acl| {
+        (a.resource_type, &a.name, a.pattern) == (b.resource_type, &b.name, b.pattern)
+    };
+    let resources = found
+        .as_deref()
+        .unwrap_or_default()
+        .chunk_by(is_same)
+        .map(resource)
+        .collect();
     let (error_code, message) = alter::into_result(call, found.map(drop));
     DescribeAclsResponse {
         error_code,
@@ -35,7 +43,13 @@ fn find_matching_acls(call: &Call, request: DescribeAclsRequest) -> Result<Vec<A
         permission_type: request.permission_type,
     })?;
     let mut found: Vec<Acl> = call.context.controller.read(|controller| {
-        controller.access().acls.candidates(&filter).filter(|acl| filter.matches(acl)).cloned().collect()
+        controller
+            .access()
+            .acls
+            .candidates(&filter)
+            .filter(|acl| filter.matches(acl))
+            .cloned()
+            .collect()
     });
     found.sort_unstable();
     Ok(found)

@@ -1,9 +1,11 @@
-//! DescribeCluster: returns the cluster id, the brokers and the controller id. Any broker accepts admin requests, not only the controller.
+//! DescribeCluster: returns the cluster id, the brokers and the controller id. Any broker accepts
+//! admin requests, not only the controller.
 
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_cluster::DescribeClusterBroker;
-use crate::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use crate::server::call::Call;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::describe_cluster::DescribeClusterBroker;
+use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+
+use crate::call::Call;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -13,17 +15,28 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS => {
-            let message =
-                "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
-            return error_response(call, ErrorCode::MISMATCHED_ENDPOINT_TYPE, message.to_owned());
+            let message = "The request was sent to an endpoint of type BROKER, but we wanted an \
+                           endpoint of type CONTROLLER";
+            return error_response(
+                call,
+                ErrorCode::MISMATCHED_ENDPOINT_TYPE,
+                message.to_owned(),
+            );
         }
         other => {
-            return error_response(call, ErrorCode::UNSUPPORTED_ENDPOINT_TYPE, format!("Unsupported endpoint type {other}"));
+            return error_response(
+                call,
+                ErrorCode::UNSUPPORTED_ENDPOINT_TYPE,
+                format!("Unsupported endpoint type {other}"),
+            );
         }
     }
 
     let context = &call.context;
-    let all = context.all_brokers().into_iter().filter_map(|broker| call.session.reach(context, broker));
+    let all = context
+        .all_brokers()
+        .into_iter()
+        .filter_map(|broker| call.session.reach(context, broker));
     let listed = all.filter(|broker| request.include_fenced_brokers || context.is_alive(broker.id));
     let brokers = listed.map(|broker| DescribeClusterBroker {
         is_fenced: !context.is_alive(broker.id),
@@ -46,6 +59,14 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
 
 fn error_response(call: &Call, code: ErrorCode, message: String) -> DescribeClusterResponse {
     // The error codes for endpoint types were added in version 1 (KIP-919).
-    let error_code = if call.version() == 0 { ErrorCode::INVALID_REQUEST } else { code };
-    DescribeClusterResponse { error_code, error_message: Some(message.into()), ..Default::default() }
+    let error_code = if call.version() == 0 {
+        ErrorCode::INVALID_REQUEST
+    } else {
+        code
+    };
+    DescribeClusterResponse {
+        error_code,
+        error_message: Some(message.into()),
+        ..Default::default()
+    }
 }

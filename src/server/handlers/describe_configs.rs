@@ -2,24 +2,29 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use super::alter::{check_configs, controller_error};
-use super::enforce::ENFORCE;
-use super::{compaction, report};
-use crate::ids::BrokerId;
-use crate::machine::access::Operation;
-use crate::machine::controller::configs::DRAIN;
-use crate::machine::controller::names::check_name;
-use crate::machine::topic_config::{self, BrokerValues, ConfigValue, DEFINITIONS, Definition, ConfigType, Source, Values};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_topics::CreatableTopicConfigs;
-use crate::protocol::messages::describe_configs::{
-    DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+use ottla_base::ids::BrokerId;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::extension::ENFORCE;
+use ottla_protocol::messages::create_topics::CreatableTopicConfigs;
+use ottla_protocol::messages::describe_configs::{
+    DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
+    DescribeConfigsSynonym,
 };
-use crate::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
-use crate::server::configs::{BrokerConfig, DEFAULT_REPLICATION, default_replication_factor};
-use crate::server::context::Context;
+use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::metadata::configs::DRAIN;
+use ottla_state::metadata::names::check_name;
+use ottla_state::topic_config;
+use ottla_state::topic_config::{
+    BrokerValues, ConfigType, ConfigValue, DEFINITIONS, Definition, Source, Values,
+};
+
+use super::alter::{check_configs, controller_error};
+use super::{compaction, report};
+use crate::call::Call;
+use crate::configs::{BrokerConfig, DEFAULT_REPLICATION, default_replication_factor};
+use crate::context::Context;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -33,52 +38,80 @@ struct IncludeOptions {
 
 /// Handles one DescribeConfigs request.
 pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
-    let detail = IncludeOptions { synonyms: request.include_synonyms, documentation: request.include_documentation };
-    // Describe each resource only once even if it is listed repeatedly, because a result is hundreds of times larger than the resource name.
+    let detail = IncludeOptions {
+        synonyms: request.include_synonyms,
+        documentation: request.include_documentation,
+    };
+    // Describe each resource only once even if it is listed repeatedly, because a result is
+    // hundreds of times larger than the resource name.
     let mut seen = HashSet::new();
     let mut resources = request.resources;
-    resources.retain(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
+    resources
+        .retain(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
 
     let results = resources.into_iter().map(|resource| {
         let allowed = || {
-            let checked =
-                check_configs(call, Operation::DescribeConfigs, resource.resource_type, &resource.resource_name);
+            let checked = check_configs(
+                call,
+                Operation::DescribeConfigs,
+                resource.resource_type,
+                &resource.resource_name,
+            );
             checked.map_err(|(code, message)| (code, Some(message)))
         };
         let described = match resource.resource_type {
             TOPIC => allowed().and_then(|()| topic(call, &resource.resource_name, detail)),
             BROKER => allowed().and_then(|()| broker(call, &resource, detail)),
-            other => Err((ErrorCode::INVALID_REQUEST, Some(format!("Unsupported resource type: {other}")))),
+            other => Err((
+                ErrorCode::INVALID_REQUEST,
+                Some(format!("Unsupported resource type: {other}")),
+            )),
         };
         result(call, resource, described)
     });
     let mut results: Vec<_> = results.collect();
     results.sort_by_key(|result| is_denied(result.error_code));
-    DescribeConfigsResponse { results, ..Default::default() }
+    DescribeConfigsResponse {
+        results,
+        ..Default::default()
+    }
 }
 
 fn is_denied(code: ErrorCode) -> bool {
-    matches!(code, ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+    matches!(
+        code,
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+    )
 }
 
 type DescribeOutcome = Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, Option<String>)>;
 
-fn result(call: &Call, resource: DescribeConfigsResource, described: DescribeOutcome) -> DescribeConfigsResult {
+fn result(
+    call: &Call,
+    resource: DescribeConfigsResource,
+    described: DescribeOutcome,
+) -> DescribeConfigsResult {
     let (error_code, error_message, mut configs) = match described {
         Ok(configs) => (ErrorCode::NONE, None, configs),
         Err((code, message)) => (code, message, Vec::new()),
     };
-    call.context.metrics.error(call.header.api.key(), error_code.0);
+    call.context
+        .metrics
+        .error(call.header.api.key(), error_code.0);
 
     if let Some(keys) = resource.configuration_keys.filter(|keys| !keys.is_empty()) {
         let keys: BTreeSet<_> = keys.into_iter().collect();
         configs.retain(|config| keys.contains(&config.name));
-        if resource.resource_type == TOPIC && !error_code.is_error() && keys.contains(&Text::from(compaction::STATUS)) {
+        if resource.resource_type == TOPIC
+            && !error_code.is_error()
+            && keys.contains(&Text::from(compaction::STATUS))
+        {
             configs.extend(compaction::describe(&call.context, &resource.resource_name));
         }
-        // Return reports only for the canonical broker id. Otherwise one request could get thousands of reports by adding leading zeros to the id.
-        let is_this_broker =
-            resource.resource_type == BROKER && *resource.resource_name == call.context.broker.0.to_string();
+        // Return reports only for the canonical broker id. Otherwise one request could get
+        // thousands of reports by adding leading zeros to the id.
+        let is_this_broker = resource.resource_type == BROKER
+            && *resource.resource_name == call.context.broker.0.to_string();
         if is_this_broker && !error_code.is_error() {
             configs.extend(report::describe(&call.context, &keys));
         }
@@ -95,12 +128,19 @@ fn result(call: &Call, resource: DescribeConfigsResource, described: DescribeOut
 }
 
 fn topic(call: &Call, name: &str, detail: IncludeOptions) -> DescribeOutcome {
-    check_name(name).map_err(controller_error).map_err(|(code, message)| (code, Some(message)))?;
+    check_name(name)
+        .map_err(controller_error)
+        .map_err(|(code, message)| (code, Some(message)))?;
     let context = &call.context;
     let found = context.controller.read(|controller| {
         let topic = controller.topic(name)?;
         let broker = context.broker_values(controller);
-        Some(DEFINITIONS.iter().map(|definition| topic_entry(definition, &topic.configs, broker, detail)).collect())
+        Some(
+            DEFINITIONS
+                .iter()
+                .map(|definition| topic_entry(definition, &topic.configs, broker, detail))
+                .collect(),
+        )
     });
     found.ok_or((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None))
 }
@@ -119,7 +159,9 @@ fn topic_entry(
     entry
 }
 
-/// Returns whether a writable topic config is reported as read-only, which is true for all `ottla.*` configs. MirrorMaker 2 copies every writable config to its target cluster, and Kafka rejects all of a topic's configs if one of them is unknown.
+/// Returns whether a writable topic config is reported as read-only, which is true for all
+/// `ottla.*` configs. MirrorMaker 2 copies every writable config to its target cluster, and Kafka
+/// rejects all of a topic's configs if one of them is unknown.
 fn is_hidden_from_mirroring(definition: &Definition) -> bool {
     definition.name.starts_with("ottla.")
 }
@@ -150,7 +192,11 @@ fn entry(
 }
 
 /// Returns this broker's configs, or the cluster-wide defaults if the resource name is empty.
-fn broker(call: &Call, resource: &DescribeConfigsResource, detail: IncludeOptions) -> DescribeOutcome {
+fn broker(
+    call: &Call,
+    resource: &DescribeConfigsResource,
+    detail: IncludeOptions,
+) -> DescribeOutcome {
     let (context, name) = (&call.context, &*resource.resource_name);
     let me = context.broker.0;
     let invalid = |message: String| (ErrorCode::INVALID_REQUEST, Some(message));
@@ -159,35 +205,65 @@ fn broker(call: &Call, resource: &DescribeConfigsResource, detail: IncludeOption
             let values = context.broker_values(controller).dynamic_default;
             let set = values.iter().filter_map(|(name, value)| {
                 let definition = topic_config::find_by_broker_name(name)?;
-                let found = ConfigValue { name, value, source: Source::DynamicDefaultBroker };
+                let found = ConfigValue {
+                    name,
+                    value,
+                    source: Source::DynamicDefaultBroker,
+                };
                 Some(entry(name, found, definition.kind, &[found], detail))
             });
-            let on = ConfigValue { name: ENFORCE, value: "true", source: Source::DynamicDefaultBroker };
-            set.chain(controller.access().is_enforced.then(|| entry(ENFORCE, on, ConfigType::Boolean, &[on], detail)))
-                .collect()
+            let on = ConfigValue {
+                name: ENFORCE,
+                value: "true",
+                source: Source::DynamicDefaultBroker,
+            };
+            set.chain(
+                controller
+                    .access()
+                    .is_enforced
+                    .then(|| entry(ENFORCE, on, ConfigType::Boolean, &[on], detail)),
+            )
+            .collect()
         }));
     }
 
-    let id = name.parse::<i32>().map_err(|_| invalid(format!("Broker id must be an integer, but it is: {name}")))?;
+    let id = name
+        .parse::<i32>()
+        .map_err(|_| invalid(format!("Broker id must be an integer, but it is: {name}")))?;
     let keys = resource.configuration_keys.as_deref().unwrap_or_default();
     if id != me && !keys.is_empty() && keys.iter().all(|key| &**key == DRAIN) {
         // The controller stores the drain config, so any broker can report it for any other broker.
         return Ok(vec![drain_entry(context, BrokerId(id), detail)]);
     }
     if id != me {
-        let message = format!("Unexpected broker id, expected {me} or empty string, but received {name}");
+        let message =
+            format!("Unexpected broker id, expected {me} or empty string, but received {name}");
         return Err(invalid(message));
     }
 
-    let mut entries: Vec<_> = context.broker_configs.iter().map(|config| fixed_entry(config, detail)).collect();
+    let mut entries: Vec<_> = context
+        .broker_configs
+        .iter()
+        .map(|config| fixed_entry(config, detail))
+        .collect();
     entries.extend(context.throttle.values().iter().map(|(name, value)| {
-        let found = ConfigValue { name, value, source: Source::DynamicBroker };
+        let found = ConfigValue {
+            name,
+            value,
+            source: Source::DynamicBroker,
+        };
         entry(name, found, ConfigType::Long, &[found], detail)
     }));
     context.controller.read(|controller| {
-        if let Some(unsaid) = entries.iter_mut().find(|entry| is_unset_replication_factor(entry)) {
+        if let Some(unsaid) = entries
+            .iter_mut()
+            .find(|entry| is_unset_replication_factor(entry))
+        {
             let value: Text = default_replication_factor(controller).to_string().into();
-            unsaid.synonyms.iter_mut().for_each(|synonym| synonym.value = Some(value.clone()));
+            unsaid
+                .synonyms
+                .iter_mut()
+                .for_each(|synonym| synonym.value = Some(value.clone()));
             unsaid.value = Some(value);
         }
         let values = context.broker_values(controller);
@@ -205,13 +281,28 @@ fn is_unset_replication_factor(entry: &DescribeConfigsResourceResult) -> bool {
 }
 
 /// Returns the entry for the config that drains a broker's replicas.
-fn drain_entry(context: &Context, broker: BrokerId, detail: IncludeOptions) -> DescribeConfigsResourceResult {
-    let value = context.controller.read(|controller| controller.broker_configs(broker).get(DRAIN).cloned());
-    let default = ConfigValue { name: DRAIN, value: "false", source: Source::Default };
-    let set = value.as_deref().map(|value| ConfigValue { name: DRAIN, value, source: Source::DynamicBroker });
+fn drain_entry(
+    context: &Context,
+    broker: BrokerId,
+    detail: IncludeOptions,
+) -> DescribeConfigsResourceResult {
+    let value = context
+        .controller
+        .read(|controller| controller.broker_configs(broker).get(DRAIN).cloned());
+    let default = ConfigValue {
+        name: DRAIN,
+        value: "false",
+        source: Source::Default,
+    };
+    let set = value.as_deref().map(|value| ConfigValue {
+        name: DRAIN,
+        value,
+        source: Source::DynamicBroker,
+    });
     let synonyms: Vec<ConfigValue<'_>> = set.into_iter().chain([default]).collect();
     let mut entry = entry(DRAIN, synonyms[0], ConfigType::Boolean, &synonyms, detail);
-    let doc = "Whether this broker's replicas are reassigned to other brokers and no new replicas are placed on it.";
+    let doc = "Whether this broker's replicas are reassigned to other brokers and no new replicas \
+               are placed on it.";
     entry.documentation = detail.documentation.then(|| doc.into());
     entry
 }
@@ -225,7 +316,11 @@ fn default_entry(
     let name = definition.broker_name?;
     let nothing = Values::new();
     let synonyms = topic_config::synonyms(definition, &nothing, broker);
-    let default = ConfigValue { name, value: definition.default, source: Source::Default };
+    let default = ConfigValue {
+        name,
+        value: definition.default,
+        source: Source::Default,
+    };
     let found = synonyms.first().copied().unwrap_or(default);
     let mut entry = entry(name, found, definition.kind, &synonyms, detail);
     if synonyms.is_empty() {
@@ -236,10 +331,19 @@ fn default_entry(
     Some(entry)
 }
 
-/// Returns the entry for a static broker config, whose value comes from the configuration file or is hard-coded.
+/// Returns the entry for a static broker config, whose value comes from the configuration file or
+/// is hard-coded.
 fn fixed_entry(config: &BrokerConfig, detail: IncludeOptions) -> DescribeConfigsResourceResult {
-    let source = if config.is_set { Source::StaticBroker } else { Source::Default };
-    let found = ConfigValue { name: config.name, value: &config.value, source };
+    let source = if config.is_set {
+        Source::StaticBroker
+    } else {
+        Source::Default
+    };
+    let found = ConfigValue {
+        name: config.name,
+        value: &config.value,
+        source,
+    };
     let mut entry = entry(config.name, found, config.kind, &[found], detail);
     entry.read_only = true;
     entry.documentation = detail.documentation.then(|| config.doc.into());

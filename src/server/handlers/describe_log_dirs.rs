@@ -1,20 +1,22 @@
-//! DescribeLogDirs: reports the replica sizes and disk space of this broker's data directory (KIP-113, KIP-827).
+//! DescribeLogDirs: reports the replica sizes and disk space of this broker's data directory
+//! (KIP-113, KIP-827).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::on_disk::on_disk;
-use crate::ids::{PartitionId, PartitionIndex, TopicId};
-use crate::machine::access::Operation;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_log_dirs::{
+use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::describe_log_dirs::{
     DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use crate::protocol::value::Text;
-use crate::replica::set::HostedPartition;
-use crate::server::call::Call;
-use crate::server::context::Context;
+use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ottla_protocol::value::Text;
+use ottla_replica::set::HostedPartition;
+use ottla_state::access::Operation;
+
+use super::on_disk::on_disk;
+use crate::call::Call;
+use crate::context::Context;
 
 /// The first version with a top-level error code.
 const ERROR_FROM: i16 = 3;
@@ -22,18 +24,32 @@ const ERROR_FROM: i16 = 3;
 /// Handles one DescribeLogDirs request.
 pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     if let Err(code) = call.check_cluster(Operation::Describe) {
-        let error_code = if call.version() >= ERROR_FROM { code } else { ErrorCode::NONE };
-        return DescribeLogDirsResponse { error_code, ..Default::default() };
+        let error_code = if call.version() >= ERROR_FROM {
+            code
+        } else {
+            ErrorCode::NONE
+        };
+        return DescribeLogDirsResponse {
+            error_code,
+            ..Default::default()
+        };
     }
 
     let context = &call.context;
-    let SelectedPartitions { names, held } = request.topics.map_or_else(|| all(context), |topics| named(context, topics));
+    let SelectedPartitions { names, held } = request
+        .topics
+        .map_or_else(|| all(context), |topics| named(context, topics));
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for (id, held) in held {
-        let (HostedPartition::Online(replica), Some(name)) = (held, names.get(&id.topic)) else { continue };
+        let (HostedPartition::Online(replica), Some(name)) = (held, names.get(&id.topic)) else {
+            continue;
+        };
         // Partitions are sorted by topic id, so the partitions of one topic are adjacent.
         if topics.last().is_none_or(|topic| topic.name != *name) {
-            topics.push(DescribeLogDirsTopic { name: name.clone(), ..Default::default() });
+            topics.push(DescribeLogDirsTopic {
+                name: name.clone(),
+                ..Default::default()
+            });
         }
         let partition = DescribeLogDirsPartition {
             partition_index: id.partition.0,
@@ -41,7 +57,11 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
             offset_lag: 0,
             is_future_key: false,
         };
-        topics.last_mut().expect("pushed above").partitions.push(partition);
+        topics
+            .last_mut()
+            .expect("pushed above")
+            .partitions
+            .push(partition);
     }
 
     let disk = Arc::clone(&context.disk);
@@ -50,16 +70,29 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
         Ok(Ok(space)) => (ErrorCode::NONE, space.total_bytes, space.free_bytes),
         Ok(Err(_)) | Err(_) => (ErrorCode::KAFKA_STORAGE_ERROR, 0, 0),
     };
-    let bytes = |bytes: u64| if error_code.is_error() { -1 } else { i64::try_from(bytes).unwrap_or(i64::MAX) };
+    let bytes = |bytes: u64| {
+        if error_code.is_error() {
+            -1
+        } else {
+            i64::try_from(bytes).unwrap_or(i64::MAX)
+        }
+    };
     let result = DescribeLogDirsResult {
         error_code,
         log_dir: context.data_dir.as_str().into(),
-        topics: if error_code.is_error() { Vec::new() } else { topics },
+        topics: if error_code.is_error() {
+            Vec::new()
+        } else {
+            topics
+        },
         total_bytes: bytes(total),
         usable_bytes: bytes(free),
         is_cordoned: false,
     };
-    DescribeLogDirsResponse { results: vec![result], ..Default::default() }
+    DescribeLogDirsResponse {
+        results: vec![result],
+        ..Default::default()
+    }
 }
 
 /// The partitions to describe, sorted by id, and the names of their topics.
@@ -69,18 +102,35 @@ struct SelectedPartitions {
 }
 
 fn all(context: &Context) -> SelectedPartitions {
-    let names = context
-        .controller
-        .read(|controller| controller.topics().map(|topic| (topic.id, topic.name.as_str().into())).collect());
-    SelectedPartitions { names, held: context.replicas.all() }
+    let names = context.controller.read(|controller| {
+        controller
+            .topics()
+            .map(|topic| (topic.id, topic.name.as_str().into()))
+            .collect()
+    });
+    SelectedPartitions {
+        names,
+        held: context.replicas.all(),
+    }
 }
 
 fn named(context: &Context, topics: Vec<DescribableLogDirTopic>) -> SelectedPartitions {
     let (mut names, mut ids) = (BTreeMap::new(), BTreeSet::new());
     for asked in topics {
-        let Some(topic) = context.controller.topic_id(&asked.topic) else { continue };
-        ids.extend(asked.partitions.iter().map(|index| PartitionId { topic, partition: PartitionIndex(*index) }));
+        let Some(topic) = context.controller.topic_id(&asked.topic) else {
+            continue;
+        };
+        ids.extend(asked.partitions.iter().map(|index| PartitionId {
+            topic,
+            partition: PartitionIndex(*index),
+        }));
         names.insert(topic, asked.topic);
     }
-    SelectedPartitions { names, held: ids.into_iter().filter_map(|id| Some((id, context.replicas.held(id)?))).collect() }
+    SelectedPartitions {
+        names,
+        held: ids
+            .into_iter()
+            .filter_map(|id| Some((id, context.replicas.held(id)?)))
+            .collect(),
+    }
 }

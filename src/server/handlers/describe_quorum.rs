@@ -1,20 +1,23 @@
-//! DescribeQuorum: reports the replication progress of the controller quorum. Any broker can serve this request.
+//! DescribeQuorum: reports the replication progress of the controller quorum. Any broker can serve
+//! this request.
 //!
-//! The metadata topic has the same name as in Kafka, but clients cannot fetch from it. The reported offsets are indexes in the controller's Raft log.
+//! The metadata topic has the same name as in Kafka, but clients cannot fetch from it. The reported
+//! offsets are indexes in the controller's Raft log.
 
-use super::alter::denied;
-use crate::controller::quorum::{Quorum, QuorumMember};
-use crate::ids::{RaftIndex, Timestamp, TopicId};
-use crate::machine::access::Operation;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_quorum::{
+use ottla_base::ids::{RaftIndex, Timestamp, TopicId};
+use ottla_controller::quorum::{Quorum, QuorumMember};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::describe_quorum::{
     DescribeQuorumListener, DescribeQuorumNode, DescribeQuorumReplica, DescribeQuorumRequestTopic,
     DescribeQuorumResponsePartition, DescribeQuorumResponseTopic,
 };
-use crate::protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
-use crate::protocol::value::Text;
-use crate::server::brokers::BrokerEndpoint;
-use crate::server::call::Call;
+use ottla_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+
+use super::alter::denied;
+use crate::brokers::BrokerEndpoint;
+use crate::call::Call;
 
 /// The only topic that DescribeQuorum accepts.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -24,10 +27,15 @@ const LISTENER: &str = "CLUSTER";
 /// Handles one DescribeQuorum request.
 pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     if let Err((error_code, why)) = call.check_cluster(Operation::Describe).map_err(denied) {
-        return DescribeQuorumResponse { error_code, error_message: Some(why.into()), ..Default::default() };
+        return DescribeQuorumResponse {
+            error_code,
+            error_message: Some(why.into()),
+            ..Default::default()
+        };
     }
     let is_metadata = |topic: &DescribeQuorumRequestTopic| {
-        topic.topic_name == METADATA_TOPIC && matches!(topic.partitions.as_slice(), [only] if only.partition_index == 0)
+        topic.topic_name == METADATA_TOPIC
+            && matches!(topic.partitions.as_slice(), [only] if only.partition_index == 0)
     };
     if !matches!(request.topics.as_slice(), [only] if is_metadata(only)) {
         return unknown(request);
@@ -36,14 +44,27 @@ pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuor
     let Some(quorum) = call.context.controller.quorum().await else {
         return DescribeQuorumResponse {
             error_code: ErrorCode::BROKER_NOT_AVAILABLE,
-            error_message: Some("the controller has no leader or is not responding: retry the request".into()),
+            error_message: Some(
+                "the controller has no leader or is not responding: retry the request".into(),
+            ),
             ..Default::default()
         };
     };
-    let nodes = quorum.members.iter().filter_map(|member| node(call, member)).collect();
-    let topic =
-        DescribeQuorumResponseTopic { topic_name: METADATA_TOPIC.into(), partitions: vec![partition(call, &quorum)] };
-    DescribeQuorumResponse { error_message: no_error(), topics: vec![topic], nodes, ..Default::default() }
+    let nodes = quorum
+        .members
+        .iter()
+        .filter_map(|member| node(call, member))
+        .collect();
+    let topic = DescribeQuorumResponseTopic {
+        topic_name: METADATA_TOPIC.into(),
+        partitions: vec![partition(call, &quorum)],
+    };
+    DescribeQuorumResponse {
+        error_message: no_error(),
+        topics: vec![topic],
+        nodes,
+        ..Default::default()
+    }
 }
 
 /// Returns the error message for a successful result, which is an empty string as in Kafka.
@@ -52,27 +73,39 @@ fn no_error() -> Option<Text> {
 }
 
 fn unknown(request: DescribeQuorumRequest) -> DescribeQuorumResponse {
-    let topics = request.topics.into_iter().map(|topic| DescribeQuorumResponseTopic {
-        topic_name: topic.topic_name,
-        partitions: topic
-            .partitions
-            .into_iter()
-            .map(|partition| DescribeQuorumResponsePartition {
-                partition_index: partition.partition_index,
-                error_code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                error_message: Some("This server does not host this topic-partition.".into()),
-                ..Default::default()
-            })
-            .collect(),
-    });
-    DescribeQuorumResponse { error_message: no_error(), topics: topics.collect(), ..Default::default() }
+    let topics = request
+        .topics
+        .into_iter()
+        .map(|topic| DescribeQuorumResponseTopic {
+            topic_name: topic.topic_name,
+            partitions: topic
+                .partitions
+                .into_iter()
+                .map(|partition| DescribeQuorumResponsePartition {
+                    partition_index: partition.partition_index,
+                    error_code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                    error_message: Some("This server does not host this topic-partition.".into()),
+                    ..Default::default()
+                })
+                .collect(),
+        });
+    DescribeQuorumResponse {
+        error_message: no_error(),
+        topics: topics.collect(),
+        ..Default::default()
+    }
 }
 
 fn partition(call: &Call, quorum: &Quorum) -> DescribeQuorumResponsePartition {
     let now = call.context.clock.now();
     let replicas = |votes| {
-        let chosen = quorum.members.iter().filter(move |member| member.votes == votes);
-        chosen.map(|member| replica(call, quorum, member, now)).collect()
+        let chosen = quorum
+            .members
+            .iter()
+            .filter(move |member| member.votes == votes);
+        chosen
+            .map(|member| replica(call, quorum, member, now))
+            .collect()
     };
     DescribeQuorumResponsePartition {
         partition_index: 0,
@@ -86,13 +119,22 @@ fn partition(call: &Call, quorum: &Quorum) -> DescribeQuorumResponsePartition {
     }
 }
 
-fn replica(call: &Call, quorum: &Quorum, member: &QuorumMember, now: Timestamp) -> DescribeQuorumReplica {
-    let heard = member.silence.and_then(|silence| i64::try_from(silence.as_millis()).ok()).map(|ms| now.0 - ms);
+fn replica(
+    call: &Call,
+    quorum: &Quorum,
+    member: &QuorumMember,
+    now: Timestamp,
+) -> DescribeQuorumReplica {
+    let heard = member
+        .silence
+        .and_then(|silence| i64::try_from(silence.as_millis()).ok())
+        .map(|ms| now.0 - ms);
     let has_all = member.end.is_some_and(|end| end >= quorum.high_watermark);
-    let directory = call
-        .context
-        .controller
-        .read(|controller| controller.broker(member.broker).map(|broker| TopicId(broker.directory.0)));
+    let directory = call.context.controller.read(|controller| {
+        controller
+            .broker(member.broker)
+            .map(|broker| TopicId(broker.directory.0))
+    });
     DescribeQuorumReplica {
         replica_id: member.broker.0,
         replica_directory_id: directory.unwrap_or_default(),
@@ -106,10 +148,13 @@ fn replica(call: &Call, quorum: &Quorum, member: &QuorumMember, now: Timestamp) 
 }
 
 fn offset(index: Option<RaftIndex>) -> i64 {
-    index.and_then(|index| i64::try_from(index.0).ok()).unwrap_or(-1)
+    index
+        .and_then(|index| i64::try_from(index.0).ok())
+        .unwrap_or(-1)
 }
 
-/// Returns a broker's inter-broker endpoint, or its client endpoint if it has no inter-broker endpoint.
+/// Returns a broker's inter-broker endpoint, or its client endpoint if it has no inter-broker
+/// endpoint.
 fn node(call: &Call, member: &QuorumMember) -> Option<DescribeQuorumNode> {
     let BrokerEndpoint { host, port, .. } = call.context.endpoint(member.broker)?;
     let cluster = call.context.controller.read(|controller| {
@@ -118,6 +163,13 @@ fn node(call: &Call, member: &QuorumMember) -> Option<DescribeQuorumNode> {
         Some((host.into(), port.parse().ok()?))
     });
     let (host, port) = cluster.or_else(|| Some((host, u16::try_from(port).ok()?)))?;
-    let listeners = vec![DescribeQuorumListener { name: LISTENER.into(), host, port }];
-    Some(DescribeQuorumNode { node_id: member.broker.0, listeners })
+    let listeners = vec![DescribeQuorumListener {
+        name: LISTENER.into(),
+        host,
+        port,
+    }];
+    Some(DescribeQuorumNode {
+        node_id: member.broker.0,
+        listeners,
+    })
 }

@@ -2,23 +2,28 @@
 
 use std::collections::BTreeSet;
 
-use super::topic_view::{self, TopicView};
-use crate::ids::PartitionIndex;
-use crate::machine::access::{Operation, ResourceType};
-use crate::machine::controller::names::{check_name, is_internal};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_topic_partitions::{
+use ottla_base::ids::PartitionIndex;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use crate::protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use ottla_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::{Operation, ResourceType};
+use ottla_state::metadata::names::{check_name, is_internal};
 
-/// The maximum number of partitions per response, regardless of the client's limit (Kafka's `max.request.partition.size.limit`).
+use super::topic_view::{self, TopicView};
+use crate::call::Call;
+
+/// The maximum number of partitions per response, regardless of the client's limit (Kafka's
+/// `max.request.partition.size.limit`).
 const PARTITIONS_MAX: usize = 2000;
 
 /// Handles one DescribeTopicPartitions request.
-pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+pub async fn handle(
+    call: &Call,
+    request: DescribeTopicPartitionsRequest,
+) -> DescribeTopicPartitionsResponse {
     let (cursor_name, first_partition) = match &request.cursor {
         Some(cursor) => (cursor.topic_name.clone(), cursor.partition_index),
         None => (Text::default(), 0),
@@ -29,18 +34,38 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
         return invalid(&request);
     }
 
-    let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PARTITIONS_MAX);
-    let mut page = Page { topics: Vec::new(), left: limit, next: None };
-    let start = |name: &str| usize::try_from(if *name == *cursor_name { first_partition } else { 0 }).unwrap_or(0);
+    let limit = usize::try_from(request.response_partition_limit)
+        .unwrap_or(0)
+        .clamp(1, PARTITIONS_MAX);
+    let mut page = Page {
+        topics: Vec::new(),
+        left: limit,
+        next: None,
+    };
+    let start = |name: &str| {
+        usize::try_from(if *name == *cursor_name {
+            first_partition
+        } else {
+            0
+        })
+        .unwrap_or(0)
+    };
     if wants_all {
         let views: Vec<TopicView> = call.context.controller.read(|controller| {
-            // A page holds at most `limit` topics. One extra topic is needed for the cursor of the next page.
+            // A page holds at most `limit` topics. One extra topic is needed for the cursor of the
+            // next page.
             let (acls, client) = (&controller.access().acls, call.client());
             let is_seen = |name: &str| {
-                !call.is_restricted() || acls.allows(client, Operation::Describe, ResourceType::Topic, name)
+                !call.is_restricted()
+                    || acls.allows(client, Operation::Describe, ResourceType::Topic, name)
             };
-            let topics = controller.topics_from(&cursor_name).filter(|topic| is_seen(&topic.name)).take(limit + 1);
-            topics.map(|topic| TopicView::of(controller, topic)).collect()
+            let topics = controller
+                .topics_from(&cursor_name)
+                .filter(|topic| is_seen(&topic.name))
+                .take(limit + 1);
+            topics
+                .map(|topic| TopicView::of(controller, topic))
+                .collect()
         });
         for view in views {
             let from = start(&view.name);
@@ -60,11 +85,11 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
                 });
                 continue;
             }
-            match call
-                .context
-                .controller
-                .read(|controller| controller.topic(&name).map(|topic| TopicView::of(controller, topic)))
-            {
+            match call.context.controller.read(|controller| {
+                controller
+                    .topic(&name)
+                    .map(|topic| TopicView::of(controller, topic))
+            }) {
                 Some(view) => {
                     let from = start(&view.name);
                     page.add(call, view, from);
@@ -75,11 +100,17 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
     }
 
     add_states(call, &mut page.topics);
-    page.topics.sort_by_key(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
-    DescribeTopicPartitionsResponse { topics: page.topics, next_cursor: page.next, ..Default::default() }
+    page.topics
+        .sort_by_key(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    DescribeTopicPartitionsResponse {
+        topics: page.topics,
+        next_cursor: page.next,
+        ..Default::default()
+    }
 }
 
-/// Fills in each partition's leader and ISR. Partition state is stored by topic id, so lookups are fastest in id order.
+/// Fills in each partition's leader and ISR. Partition state is stored by topic id, so lookups are
+/// fastest in id order.
 fn add_states(call: &Call, topics: &mut [DescribeTopicPartitionsResponseTopic]) {
     let mut by_id: Vec<_> = topics.iter_mut().collect();
     by_id.sort_unstable_by_key(|topic| topic.topic_id);
@@ -98,18 +129,28 @@ fn add_states(call: &Call, topics: &mut [DescribeTopicPartitionsResponseTopic]) 
 }
 
 fn invalid(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-        error_code: ErrorCode::INVALID_REQUEST,
-        name: Some(topic.name.clone()),
+    let topics = request
+        .topics
+        .iter()
+        .map(|topic| DescribeTopicPartitionsResponseTopic {
+            error_code: ErrorCode::INVALID_REQUEST,
+            name: Some(topic.name.clone()),
+            ..Default::default()
+        });
+    DescribeTopicPartitionsResponse {
+        topics: topics.collect(),
         ..Default::default()
-    });
-    DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
+    }
 }
 
 fn unknown(call: &Call, name: Text) -> DescribeTopicPartitionsResponseTopic {
     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     DescribeTopicPartitionsResponseTopic {
-        error_code: if check_name(&name).is_ok() { unknown } else { ErrorCode::INVALID_TOPIC_EXCEPTION },
+        error_code: if check_name(&name).is_ok() {
+            unknown
+        } else {
+            ErrorCode::INVALID_TOPIC_EXCEPTION
+        },
         is_internal: is_internal(&name),
         topic_authorized_operations: call.authorized_operations(ResourceType::Topic, &name),
         name: Some(name),
@@ -125,10 +166,14 @@ struct Page {
 }
 
 impl Page {
-    /// Returns whether the page is full. If it is and the next cursor is not set yet, points the cursor at the topic `name`.
+    /// Returns whether the page is full. If it is and the next cursor is not set yet, points the
+    /// cursor at the topic `name`.
     fn is_full(&mut self, name: &Text) -> bool {
         if self.next.is_none() && self.left == 0 {
-            self.next = Some(Cursor { topic_name: name.clone(), partition_index: 0 });
+            self.next = Some(Cursor {
+                topic_name: name.clone(),
+                partition_index: 0,
+            });
         }
         self.next.is_some()
     }
@@ -138,23 +183,35 @@ impl Page {
         if self.is_full(&view.name) {
             return;
         }
-        let TopicView { id, name, partitions } = view;
+        let TopicView {
+            id,
+            name,
+            partitions,
+        } = view;
         let end = partitions.len().min(from.saturating_add(self.left));
         if end < partitions.len() {
-            let partition_index = i32::try_from(end.max(from)).expect("a partition index fits in an i32");
-            self.next = Some(Cursor { topic_name: name.clone(), partition_index });
+            let partition_index =
+                i32::try_from(end.max(from)).expect("a partition index fits in an i32");
+            self.next = Some(Cursor {
+                topic_name: name.clone(),
+                partition_index,
+            });
         }
 
         let taken = partitions.into_iter().take(end).skip(from);
-        let described = taken.map(|(index, replica_nodes)| DescribeTopicPartitionsResponsePartition {
-            // In this API, a leaderless partition is indicated by `leader_id` rather than by an error code.
-            error_code: ErrorCode::NONE,
-            partition_index: index.0,
-            replica_nodes,
-            eligible_leader_replicas: Some(Vec::new()),
-            last_known_elr: Some(Vec::new()),
-            ..Default::default()
-        });
+        let described =
+            taken.map(
+                |(index, replica_nodes)| DescribeTopicPartitionsResponsePartition {
+                    // In this API, a leaderless partition is indicated by `leader_id` rather than
+                    // by an error code.
+                    error_code: ErrorCode::NONE,
+                    partition_index: index.0,
+                    replica_nodes,
+                    eligible_leader_replicas: Some(Vec::new()),
+                    last_known_elr: Some(Vec::new()),
+                    ..Default::default()
+                },
+            );
         let partitions: Vec<_> = described.collect();
         self.left -= partitions.len();
         self.topics.push(DescribeTopicPartitionsResponseTopic {

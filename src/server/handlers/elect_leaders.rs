@@ -1,20 +1,21 @@
 //! ElectLeaders: moves partition leadership to the preferred replicas (KIP-460).
 //!
-//! Any broker can serve the request by asking each current leader to transfer leadership. Unclean election is not supported: a replica that is missing acknowledged records never becomes leader.
+//! Any broker can serve the request by asking each current leader to transfer leadership. Unclean
+//! election is not supported: a replica that is missing acknowledged records never becomes leader.
 
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex};
+use ottla_controller::leadership::{ElectionOutcome, elect_elsewhere, elect_preferred};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
+use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
 
-use crate::controller::leadership::{ElectionOutcome, elect_elsewhere, elect_preferred};
-use crate::ids::{BrokerId, PartitionId, PartitionIndex};
-use crate::machine::access::Operation;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
-use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
-use crate::server::context::Context;
+use crate::call::Call;
+use crate::context::Context;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -34,7 +35,10 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
     let election_type = request.election_type;
     if !matches!(election_type, PREFERRED | UNCLEAN) {
         // Version 0 cannot carry this error, but it has no election type field either.
-        return ElectLeadersResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() };
+        return ElectLeadersResponse {
+            error_code: ErrorCode::INVALID_REQUEST,
+            ..Default::default()
+        };
     }
 
     let context = &call.context;
@@ -44,11 +48,17 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
         Some(topics) => {
             let asked = |name: &Text, index: i32| PartitionElection {
                 index,
-                id: context.controller.read(|controller| controller.find_partition(name, index).ok()),
+                id: context
+                    .controller
+                    .read(|controller| controller.find_partition(name, index).ok()),
                 outcome: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             };
             let topics = topics.into_iter().map(|topic| {
-                let partitions = topic.partitions.iter().map(|index| asked(&topic.topic, *index)).collect();
+                let partitions = topic
+                    .partitions
+                    .iter()
+                    .map(|index| asked(&topic.topic, *index))
+                    .collect();
                 (topic.topic, partitions)
             });
             topics.collect()
@@ -60,42 +70,90 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
             asked.outcome = known_outcome(context, id, election_type);
         }
     }
-    elect(context, topics.iter_mut().flat_map(|(_, partitions)| partitions)).await;
+    elect(
+        context,
+        topics.iter_mut().flat_map(|(_, partitions)| partitions),
+    )
+    .await;
 
     let mut results = Vec::with_capacity(topics.len());
     for (topic, mut partitions) in topics {
-        // For a request for all partitions, Kafka omits the partitions that need no election but still lists their topics.
+        // For a request for all partitions, Kafka omits the partitions that need no election but
+        // still lists their topics.
         partitions.retain(|asked| !is_all || asked.outcome != ErrorCode::ELECTION_NOT_NEEDED);
-        let partition_result = partitions.into_iter().map(|asked| to_partition_result(call, &asked)).collect();
-        results.push(ReplicaElectionResult { topic, partition_result });
+        let partition_result = partitions
+            .into_iter()
+            .map(|asked| to_partition_result(call, &asked))
+            .collect();
+        results.push(ReplicaElectionResult {
+            topic,
+            partition_result,
+        });
     }
-    ElectLeadersResponse { replica_election_results: results, ..Default::default() }
+    ElectLeadersResponse {
+        replica_election_results: results,
+        ..Default::default()
+    }
 }
 
-fn error_response(call: &Call, request: ElectLeadersRequest, code: ErrorCode) -> ElectLeadersResponse {
+fn error_response(
+    call: &Call,
+    request: ElectLeadersRequest,
+    code: ErrorCode,
+) -> ElectLeadersResponse {
     let results = request.topic_partitions.into_iter().flatten().map(|topic| {
-        let partitions =
-            topic.partitions.iter().map(|index| to_partition_result(call, &PartitionElection { index: *index, id: None, outcome: code }));
-        ReplicaElectionResult { partition_result: partitions.collect(), topic: topic.topic }
+        let partitions = topic.partitions.iter().map(|index| {
+            to_partition_result(
+                call,
+                &PartitionElection {
+                    index: *index,
+                    id: None,
+                    outcome: code,
+                },
+            )
+        });
+        ReplicaElectionResult {
+            partition_result: partitions.collect(),
+            topic: topic.topic,
+        }
     });
-    let error_code = if call.version() > 0 { code } else { ErrorCode::NONE };
-    ElectLeadersResponse { error_code, replica_election_results: results.collect(), ..Default::default() }
+    let error_code = if call.version() > 0 {
+        code
+    } else {
+        ErrorCode::NONE
+    };
+    ElectLeadersResponse {
+        error_code,
+        replica_election_results: results.collect(),
+        ..Default::default()
+    }
 }
 
 fn every_partition(context: &Context) -> Vec<(Text, Vec<PartitionElection>)> {
     context.controller.read(|controller| {
         let topics = controller.topics().map(|topic| {
             let partition = |(index, _): (i32, _)| {
-                let id = PartitionId { topic: topic.id, partition: PartitionIndex(index) };
-                PartitionElection { index, id: Some(id), outcome: ErrorCode::NONE }
+                let id = PartitionId {
+                    topic: topic.id,
+                    partition: PartitionIndex(index),
+                };
+                PartitionElection {
+                    index,
+                    id: Some(id),
+                    outcome: ErrorCode::NONE,
+                }
             };
-            (topic.name.as_str().into(), (0..).zip(&topic.partitions).map(partition).collect())
+            (
+                topic.name.as_str().into(),
+                (0..).zip(&topic.partitions).map(partition).collect(),
+            )
         });
         topics.collect()
     })
 }
 
-/// Returns the election result if it is known without an election, or `NONE` if a leadership transfer is needed.
+/// Returns the election result if it is known without an election, or `NONE` if a leadership
+/// transfer is needed.
 fn known_outcome(context: &Context, id: PartitionId, election_type: i8) -> ErrorCode {
     let leader = context.leader(id).map(|(leader, _)| leader);
     if election_type == UNCLEAN {
@@ -104,7 +162,9 @@ fn known_outcome(context: &Context, id: PartitionId, election_type: i8) -> Error
             None => ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE,
         };
     }
-    let preferred = context.controller.read(|controller| Some(controller.replicas(id)?.first()?.broker));
+    let preferred = context
+        .controller
+        .read(|controller| Some(controller.replicas(id)?.first()?.broker));
     match (leader, preferred) {
         (Some(leader), Some(preferred)) if leader == preferred => ErrorCode::ELECTION_NOT_NEEDED,
         (Some(_), Some(preferred)) if context.is_alive(preferred) => ErrorCode::NONE,
@@ -114,7 +174,8 @@ fn known_outcome(context: &Context, id: PartitionId, election_type: i8) -> Error
 
 /// Asks all current leaders concurrently to transfer leadership to the preferred replicas.
 async fn elect(context: &Context, all: impl Iterator<Item = &mut PartitionElection>) {
-    let mut by_leader: BTreeMap<BrokerId, Vec<(&mut PartitionElection, PartitionId)>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, Vec<(&mut PartitionElection, PartitionId)>> =
+        BTreeMap::new();
     for asked in all.filter(|asked| asked.outcome == ErrorCode::NONE) {
         let leader = asked.id.and_then(|id| Some((context.leader(id)?.0, id)));
         match leader {
@@ -130,15 +191,22 @@ async fn elect(context: &Context, all: impl Iterator<Item = &mut PartitionElecti
             asked.outcome = match elected {
                 ElectionOutcome::Done => ErrorCode::NONE,
                 ElectionOutcome::NotNeeded => ErrorCode::ELECTION_NOT_NEEDED,
-                // The contacted broker is no longer the leader. If the client retries, the request goes to the new leader.
-                ElectionOutcome::NotLeader | ElectionOutcome::Unavailable => ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
+                // The contacted broker is no longer the leader. If the client retries, the request
+                // goes to the new leader.
+                ElectionOutcome::NotLeader | ElectionOutcome::Unavailable => {
+                    ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE
+                }
             };
         }
     });
     join_all(electing).await;
 }
 
-async fn request_leadership_transfer(context: &Context, leader: BrokerId, ids: &[PartitionId]) -> Vec<ElectionOutcome> {
+async fn request_leadership_transfer(
+    context: &Context,
+    leader: BrokerId,
+    ids: &[PartitionId],
+) -> Vec<ElectionOutcome> {
     if leader == context.broker {
         return elect_preferred(&context.node, &context.controller, &context.replicas, ids).await;
     }
@@ -148,8 +216,14 @@ async fn request_leadership_transfer(context: &Context, leader: BrokerId, ids: &
 fn to_partition_result(call: &Call, asked: &PartitionElection) -> PartitionResult {
     let error_code = asked.outcome;
     if error_code.is_error() {
-        call.context.metrics.error(call.header.api.key(), error_code.0);
+        call.context
+            .metrics
+            .error(call.header.api.key(), error_code.0);
     }
     let error_message = error_code.is_error().then(|| error_code.meaning().into());
-    PartitionResult { partition_id: asked.index, error_code, error_message }
+    PartitionResult {
+        partition_id: asked.index,
+        error_code,
+        error_message,
+    }
 }

@@ -1,16 +1,17 @@
-//! EndTxn: commits or aborts a transaction. Responds once the outcome is committed; the transaction markers are written afterward.
+//! EndTxn: commits or aborts a transaction. Responds once the outcome is committed; the transaction
+//! markers are written afterward.
 
 use bytes::Bytes;
+use ottla_base::ids::ProducerIdentity;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::frame::decode_request;
+use ottla_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
+use ottla_state::access::Operation;
+use ottla_state::transactions::{Request, TxnResponse};
 
-use crate::ids::ProducerIdentity;
-use crate::machine::access::Operation;
-use crate::machine::transactions::{TxnResponse, Request};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::decode_request;
-use crate::protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
-use crate::server::call::Call;
-use crate::server::error;
-use crate::server::reply::{ConnectionError, ReplySlot};
+use crate::call::Call;
+use crate::error;
+use crate::reply::{ConnectionError, ReplySlot};
 
 /// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 2;
@@ -29,17 +30,32 @@ pub async fn handle(call: &Call, body: Bytes) -> Result<ReplySlot, ConnectionErr
         bumps_epoch: call.version() >= V2_FROM,
         connection: call.connection,
     };
-    let failed = |error_code| call.respond(EndTxnResponse { error_code, ..Default::default() });
+    let failed = |error_code| {
+        call.respond(EndTxnResponse {
+            error_code,
+            ..Default::default()
+        })
+    };
     if let Err(code) = call.check_transaction(Operation::Write, &request.transactional_id) {
         return Ok(ReplySlot::Ready(failed(code)));
     }
-    Ok(ReplySlot::Ready(match call.context.transactions.call(&request.transactional_id, end).await {
-        Ok(TxnResponse::Producer(next)) => {
-            call.respond(EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() })
-        }
-        // The request came from a stale connection, so close it. If the client is still waiting, it retries on a new connection.
-        Ok(TxnResponse::OldConnection) => failed(ErrorCode::NOT_COORDINATOR).last(),
-        Ok(other) => panic!("unexpected coordinator response to EndTxn: {other:?}"),
-        Err(code) => failed(error::fenced(code, call.version() >= FENCED_FROM)),
-    }))
+    Ok(ReplySlot::Ready(
+        match call
+            .context
+            .transactions
+            .call(&request.transactional_id, end)
+            .await
+        {
+            Ok(TxnResponse::Producer(next)) => call.respond(EndTxnResponse {
+                producer_id: next.id.0,
+                producer_epoch: next.epoch.0,
+                ..Default::default()
+            }),
+            // The request came from a stale connection, so close it. If the client is still
+            // waiting, it retries on a new connection.
+            Ok(TxnResponse::OldConnection) => failed(ErrorCode::NOT_COORDINATOR).last(),
+            Ok(other) => panic!("unexpected coordinator response to EndTxn: {other:?}"),
+            Err(code) => failed(error::fenced(code, call.version() >= FENCED_FROM)),
+        },
+    ))
 }

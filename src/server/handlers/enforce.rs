@@ -1,41 +1,69 @@
 //! Turns ACL enforcement on or off. Clients see the setting as a cluster-wide broker config.
 
-use super::access::{self, invalid};
-use super::alter::{Outcome, denied};
-use crate::machine::access::{Access, CLUSTER_NAME, AccessChange, Client, Operation, ResourceType};
-use crate::protocol::error_code::ErrorCode;
-use crate::security::ADMIN;
-use crate::server::call::Call;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::extension::ENFORCE;
+use ottla_security::ADMIN;
+use ottla_state::access::{Access, AccessChange, CLUSTER_NAME, Client, Operation, ResourceType};
 
-/// The name of the config that turns on ACL enforcement.
-pub const ENFORCE: &str = "ottla.acls.enforce";
+use super::access;
+use super::access::invalid;
+use super::alter::{Outcome, denied};
+use crate::call::Call;
 
 /// Turns ACL enforcement on or off. `value` must be `true` or `false`.
 pub(super) async fn set(call: &Call, value: &str, validate_only: bool) -> Outcome {
     call.check_cluster(Operation::Alter).map_err(denied)?;
-    let is_on = value.trim().to_lowercase().parse().map_err(|_| invalid(format!("{ENFORCE} must be true or false.")))?;
+    let is_on = value
+        .trim()
+        .to_lowercase()
+        .parse()
+        .map_err(|_| invalid(format!("{ENFORCE} must be true or false.")))?;
     let decide = |access: &Access| {
         if is_on && !has_administrator(call, access) {
-            let why = "Enforcing ACLs would leave no user able to change them. Authenticate as a super user or as a user with \
-                       Alter on the cluster. To get a super user, add a SASL listener and set security.admin_password.";
+            let why = "Enforcing ACLs would leave no user able to change them. Authenticate as a \
+                       super user or as a user with Alter on the cluster. To get a super user, \
+                       add a SASL listener and set security.admin_password.";
             return Err((ErrorCode::POLICY_VIOLATION, why.to_owned()));
         }
-        let changes = (!validate_only && access.is_enforced != is_on).then_some(AccessChange::Enforced(is_on));
+        let changes = (!validate_only && access.is_enforced != is_on)
+            .then_some(AccessChange::Enforced(is_on));
         Ok((changes.into_iter().collect(), ()))
     };
     access::commit_access_changes(call, decide).await
 }
 
-/// Returns whether ACLs could still be changed once they are enforced, either by this client or by a password user connecting from this client's address.
+/// Returns whether ACLs could still be changed once they are enforced, either by this client or by
+/// a password user connecting from this client's address.
 fn has_administrator(call: &Call, access: &Access) -> bool {
     let (security, caller) = (&call.context.security, &call.session.principal);
-    let may_alter = |principal: &crate::security::Principal| {
-        let client = Client { principal: principal.name(), ..call.client() };
-        principal.is_super || access.acls.allows(client, Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+    let may_alter = |principal: &ottla_security::Principal| {
+        let client = Client {
+            principal: principal.name(),
+            ..call.client()
+        };
+        principal.is_super
+            || access.acls.allows(
+                client,
+                Operation::Alter,
+                ResourceType::Cluster,
+                CLUSTER_NAME,
+            )
     };
-    let takes_passwords = call.context.listeners.iter().any(|listener| listener.config.protocol.has_sasl())
-        && security.mechanisms.iter().any(|mechanism| *mechanism != crate::config::Mechanism::OauthBearer);
-    let has_user =
-        || security.has_password_of(ADMIN) || access.users.keys().any(|it| may_alter(&security.principal(it)));
+    let takes_passwords = call
+        .context
+        .listeners
+        .iter()
+        .any(|listener| listener.config.protocol.has_sasl())
+        && security
+            .mechanisms
+            .iter()
+            .any(|mechanism| *mechanism != ottla_config::Mechanism::OauthBearer);
+    let has_user = || {
+        security.has_password_of(ADMIN)
+            || access
+                .users
+                .keys()
+                .any(|it| may_alter(&security.principal(it)))
+    };
     (!caller.is_anonymous() && may_alter(caller)) || (takes_passwords && has_user())
 }

@@ -1,36 +1,45 @@
-//! Fetch: returns committed batches as slices of the segment files, and waits for more data if fewer than `min_bytes` are available.
+//! Fetch: returns committed batches as slices of the segment files, and waits for more data if
+//! fewer than `min_bytes` are available.
 //!
-//! Partitions are read in the order of the request or fetch session. The first partition with records returns at least one complete batch; otherwise the response stays within the request's size limit. A waiting request subscribes to its partitions once and then re-reads only those that changed.
+//! Partitions are read in the order of the request or fetch session. The first partition with
+//! records returns at least one complete batch; otherwise the response stays within the request's
+//! size limit. A waiting request subscribes to its partitions once and then re-reads only those
+//! that changed.
 //!
-//! Reads never go past the high watermark (`read-past-hw`), and records are never parsed. With `read_committed`, reads stop at the last stable offset and the response lists the aborted transactions.
+//! Reads never go past the high watermark (`read-past-hw`), and records are never parsed. With
+//! `read_committed`, reads stop at the last stable offset and the response lists the aborted
+//! transactions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_base::ids::{BrokerId, Offset, PartitionId, PartitionIndex, Term, TopicId};
+use ottla_log::{AbortedTxn, FetchedBatches, pooled};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::frame::decode_request;
+use ottla_protocol::messages::fetch::{
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
+    PartitionData,
+};
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::value::Records;
+use ottla_replica::watermarks::{ReadyList, Watermarks};
+use ottla_replica::{ReadFailure, ReadLimit, RepairWait, Replica};
+use ottla_state::access::{Operation, Quota};
+use ottla_state::metadata::names::NAME_BYTES_MAX;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::fetch_session::{PartitionFetchResult, CLOSE_EPOCH, FetchPosition, PartitionKey, SessionRequest, TopicKey};
-use crate::ids::{BrokerId, Offset, PartitionId, PartitionIndex, Term, TopicId};
-use crate::log::{AbortedTxn, FetchedBatches, pooled};
-use crate::machine::access::{Operation, Quota};
-use crate::machine::controller::names::NAME_BYTES_MAX;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::decode_request;
-use crate::protocol::messages::fetch::{
-    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+use super::fetch_session::{
+    CLOSE_EPOCH, FetchPosition, PartitionFetchResult, PartitionKey, SessionRequest, TopicKey,
 };
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::value::Records;
-use crate::replica::watermarks::{ReadyList, Watermarks};
-use crate::replica::{RepairWait, ReadFailure, ReadLimit, Replica};
-use crate::server::brokers::BrokerEndpoint;
-use crate::server::call::Call;
-use crate::server::error;
-use crate::server::memory::MemoryPermit;
-use crate::server::reply::{ConnectionError, Reply, ReplySlot};
+use crate::brokers::BrokerEndpoint;
+use crate::call::Call;
+use crate::error;
+use crate::memory::MemoryPermit;
+use crate::reply::{ConnectionError, Reply, ReplySlot};
 
 /// The first version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
@@ -38,10 +47,12 @@ const IDS_FROM: i16 = 13;
 const LEADER_FROM: i16 = 16;
 /// The last version that does not support `KAFKA_STORAGE_ERROR`.
 const NO_STORAGE_ERROR_UPTO: i16 = 5;
-/// The maximum fetch wait in a secured cluster. Permissions are checked before the wait, so this bounds how long a fetch can outlive a revoked ACL.
+/// The maximum fetch wait in a secured cluster. Permissions are checked before the wait, so this
+/// bounds how long a fetch can outlive a revoked ACL.
 const SECURED_WAIT_MS_MAX: u64 = 30_000;
 
-/// Handles one Fetch request. The read starts once all earlier replies on the connection have been written.
+/// Handles one Fetch request. The read starts once all earlier replies on the connection have been
+/// written.
 ///
 /// # Errors
 /// Fails if the request body is malformed.
@@ -52,18 +63,32 @@ pub async fn handle(
     closed: watch::Receiver<bool>,
 ) -> Result<ReplySlot, ConnectionError> {
     let request = decode_request::<FetchRequest>(body, call.version())?;
-    let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    call.context.request_memory.grow_for_responses(memory, partitions).await?;
+    let partitions = request
+        .topics
+        .iter()
+        .map(|topic| topic.partitions.len())
+        .sum();
+    call.context
+        .request_memory
+        .grow_for_responses(memory, partitions)
+        .await?;
     let call = call.clone();
     Ok(ReplySlot::later(execute_fetch(call, request, closed)))
 }
 
-async fn execute_fetch(mut call: Call, request: FetchRequest, closed: watch::Receiver<bool>) -> Reply {
+async fn execute_fetch(
+    mut call: Call,
+    request: FetchRequest,
+    closed: watch::Receiver<bool>,
+) -> Reply {
     let now = Instant::now();
     let mut max_wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
     if call.is_enforced || call.context.security.is_configured {
         // Read the enforcement flag again, because this request may have been queued behind others.
-        call.is_enforced = call.context.controller.read(|controller| controller.access().is_enforced);
+        call.is_enforced = call
+            .context
+            .controller
+            .read(|controller| controller.access().is_enforced);
         max_wait = max_wait.min(SECURED_WAIT_MS_MAX);
     }
 
@@ -77,48 +102,94 @@ async fn execute_fetch(mut call: Call, request: FetchRequest, closed: watch::Rec
     let read_committed = request.isolation_level > 0;
 
     let context = Arc::clone(&call.context);
-    let (ticket, wanted) = match context.sessions.begin(to_session_request(&call, request), now) {
+    let (ticket, wanted) = match context
+        .sessions
+        .begin(to_session_request(&call, request), now)
+    {
         Ok(begun) => begun,
         Err(error_code) => {
             context.metrics.error(call.header.api.key(), error_code.0);
-            return call.respond(FetchResponse { error_code, ..Default::default() });
+            return call.respond(FetchResponse {
+                error_code,
+                ..Default::default()
+            });
         }
     };
 
     let (parts, bytes, patience) = (resolve(&call, wanted, as_replica), 0, RepairWait::default());
-    let mut fetch = Fetch { parts, call, read_committed, is_throttled, max_bytes, min_bytes, bytes, patience };
-    fetch.run(now + Duration::from_millis(max_wait), closed).await;
-    context.metrics.fetched(u64::try_from(fetch.bytes).expect("a length fits in a u64"));
-    let Fetch { call, parts, bytes, .. } = fetch;
+    let mut fetch = Fetch {
+        parts,
+        call,
+        read_committed,
+        is_throttled,
+        max_bytes,
+        min_bytes,
+        bytes,
+        patience,
+    };
+    fetch
+        .run(now + Duration::from_millis(max_wait), closed)
+        .await;
+    context
+        .metrics
+        .fetched(u64::try_from(fetch.bytes).expect("a length fits in a u64"));
+    let Fetch {
+        call, parts, bytes, ..
+    } = fetch;
     call.charge(Quota::FetchedBytes, bytes);
 
-    let finished = context.sessions.finish(ticket, into_results(parts), Instant::now());
-    for answer in finished.answers.iter().filter(|answer| answer.data.error_code.is_error()) {
-        context.metrics.error(call.header.api.key(), answer.data.error_code.0);
+    let finished = context
+        .sessions
+        .finish(ticket, into_results(parts), Instant::now());
+    for answer in finished
+        .answers
+        .iter()
+        .filter(|answer| answer.data.error_code.is_error())
+    {
+        context
+            .metrics
+            .error(call.header.api.key(), answer.data.error_code.0);
     }
-    let mut response =
-        FetchResponse { error_code: finished.error, session_id: finished.session_id, ..Default::default() };
+    let mut response = FetchResponse {
+        error_code: finished.error,
+        session_id: finished.session_id,
+        ..Default::default()
+    };
     add_results(&call, finished.answers, &mut response);
     call.respond(response)
 }
 
-/// Returns the maximum number of record bytes in one response, regardless of the limit that the client requests.
+/// Returns the maximum number of record bytes in one response, regardless of the limit that the
+/// client requests.
 fn bytes_max(call: &Call) -> usize {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "a rate is positive, and the cast saturates"
     )]
-    let by_quota = call.bucket(Quota::FetchedBytes).map(|bucket| bucket.per_second() as usize);
-    call.context.limits.fetch_bytes.min(by_quota.unwrap_or(usize::MAX))
+    let by_quota = call
+        .bucket(Quota::FetchedBytes)
+        .map(|bucket| bucket.per_second() as usize);
+    call.context
+        .limits
+        .fetch_bytes
+        .min(by_quota.unwrap_or(usize::MAX))
 }
 
 fn to_session_request(call: &Call, request: FetchRequest) -> SessionRequest {
     let uses_ids = call.version() >= IDS_FROM;
-    let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let count = request
+        .topics
+        .iter()
+        .map(|topic| topic.partitions.len())
+        .sum();
     let mut wanted = Vec::with_capacity(count);
     for topic in request.topics {
-        let key = if uses_ids { TopicKey::Id(topic.topic_id) } else { TopicKey::Name(topic.topic) };
+        let key = if uses_ids {
+            TopicKey::Id(topic.topic_id)
+        } else {
+            TopicKey::Name(topic.topic)
+        };
         wanted.extend(topic.partitions.iter().map(|partition| {
             let want = FetchPosition {
                 offset: partition.fetch_offset,
@@ -126,28 +197,54 @@ fn to_session_request(call: &Call, request: FetchRequest) -> SessionRequest {
                 current_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
             };
-            (PartitionKey { topic: key.clone(), partition: partition.partition }, want)
+            (
+                PartitionKey {
+                    topic: key.clone(),
+                    partition: partition.partition,
+                },
+                want,
+            )
         }));
     }
 
-    // Do not use a session if a topic name is too long to be valid, because the session would keep that name in memory.
+    // Do not use a session if a topic name is too long to be valid, because the session would keep
+    // that name in memory.
     let is_long = |(key, _): &(PartitionKey, _)| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
-    let session_epoch = if wanted.iter().any(is_long) { CLOSE_EPOCH } else { request.session_epoch };
+    let session_epoch = if wanted.iter().any(is_long) {
+        CLOSE_EPOCH
+    } else {
+        request.session_epoch
+    };
     let mut forgotten = Vec::new();
     for topic in request.forgotten_topics_data {
-        let key = if uses_ids { TopicKey::Id(topic.topic_id) } else { TopicKey::Name(topic.topic) };
-        forgotten.extend(topic.partitions.iter().map(|partition| PartitionKey { topic: key.clone(), partition: *partition }));
+        let key = if uses_ids {
+            TopicKey::Id(topic.topic_id)
+        } else {
+            TopicKey::Name(topic.topic)
+        };
+        forgotten.extend(topic.partitions.iter().map(|partition| PartitionKey {
+            topic: key.clone(),
+            partition: *partition,
+        }));
     }
-    SessionRequest { session_id: request.session_id, session_epoch, uses_ids, wanted, forgotten }
+    SessionRequest {
+        session_id: request.session_id,
+        session_epoch,
+        uses_ids,
+        wanted,
+        forgotten,
+    }
 }
 
 /// Whether a requested partition can be read on this broker.
 enum PartitionLocation {
-    /// The topic or partition does not exist, or the client may not read it. This does not end the wait for the other partitions.
+    /// The topic or partition does not exist, or the client may not read it. This does not end the
+    /// wait for the other partitions.
     Unknown,
     /// The partition exists, but this broker cannot serve it now.
     Unserved,
-    /// The partition has a replica on this broker. Holds the replica and the watermarks from the last read.
+    /// The partition has a replica on this broker. Holds the replica and the watermarks from the
+    /// last read.
     Here(Arc<Replica>, Watermarks),
 }
 
@@ -170,13 +267,16 @@ fn empty(partition: i32, error_code: ErrorCode) -> PartitionData {
     }
 }
 
-/// Authorizes and locates each requested partition. If the client claims to be a replica, `as_replica` is the result of its `ClusterAction` check. As in Kafka, a replica needs no other permission.
+/// Authorizes and locates each requested partition. If the client claims to be a replica,
+/// `as_replica` is the result of its `ClusterAction` check. As in Kafka, a replica needs no other
+/// permission.
 fn resolve(
     call: &Call,
     wanted: Vec<(PartitionKey, FetchPosition)>,
     as_replica: Option<Result<(), ErrorCode>>,
 ) -> Vec<PartitionRead> {
-    // The partitions of a topic are usually adjacent, so cache the last topic's authorization and lookup.
+    // The partitions of a topic are usually adjacent, so cache the last topic's authorization and
+    // lookup.
     let mut last: Option<(TopicKey, Result<TopicId, ErrorCode>)> = None;
     let mut parts = Vec::with_capacity(wanted.len());
     for (key, want) in wanted {
@@ -193,46 +293,86 @@ fn resolve(
         match (&place, topic) {
             (PartitionLocation::Unknown, _) => data.aborted_transactions = Some(Vec::new()),
             (PartitionLocation::Unserved, Ok(topic)) => {
-                let id = PartitionId { topic, partition: PartitionIndex(key.partition) };
+                let id = PartitionId {
+                    topic,
+                    partition: PartitionIndex(key.partition),
+                };
                 let (leader_id, leader_epoch) = call.context.leader_hint(id);
-                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+                data.current_leader = LeaderIdAndEpoch {
+                    leader_id,
+                    leader_epoch,
+                };
             }
             _ => {}
         }
-        parts.push(PartitionRead { key, want, place, bytes: 0, data });
+        parts.push(PartitionRead {
+            key,
+            want,
+            place,
+            bytes: 0,
+            data,
+        });
     }
     parts
 }
 
-fn authorize_topic(call: &Call, topic: &TopicKey, as_replica: Option<Result<(), ErrorCode>>) -> Result<TopicId, ErrorCode> {
+fn authorize_topic(
+    call: &Call,
+    topic: &TopicKey,
+    as_replica: Option<Result<(), ErrorCode>>,
+) -> Result<TopicId, ErrorCode> {
     match (as_replica, topic) {
         (Some(allowed), _) => allowed.map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)?,
         (None, TopicKey::Name(name)) => call.check_topic(Operation::Read, name)?,
         (None, TopicKey::Id(id)) => call.check_topic_id(Operation::Read, *id)?,
     }
     match topic {
-        TopicKey::Name(name) => call.context.controller.topic_id(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        TopicKey::Name(name) => call
+            .context
+            .controller
+            .topic_id(name)
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         TopicKey::Id(id) => Ok(*id),
     }
 }
 
-fn locate(call: &Call, key: &PartitionKey, topic: Result<TopicId, ErrorCode>) -> (PartitionLocation, ErrorCode) {
+fn locate(
+    call: &Call,
+    key: &PartitionKey,
+    topic: Result<TopicId, ErrorCode>,
+) -> (PartitionLocation, ErrorCode) {
     let topic = match topic {
         Ok(topic) => topic,
         Err(code) => return (PartitionLocation::Unknown, code),
     };
-    let id = PartitionId { topic, partition: PartitionIndex(key.partition) };
+    let id = PartitionId {
+        topic,
+        partition: PartitionIndex(key.partition),
+    };
     if let Some(replica) = call.context.replicas.get(id) {
         let marks = replica.watermarks();
         return (PartitionLocation::Here(replica, marks), ErrorCode::NONE);
     }
     if !call.context.controller.has_partition(id) {
         let is_unknown_id = matches!(key.topic, TopicKey::Id(_))
-            && !call.context.controller.read(|controller| controller.topic_by_id(topic).is_some());
+            && !call
+                .context
+                .controller
+                .read(|controller| controller.topic_by_id(topic).is_some());
         let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-        return (PartitionLocation::Unknown, if is_unknown_id { ErrorCode::UNKNOWN_TOPIC_ID } else { unknown });
+        return (
+            PartitionLocation::Unknown,
+            if is_unknown_id {
+                ErrorCode::UNKNOWN_TOPIC_ID
+            } else {
+                unknown
+            },
+        );
     }
-    (PartitionLocation::Unserved, error::missing_partition(&call.context, id))
+    (
+        PartitionLocation::Unserved,
+        error::missing_partition(&call.context, id),
+    )
 }
 
 struct Fetch {
@@ -245,12 +385,14 @@ struct Fetch {
     min_bytes: usize,
     /// The number of record bytes read across all partitions.
     bytes: usize,
-    /// The time budget for waiting on repairs of corrupt ranges, shared by all partitions of the request.
+    /// The time budget for waiting on repairs of corrupt ranges, shared by all partitions of the
+    /// request.
     patience: RepairWait,
 }
 
 impl Fetch {
-    /// Reads all partitions, then waits until there is enough data, a partition has an error, the client disconnects or the deadline passes.
+    /// Reads all partitions, then waits until there is enough data, a partition has an error, the
+    /// client disconnects or the deadline passes.
     async fn run(&mut self, deadline: Instant, mut closed: watch::Receiver<bool>) {
         for index in 0..self.parts.len() {
             self.read(index).await;
@@ -279,7 +421,8 @@ impl Fetch {
         }
     }
 
-    /// Subscribes to every partition, and returns the indexes of those whose watermarks have changed since they were read.
+    /// Subscribes to every partition, and returns the indexes of those whose watermarks have
+    /// changed since they were read.
     fn subscribe(&self, list: &Arc<ReadyList>) -> Vec<usize> {
         let mut moved = Vec::new();
         for (index, part) in self.parts.iter().enumerate() {
@@ -300,28 +443,47 @@ impl Fetch {
         if self.bytes >= self.min_bytes || self.is_throttled {
             return true;
         }
-        let can_wait =
-            |part: &PartitionRead| part.data.error_code == ErrorCode::NONE && part.data.diverging_epoch.epoch < 0;
+        let can_wait = |part: &PartitionRead| {
+            part.data.error_code == ErrorCode::NONE && part.data.diverging_epoch.epoch < 0
+        };
         let is_waiting = |part: &PartitionRead| !matches!(part.place, PartitionLocation::Unknown);
-        !self.parts.iter().any(is_waiting) || !self.parts.iter().filter(|part| is_waiting(part)).all(can_wait)
+        !self.parts.iter().any(is_waiting)
+            || !self
+                .parts
+                .iter()
+                .filter(|part| is_waiting(part))
+                .all(can_wait)
     }
 
-    /// Reads the partition at `index` from its fetch offset, replacing the result of any earlier read.
+    /// Reads the partition at `index` from its fetch offset, replacing the result of any earlier
+    /// read.
     async fn read(&mut self, index: usize) {
         let part = &mut self.parts[index];
-        let PartitionLocation::Here(replica, seen) = &mut part.place else { return };
+        let PartitionLocation::Here(replica, seen) = &mut part.place else {
+            return;
+        };
         self.bytes -= std::mem::take(&mut part.bytes);
 
         let is_copied = self.call.session.listener.config.protocol.has_tls();
         if is_copied {
-            // Check the copy limit on every read, because many waiting fetches can wake at the same time.
+            // Check the copy limit on every read, because many waiting fetches can wake at the same
+            // time.
             self.max_bytes = self.max_bytes.min(pooled::response_bytes_max());
             self.min_bytes = self.min_bytes.min(self.max_bytes);
         }
-        let left = if self.is_throttled { 0 } else { self.max_bytes.saturating_sub(self.bytes) };
-        // Always return the first batch in full, even if it exceeds the limit. Otherwise the client could never get past that batch.
+        let left = if self.is_throttled {
+            0
+        } else {
+            self.max_bytes.saturating_sub(self.bytes)
+        };
+        // Always return the first batch in full, even if it exceeds the limit. Otherwise the client
+        // could never get past that batch.
         let bytes = left.min(usize::try_from(part.want.max_bytes).unwrap_or(0));
-        let limit = ReadLimit { bytes, whole_first: self.bytes == 0 && !self.is_throttled, is_copied };
+        let limit = ReadLimit {
+            bytes,
+            whole_first: self.bytes == 0 && !self.is_throttled,
+            is_copied,
+        };
 
         *seen = replica.watermarks();
         let marks = *seen;
@@ -329,10 +491,13 @@ impl Fetch {
         let read = match validate_position(replica, marks, &part.want) {
             Ok(None) => {
                 let read = if self.read_committed {
-                    let read = replica.read_committed(marks, offset, limit, &mut self.patience).await;
+                    let read = replica
+                        .read_committed(marks, offset, limit, &mut self.patience)
+                        .await;
                     read.map(|(fetched, found)| {
                         aborted = found;
-                        // kafkajs needs aborted transactions sorted by first offset, or it delivers aborted records.
+                        // kafkajs needs aborted transactions sorted by first offset, or it delivers
+                        // aborted records.
                         aborted.sort_by_key(|transaction| transaction.first);
                         fetched
                     })
@@ -356,7 +521,9 @@ impl Fetch {
                     last_stable_offset: marks.last_stable().0,
                     log_start_offset: marks.log_start.0,
                     diverging_epoch,
-                    aborted_transactions: self.read_committed.then(|| aborted.into_iter().map(to_aborted_transaction).collect()),
+                    aborted_transactions: self
+                        .read_committed
+                        .then(|| aborted.into_iter().map(to_aborted_transaction).collect()),
                     records: Some(Records::from(fetched.slices)),
                     ..Default::default()
                 }
@@ -365,10 +532,17 @@ impl Fetch {
                 // The topic may have been deleted while this request waited.
                 let is_gone = code == ErrorCode::NOT_LEADER_OR_FOLLOWER
                     && !self.call.context.controller.has_partition(replica.id());
-                let code = if is_gone { ErrorCode::UNKNOWN_TOPIC_OR_PARTITION } else { code };
+                let code = if is_gone {
+                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                } else {
+                    code
+                };
                 let mut data = empty(part.key.partition, code);
                 let (leader_id, leader_epoch) = self.call.context.leader_hint(replica.id());
-                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+                data.current_leader = LeaderIdAndEpoch {
+                    leader_id,
+                    leader_epoch,
+                };
                 data
             }
         };
@@ -376,36 +550,56 @@ impl Fetch {
 }
 
 fn to_aborted_transaction(aborted: AbortedTxn) -> AbortedTransaction {
-    AbortedTransaction { producer_id: aborted.producer.0, first_offset: aborted.first.0 }
+    AbortedTransaction {
+        producer_id: aborted.producer.0,
+        first_offset: aborted.first.0,
+    }
 }
 
-/// Validates the client's epochs and fetch offset (KIP-320). Returns the diverging epoch and its end offset if the client's log diverges from this one.
-fn validate_position(replica: &Replica, marks: Watermarks, want: &FetchPosition) -> Result<Option<EpochEndOffset>, ErrorCode> {
+/// Validates the client's epochs and fetch offset (KIP-320). Returns the diverging epoch and its
+/// end offset if the client's log diverges from this one.
+fn validate_position(
+    replica: &Replica,
+    marks: Watermarks,
+    want: &FetchPosition,
+) -> Result<Option<EpochEndOffset>, ErrorCode> {
     error::leader_epoch(marks.term, want.current_epoch)?;
     if want.last_fetched_epoch >= 0 {
         let epoch = u64::try_from(want.last_fetched_epoch).expect("not negative");
-        let (found, end) = replica.log().end_offset_for_epoch(Term(epoch)).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
+        let (found, end) = replica
+            .log()
+            .end_offset_for_epoch(Term(epoch))
+            .ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
         if want.offset < marks.log_start.0 {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
         if found < Term(epoch) || end.0 < want.offset {
-            return Ok(Some(EpochEndOffset { epoch: found.epoch(), end_offset: end.0 }));
+            return Ok(Some(EpochEndOffset {
+                epoch: found.epoch(),
+                end_offset: end.0,
+            }));
         }
     }
     if want.offset < marks.log_start.0 {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
-    // Between the high watermark and the log end offset, an offset is valid, but there is nothing to read yet.
-    if want.offset > marks.high_watermark.0 && want.offset > replica.log().state().log_end_offset.0 {
+    // Between the high watermark and the log end offset, an offset is valid, but there is nothing
+    // to read yet.
+    if want.offset > marks.high_watermark.0 && want.offset > replica.log().state().log_end_offset.0
+    {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
     Ok(None)
 }
 
-/// Returns the error code for a failed read. Logs the failure unless the offset was out of range or the replica has stopped.
+/// Returns the error code for a failed read. Logs the failure unless the offset was out of range or
+/// the replica has stopped.
 fn read_error_code(call: &Call, replica: &Replica, failure: &ReadFailure) -> ErrorCode {
     let code = error::replica_read(failure);
-    if !matches!(code, ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::NOT_LEADER_OR_FOLLOWER) {
+    if !matches!(
+        code,
+        ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::NOT_LEADER_OR_FOLLOWER
+    ) {
         tracing::warn!(partition = %replica.id(), peer = %call.peer, error = %failure, "a fetch failed");
     }
     code
@@ -415,21 +609,36 @@ fn read_error_code(call: &Call, replica: &Replica, failure: &ReadFailure) -> Err
 fn into_results(parts: Vec<PartitionRead>) -> Vec<PartitionFetchResult> {
     let mut answers = Vec::with_capacity(parts.len());
     let mut nowhere = Vec::new();
-    for PartitionRead { key, want, place, data, .. } in parts {
-        let list = if matches!(place, PartitionLocation::Unknown) { &mut nowhere } else { &mut answers };
+    for PartitionRead {
+        key,
+        want,
+        place,
+        data,
+        ..
+    } in parts
+    {
+        let list = if matches!(place, PartitionLocation::Unknown) {
+            &mut nowhere
+        } else {
+            &mut answers
+        };
         list.push(PartitionFetchResult { key, want, data });
     }
     answers.append(&mut nowhere);
     answers
 }
 
-/// Adds the partition results to the response, grouped by topic, along with the endpoints of any leaders that they refer to.
+/// Adds the partition results to the response, grouped by topic, along with the endpoints of any
+/// leaders that they refer to.
 fn add_results(call: &Call, answers: Vec<PartitionFetchResult>, response: &mut FetchResponse) {
     let version = call.version();
     let mut last: Option<TopicKey> = None;
     let mut leaders = BTreeSet::new();
     for PartitionFetchResult { key, mut data, .. } in answers {
-        let moved = matches!(data.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH);
+        let moved = matches!(
+            data.error_code,
+            ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH
+        );
         if version < LEADER_FROM || !moved {
             data.current_leader = LeaderIdAndEpoch::default();
         }
@@ -447,10 +656,30 @@ fn add_results(call: &Call, answers: Vec<PartitionFetchResult>, response: &mut F
             response.responses.push(topic);
             last = Some(key.topic);
         }
-        response.responses.last_mut().expect("pushed above").partitions.push(data);
+        response
+            .responses
+            .last_mut()
+            .expect("pushed above")
+            .partitions
+            .push(data);
     }
 
-    let known = leaders.into_iter().filter_map(|leader| call.session.endpoint(&call.context, BrokerId(leader)));
-    response.node_endpoints =
-        known.map(|BrokerEndpoint { id, host, port, rack }| NodeEndpoint { node_id: id.0, host, port, rack }).collect();
+    let known = leaders
+        .into_iter()
+        .filter_map(|leader| call.session.endpoint(&call.context, BrokerId(leader)));
+    response.node_endpoints = known
+        .map(
+            |BrokerEndpoint {
+                 id,
+                 host,
+                 port,
+                 rack,
+             }| NodeEndpoint {
+                node_id: id.0,
+                host,
+                port,
+                rack,
+            },
+        )
+        .collect();
 }

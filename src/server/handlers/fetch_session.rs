@@ -1,31 +1,36 @@
-//! Fetch sessions (KIP-227): the broker caches the partitions that a client reads, so that requests and responses contain only changes.
+//! Fetch sessions (KIP-227): the broker caches the partitions that a client reads, so that requests
+//! and responses contain only changes.
 //!
-//! A session belongs to the broker, not to a connection. The session epoch increases with each request. A request with the wrong epoch is rejected, and a request fails if a later request in the same session has started in the meantime.
+//! A session belongs to the broker, not to a connection. The session epoch increases with each
+//! request. A request with the wrong epoch is rejected, and a request fails if a later request in
+//! the same session has started in the meantime.
 //!
 //! Invariants:
 //! - The number of sessions never exceeds the number of cache slots.
 //! - Session ids are positive and generated from the broker's seed.
 //! - The epoch wraps from its maximum to 1, because 0 opens a session and -1 closes it.
 //!
-//! The current time is passed in as an argument, and no function in this module waits. Lock order: the cache, then a session.
+//! The current time is passed in as an argument, and no function in this module waits. Lock order:
+//! the cache, then a session.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::ids::TopicId;
+use ottla_base::sync::{Mutex, order};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::fetch::PartitionData;
+use ottla_protocol::value::Text;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
-use crate::ids::TopicId;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch::PartitionData;
-use crate::protocol::value::Text;
-use crate::sync::{Mutex, order};
-
-/// The idle time after which a session may be evicted. Also the minimum age at which a session may be evicted in favor of a larger one.
+/// The idle time after which a session may be evicted. Also the minimum age at which a session may
+/// be evicted in favor of a larger one.
 pub const EVICTION_AGE: Duration = Duration::from_secs(120);
-/// The maximum number of partitions across all sessions, which use about 250 MB. Beyond this limit, clients get no session.
+/// The maximum number of partitions across all sessions, which use about 250 MB. Beyond this limit,
+/// clients get no session.
 pub const PARTITIONS_MAX: usize = 1 << 20;
 /// The session id that means "no session".
 const NO_SESSION: i32 = 0;
@@ -111,8 +116,14 @@ pub struct PendingFetch(FetchKind);
 #[derive(Debug)]
 enum FetchKind {
     Sessionless,
-    Open { uses_ids: bool },
-    Incremental { id: i32, epoch: i32, session: Arc<Mutex<FetchSession>> },
+    Open {
+        uses_ids: bool,
+    },
+    Incremental {
+        id: i32,
+        epoch: i32,
+        session: Arc<Mutex<FetchSession>>,
+    },
 }
 
 /// The broker's fetch sessions.
@@ -166,7 +177,14 @@ impl FetchSessionCache {
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
         let random = StdRng::seed_from_u64(seed);
-        Self { cache: Mutex::new(Cache { slots, random, sessions: BTreeMap::new(), partitions: 0 }) }
+        Self {
+            cache: Mutex::new(Cache {
+                slots,
+                random,
+                sessions: BTreeMap::new(),
+                partitions: 0,
+            }),
+        }
     }
 
     /// Returns the number of sessions.
@@ -175,10 +193,12 @@ impl FetchSessionCache {
         self.cache.lock().sessions.len()
     }
 
-    /// Starts a fetch request. Returns the handle needed to finish the request, and the partitions to read in order.
+    /// Starts a fetch request. Returns the handle needed to finish the request, and the partitions
+    /// to read in order.
     ///
     /// # Errors
-    /// Returns the top-level error code if the session is unknown, the epoch is wrong, or the request switches between topic names and topic ids.
+    /// Returns the top-level error code if the session is unknown, the epoch is wrong, or the
+    /// request switches between topic names and topic ids.
     pub fn begin(
         &self,
         ask: SessionRequest,
@@ -190,35 +210,65 @@ impl FetchSessionCache {
             }
             let kind = match ask.session_epoch {
                 CLOSE_EPOCH => FetchKind::Sessionless,
-                _ => FetchKind::Open { uses_ids: ask.uses_ids },
+                _ => FetchKind::Open {
+                    uses_ids: ask.uses_ids,
+                },
             };
             return Ok((PendingFetch(kind), without_duplicates(ask.wanted)));
         }
 
         let found = self.cache.lock().advance_session(ask, now)?;
         match found {
-            SessionUpdate::Closed(wanted) => Ok((PendingFetch(FetchKind::Sessionless), without_duplicates(wanted))),
+            SessionUpdate::Closed(wanted) => Ok((
+                PendingFetch(FetchKind::Sessionless),
+                without_duplicates(wanted),
+            )),
             SessionUpdate::Next { id, epoch, session } => {
                 let wanted = session.lock().wanted();
-                Ok((PendingFetch(FetchKind::Incremental { id, epoch, session }), wanted))
+                Ok((
+                    PendingFetch(FetchKind::Incremental { id, epoch, session }),
+                    wanted,
+                ))
             }
         }
     }
 
-    /// Finishes a fetch request. Creates the session if the request asked for one, and omits unchanged partitions from an incremental response.
+    /// Finishes a fetch request. Creates the session if the request asked for one, and omits
+    /// unchanged partitions from an incremental response.
     #[must_use]
-    pub fn finish(&self, ticket: PendingFetch, answers: Vec<PartitionFetchResult>, now: Instant) -> SessionResponse {
-        let done = |session_id, answers| SessionResponse { error: ErrorCode::NONE, session_id, answers };
+    pub fn finish(
+        &self,
+        ticket: PendingFetch,
+        answers: Vec<PartitionFetchResult>,
+        now: Instant,
+    ) -> SessionResponse {
+        let done = |session_id, answers| SessionResponse {
+            error: ErrorCode::NONE,
+            session_id,
+            answers,
+        };
         match ticket.0 {
             FetchKind::Sessionless => done(NO_SESSION, answers),
-            FetchKind::Open { uses_ids } => done(self.cache.lock().open(uses_ids, &answers, now), answers),
+            FetchKind::Open { uses_ids } => {
+                done(self.cache.lock().open(uses_ids, &answers, now), answers)
+            }
             FetchKind::Incremental { id, epoch, session } => {
                 let mut session = session.lock();
                 if session.epoch != epoch {
                     let error = ErrorCode::INVALID_FETCH_SESSION_EPOCH;
-                    return SessionResponse { error, session_id: id, answers: Vec::new() };
+                    return SessionResponse {
+                        error,
+                        session_id: id,
+                        answers: Vec::new(),
+                    };
                 }
-                done(id, answers.into_iter().filter(|answer| session.must_respond(answer)).collect())
+                done(
+                    id,
+                    answers
+                        .into_iter()
+                        .filter(|answer| session.must_respond(answer))
+                        .collect(),
+                )
             }
         }
     }
@@ -235,9 +285,16 @@ enum SessionUpdate {
 }
 
 impl Cache {
-    fn advance_session(&mut self, ask: SessionRequest, now: Instant) -> Result<SessionUpdate, ErrorCode> {
+    fn advance_session(
+        &mut self,
+        ask: SessionRequest,
+        now: Instant,
+    ) -> Result<SessionUpdate, ErrorCode> {
         let id = ask.session_id;
-        let slot = self.sessions.get_mut(&id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
+        let slot = self
+            .sessions
+            .get_mut(&id)
+            .ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         let shared = Arc::clone(&slot.session);
         let mut session = shared.lock();
         if session.epoch != ask.session_epoch {
@@ -264,7 +321,11 @@ impl Cache {
         session.epoch = next_epoch(session.epoch);
         let epoch = session.epoch;
         drop(session);
-        Ok(SessionUpdate::Next { id, epoch, session: shared })
+        Ok(SessionUpdate::Next {
+            id,
+            epoch,
+            session: shared,
+        })
     }
 
     fn remove(&mut self, id: i32) {
@@ -285,7 +346,12 @@ impl Cache {
         let mut session = FetchSession::new(uses_ids);
         for answer in answers {
             let PartitionFetchResult { key, want, data } = answer;
-            session.insert(key.clone(), *want, data.high_watermark, data.log_start_offset);
+            session.insert(
+                key.clone(),
+                *want,
+                data.high_watermark,
+                data.log_start_offset,
+            );
         }
         let id = loop {
             let id = self.random.random_range(1..=i32::MAX);
@@ -295,16 +361,30 @@ impl Cache {
         };
         let session = Arc::new(Mutex::new(session));
         self.partitions += answers.len();
-        self.sessions.insert(id, CacheEntry { session, created: now, last_used: now, partitions: answers.len() });
+        self.sessions.insert(
+            id,
+            CacheEntry {
+                session,
+                created: now,
+                last_used: now,
+                partitions: answers.len(),
+            },
+        );
         id
     }
 
-    /// Tries to evict a session to make space for a new one with `partitions` partitions. Prefers an idle session, and otherwise picks the smallest established session if it is smaller than the new one. Returns whether a session was evicted.
+    /// Tries to evict a session to make space for a new one with `partitions` partitions. Prefers
+    /// an idle session, and otherwise picks the smallest established session if it is smaller than
+    /// the new one. Returns whether a session was evicted.
     fn evict(&mut self, partitions: usize, now: Instant) -> bool {
-        let stale = self.sessions.iter().min_by_key(|(id, slot)| (slot.last_used, **id));
+        let stale = self
+            .sessions
+            .iter()
+            .min_by_key(|(id, slot)| (slot.last_used, **id));
         let stale = stale.filter(|(_, slot)| now.duration_since(slot.last_used) > EVICTION_AGE);
         let victim = stale.map(|(id, _)| *id).or_else(|| {
-            let settled = |slot: &CacheEntry| slot.last_used.duration_since(slot.created) > EVICTION_AGE;
+            let settled =
+                |slot: &CacheEntry| slot.last_used.duration_since(slot.created) > EVICTION_AGE;
             let candidates = self.sessions.iter().filter(|(_, slot)| settled(slot));
             let smallest = candidates.min_by_key(|(id, slot)| (slot.partitions, **id))?;
             (smallest.1.partitions < partitions).then_some(*smallest.0)
@@ -319,19 +399,41 @@ impl Cache {
 impl FetchSession {
     fn new(uses_ids: bool) -> Self {
         let epoch = next_epoch(OPEN_EPOCH);
-        Self { epoch, uses_ids, places: HashMap::new(), in_order: BTreeMap::new(), next_place: 0 }
+        Self {
+            epoch,
+            uses_ids,
+            places: HashMap::new(),
+            in_order: BTreeMap::new(),
+            next_place: 0,
+        }
     }
 
-    /// Appends a partition to the session. Copies the topic name, so that the session does not keep the request frame in memory.
-    fn insert(&mut self, mut key: PartitionKey, want: FetchPosition, told_high_watermark: i64, told_log_start: i64) {
+    /// Appends a partition to the session. Copies the topic name, so that the session does not keep
+    /// the request frame in memory.
+    fn insert(
+        &mut self,
+        mut key: PartitionKey,
+        want: FetchPosition,
+        told_high_watermark: i64,
+        told_log_start: i64,
+    ) {
         if let TopicKey::Name(name) = &mut key.topic {
             // The partitions of a topic are adjacent, so they can share one copy of the topic name.
-            *name = match self.in_order.last_key_value().map(|(_, last)| &last.key.topic) {
+            *name = match self
+                .in_order
+                .last_key_value()
+                .map(|(_, last)| &last.key.topic)
+            {
                 Some(TopicKey::Name(last)) if last == name => last.clone(),
                 _ => name.detached(),
             };
         }
-        self.append(CachedPartition { key, want, told_high_watermark, told_log_start });
+        self.append(CachedPartition {
+            key,
+            want,
+            told_high_watermark,
+            told_log_start,
+        });
     }
 
     fn append(&mut self, cached: CachedPartition) {
@@ -359,34 +461,56 @@ impl FetchSession {
     }
 
     fn wanted(&self) -> Vec<(PartitionKey, FetchPosition)> {
-        self.in_order.values().map(|cached| (cached.key.clone(), cached.want)).collect()
+        self.in_order
+            .values()
+            .map(|cached| (cached.key.clone(), cached.want))
+            .collect()
     }
 
-    /// Returns whether the partition must be included in the incremental response, and records the watermarks sent to the client. A partition that returned records moves to the end of the session, so that it cannot starve the others when the response size limit is reached.
+    /// Returns whether the partition must be included in the incremental response, and records the
+    /// watermarks sent to the client. A partition that returned records moves to the end of the
+    /// session, so that it cannot starve the others when the response size limit is reached.
     fn must_respond(&mut self, answer: &PartitionFetchResult) -> bool {
         let data = &answer.data;
-        let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
+        let has_records = data
+            .records
+            .as_ref()
+            .is_some_and(|records| !records.is_empty());
         let diverges = data.diverging_epoch.epoch >= 0;
-        // The lookup always succeeds: the partition was read for this request, and the epoch check shows that no other request has changed the session.
-        let Some(cached) = self.find(&answer.key) else { return true };
-        let moved = cached.told_high_watermark != data.high_watermark || cached.told_log_start != data.log_start_offset;
+        // The lookup always succeeds: the partition was read for this request, and the epoch check
+        // shows that no other request has changed the session.
+        let Some(cached) = self.find(&answer.key) else {
+            return true;
+        };
+        let moved = cached.told_high_watermark != data.high_watermark
+            || cached.told_log_start != data.log_start_offset;
         cached.told_high_watermark = data.high_watermark;
         cached.told_log_start = data.log_start_offset;
         if data.error_code.is_error() {
-            // Reset the cached high watermark, so that the partition is sent again once the error clears.
+            // Reset the cached high watermark, so that the partition is sent again once the error
+            // clears.
             cached.told_high_watermark = NOT_SENT;
         }
         if has_records {
             let place = self.places.remove(&answer.key);
-            let cached = place.and_then(|place| self.in_order.remove(&place)).expect("it was found above");
+            let cached = place
+                .and_then(|place| self.in_order.remove(&place))
+                .expect("it was found above");
             self.append(cached);
         }
-        has_records || moved || diverges || data.error_code.is_error() || data.preferred_read_replica >= 0
+        has_records
+            || moved
+            || diverges
+            || data.error_code.is_error()
+            || data.preferred_read_replica >= 0
     }
 }
 
-/// Removes duplicate partitions. Each partition keeps its first position in the list and its last fetch parameters.
-fn without_duplicates(mut wanted: Vec<(PartitionKey, FetchPosition)>) -> Vec<(PartitionKey, FetchPosition)> {
+/// Removes duplicate partitions. Each partition keeps its first position in the list and its last
+/// fetch parameters.
+fn without_duplicates(
+    mut wanted: Vec<(PartitionKey, FetchPosition)>,
+) -> Vec<(PartitionKey, FetchPosition)> {
     let mut seen = HashSet::with_capacity(wanted.len());
     if wanted.len() < 2 || wanted.iter().all(|(key, _)| seen.insert(key)) {
         return wanted;
@@ -401,5 +525,4 @@ fn without_duplicates(mut wanted: Vec<(PartitionKey, FetchPosition)>) -> Vec<(Pa
 }
 
 #[cfg(test)]
-#[path = "fetch_session_tests.rs"]
 mod tests;

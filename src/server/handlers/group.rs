@@ -2,19 +2,20 @@
 
 use std::collections::HashMap;
 
+use ottla_base::ids::{BASE64_URL, PartitionId, TopicId};
+use ottla_coordinator::GroupRound;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::groups::{GroupResponse, Ticket};
+use ottla_state::metadata::CoordinatorKind;
 use rand::Rng;
 use uuid::Uuid;
 
-use crate::coordinator::GroupRound;
-use crate::ids::{BASE64_URL, PartitionId, TopicId};
-use crate::machine::access::Operation;
-use crate::machine::controller::names::OFFSETS_TOPIC;
-use crate::machine::groups::{GroupResponse, Ticket};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use crate::call::Call;
 
-/// The maximum length of a group instance id, and the length to which client ids are truncated. Kafka clients allow 249 characters.
+/// The maximum length of a group instance id, and the length to which client ids are truncated.
+/// Kafka clients allow 249 characters.
 pub(super) const NAME_BYTES_MAX: usize = 255;
 
 /// A per-request cache that maps topic ids to names, so that each id is looked up only once.
@@ -24,16 +25,22 @@ pub(super) struct TopicNameCache(HashMap<TopicId, Option<Text>>);
 impl TopicNameCache {
     /// Returns the topic's name, if the topic exists.
     pub(super) fn of(&mut self, call: &Call, id: TopicId) -> Option<Text> {
-        self.0.entry(id).or_insert_with(|| call.context.controller.topic_name(id)).clone()
+        self.0
+            .entry(id)
+            .or_insert_with(|| call.context.controller.topic_name(id))
+            .clone()
     }
 }
 
-/// Returns whether this broker's topic metadata is recent enough to use. If `is_known` returns false, catches up with the controller first. A coordinator that just moved to this broker may hold offsets for a topic that the broker does not know yet.
+/// Returns whether this broker's topic metadata is recent enough to use. If `is_known` returns
+/// false, catches up with the controller first. A coordinator that just moved to this broker may
+/// hold offsets for a topic that the broker does not know yet.
 pub(super) async fn knows_topics(call: &Call, is_known: impl Fn() -> bool) -> bool {
     is_known() || call.context.controller.catch_up().await
 }
 
-/// Runs `work` on the group's coordinator. If `alone` is set, `work` runs only after all earlier changes are committed.
+/// Runs `work` on the group's coordinator. If `alone` is set, `work` runs only after all earlier
+/// changes are committed.
 ///
 /// # Errors
 /// Fails if this broker is not the group's coordinator or the coordinator cannot commit.
@@ -46,12 +53,13 @@ pub(super) async fn call_coordinator(
     let id = call
         .context
         .controller
-        .read(|controller| controller.coordinator_of(OFFSETS_TOPIC, group))
+        .read(|controller| controller.coordinator_for(CoordinatorKind::Group, group))
         .ok_or(ErrorCode::NOT_COORDINATOR)?;
     call_partition_coordinator(call, id, alone, work).await
 }
 
-/// Runs [`ask`] for a request that only group members send. Requires `Read` permission on the group and a non-empty group id.
+/// Runs [`ask`] for a request that only group members send. Requires `Read` permission on the group
+/// and a non-empty group id.
 ///
 /// # Errors
 /// Returns the errors of [`ask`], an authorization error, or [`ErrorCode::INVALID_GROUP_ID`].
@@ -61,7 +69,11 @@ pub(super) async fn call_coordinator_as_member(
     work: impl FnOnce(&mut GroupRound<'_>, Ticket) + Send + 'static,
 ) -> Result<GroupResponse, ErrorCode> {
     call.check_group(Operation::Read, group)?;
-    if group.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { call_coordinator(call, group, false, work).await }
+    if group.is_empty() {
+        Err(ErrorCode::INVALID_GROUP_ID)
+    } else {
+        call_coordinator(call, group, false, work).await
+    }
 }
 
 /// Runs `work` like [`ask`], on the coordinator of the offsets partition `id`.
@@ -74,7 +86,11 @@ pub(super) async fn call_partition_coordinator(
     alone: bool,
     work: impl FnOnce(&mut GroupRound<'_>, Ticket) + Send + 'static,
 ) -> Result<GroupResponse, ErrorCode> {
-    Ok(call.context.coordinators.call(id, alone, Box::new(work)).await?)
+    Ok(call
+        .context
+        .coordinators
+        .call(id, alone, Box::new(work))
+        .await?)
 }
 
 /// Extracts the error code from a coordinator response that consists only of an error code.
@@ -91,12 +107,14 @@ pub(super) fn new_uuid(call: &Call) -> Uuid {
     uuid::Builder::from_random_bytes(bytes).into_uuid()
 }
 
-/// Returns a new member id in the format of Kafka's classic protocol: the instance id or client id, followed by the UUID.
+/// Returns a new member id in the format of Kafka's classic protocol: the instance id or client id,
+/// followed by the UUID.
 pub(super) fn classic_id(uuid: Uuid, client_id: &str, instance_id: Option<&str>) -> Text {
     format!("{}-{uuid}", truncate_name(instance_id.unwrap_or(client_id))).into()
 }
 
-/// Returns a new member id in the format of Kafka's consumer protocol: the UUID in URL-safe Base64, never starting with a hyphen.
+/// Returns a new member id in the format of Kafka's consumer protocol: the UUID in URL-safe Base64,
+/// never starting with a hyphen.
 pub(super) fn consumer_id(uuid: Uuid) -> Text {
     let bits = uuid.as_u128() & (u128::MAX >> 1);
     let shifted = (0..21).map(|at| bits >> (122 - 6 * at)).chain([bits << 4]);
@@ -104,10 +122,14 @@ pub(super) fn consumer_id(uuid: Uuid) -> Text {
     shifted.map(digit).collect::<String>().into()
 }
 
-/// Truncates a client id to [`NAME_BYTES_MAX`], because the id is stored in every record of the client's group.
+/// Truncates a client id to [`NAME_BYTES_MAX`], because the id is stored in every record of the
+/// client's group.
 pub(super) fn truncate_name(name: &str) -> &str {
     let ends = name.char_indices().map(|(at, c)| at + c.len_utf8());
-    let end = ends.take_while(|end| *end <= NAME_BYTES_MAX).last().unwrap_or(0);
+    let end = ends
+        .take_while(|end| *end <= NAME_BYTES_MAX)
+        .last()
+        .unwrap_or(0);
     &name[..end]
 }
 
@@ -118,8 +140,15 @@ mod tests {
     #[test]
     fn ids_of_members_are_base_64_of_their_uuid() {
         let id = |uuid: u128| consumer_id(Uuid::from_u128(uuid)).to_string();
-        assert_eq!(id(0x0010_8310_5187_2092_8b30_d38f_4114_9351), "ABCDEFGHIJKLMNOPQRSTUQ");
-        assert_eq!(id(u128::MAX), "f____________________w", "the top bit is cleared");
+        assert_eq!(
+            id(0x0010_8310_5187_2092_8b30_d38f_4114_9351),
+            "ABCDEFGHIJKLMNOPQRSTUQ"
+        );
+        assert_eq!(
+            id(u128::MAX),
+            "f____________________w",
+            "the top bit is cleared"
+        );
     }
 
     #[test]

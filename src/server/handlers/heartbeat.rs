@@ -1,10 +1,11 @@
 //! Heartbeat.
 
+use ottla_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+use ottla_protocol::value::Text;
+use ottla_state::groups::classic::MemberIdentity;
+
 use super::group;
-use crate::machine::groups::classic::MemberIdentity;
-use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// Handles one Heartbeat request.
 pub async fn handle(call: &Call, request: HeartbeatRequest) -> HeartbeatResponse {
@@ -15,7 +16,11 @@ pub async fn handle(call: &Call, request: HeartbeatRequest) -> HeartbeatResponse
         generation: request.generation_id,
     };
     let asked = group::call_coordinator_as_member(call, &request.group_id, move |turn, ticket| {
-        turn.shard.heartbeat(turn.now, &id, ticket, &member, turn.out);
+        turn.shard
+            .heartbeat(turn.now, &id, ticket, &member, turn.out);
     });
-    HeartbeatResponse { error_code: group::code(asked.await), ..Default::default() }
+    HeartbeatResponse {
+        error_code: group::code(asked.await),
+        ..Default::default()
+    }
 }

@@ -1,19 +1,22 @@
-//! IncrementalAlterConfigs: sets, deletes, appends to or subtracts from single entries of a configuration (KIP-339).
+//! IncrementalAlterConfigs: sets, deletes, appends to or subtracts from single entries of a
+//! configuration (KIP-339).
+
+use ottla_base::ids::BrokerId;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::extension::ENFORCE;
+use ottla_protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
+};
+use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use ottla_state::access::Operation;
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::metadata::configs::{ConfigOp, DECLARE_LOST};
 
 use super::alter::{self, BROKER, Outcome};
 use super::compaction::{COMPACT, request_compaction};
-use super::enforce::{self, ENFORCE};
-use crate::ids::BrokerId;
-use crate::machine::access::Operation;
-use crate::machine::controller::ClusterMetadata;
-use crate::machine::controller::configs::{ConfigOp, DECLARE_LOST};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
-};
-use crate::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use crate::server::call::Call;
-use crate::server::throttle::rate;
+use super::enforce;
+use crate::call::Call;
+use crate::throttle::rate;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -21,22 +24,38 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
 /// Handles one IncrementalAlterConfigs request.
-pub async fn handle(call: &Call, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
-    let name = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
+pub async fn handle(
+    call: &Call,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let name =
+        |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let alter = |resource| change(call, resource, request.validate_only);
     let altered = alter::alter_each(call, request.resources, name, alter).await;
-    let response = |((resource_type, resource_name), (error_code, error_message))| AlterConfigsResourceResponse {
-        error_code,
-        error_message,
-        resource_type,
-        resource_name,
+    let response = |((resource_type, resource_name), (error_code, error_message))| {
+        AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type,
+            resource_name,
+        }
     };
-    IncrementalAlterConfigsResponse { responses: altered.into_iter().map(response).collect(), ..Default::default() }
+    IncrementalAlterConfigsResponse {
+        responses: altered.into_iter().map(response).collect(),
+        ..Default::default()
+    }
 }
 
 async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool) -> Outcome {
-    let names: Vec<&str> = resource.configs.iter().map(|config| &*config.name).collect();
-    let nulls = resource.configs.iter().filter(|config| config.config_operation != DELETE && config.value.is_none());
+    let names: Vec<&str> = resource
+        .configs
+        .iter()
+        .map(|config| &*config.name)
+        .collect();
+    let nulls = resource
+        .configs
+        .iter()
+        .filter(|config| config.config_operation != DELETE && config.value.is_none());
     alter::check_names(&names, nulls.map(|config| &*config.name))?;
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
 
@@ -49,11 +68,21 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     alter::check_resource(call, resource_type, name, &names)?;
     if resource_type == BROKER && names.contains(&ENFORCE) {
         return match (&resource.configs[..], name) {
-            ([one], "") if one.config_operation == DELETE => enforce::set(call, "false", validate_only).await,
-            ([one], "") if one.config_operation == SET => {
-                enforce::set(call, one.value.as_deref().unwrap_or_default(), validate_only).await
+            ([one], "") if one.config_operation == DELETE => {
+                enforce::set(call, "false", validate_only).await
             }
-            _ => Err((ErrorCode::INVALID_REQUEST, format!("{ENFORCE} must be set cluster-wide, without any other config."))),
+            ([one], "") if one.config_operation == SET => {
+                enforce::set(
+                    call,
+                    one.value.as_deref().unwrap_or_default(),
+                    validate_only,
+                )
+                .await
+            }
+            _ => Err((
+                ErrorCode::INVALID_REQUEST,
+                format!("{ENFORCE} must be set cluster-wide, without any other config."),
+            )),
         };
     }
     if resource_type != BROKER && names.contains(&COMPACT) {
@@ -61,17 +90,29 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
             [one] if one.config_operation == SET && one.value.as_deref() == Some("now") => {
                 request_compaction(&call.context, name, validate_only)
             }
-            _ => Err((ErrorCode::INVALID_REQUEST, format!("{COMPACT} must be set to now, without any other config."))),
+            _ => Err((
+                ErrorCode::INVALID_REQUEST,
+                format!("{COMPACT} must be set to now, without any other config."),
+            )),
         };
     }
 
     // Replication throttle rates are stored on each broker, not in the controller.
-    let is_rate =
-        |config: &&AlterableConfig| resource_type == BROKER && !name.is_empty() && rate(&config.name).is_some();
+    let is_rate = |config: &&AlterableConfig| {
+        resource_type == BROKER && !name.is_empty() && rate(&config.name).is_some()
+    };
     let (rates, others): (Vec<_>, Vec<_>) = resource.configs.iter().partition(is_rate);
-    let rates = rates.into_iter().map(parse_throttle_rate).collect::<Result<Vec<_>, _>>()?;
-    let changes = others.into_iter().map(operation).collect::<Result<Vec<_>, _>>()?;
-    let decide = |controller: &ClusterMetadata, resource| controller.decide_alter_configs(resource, &changes);
+    let rates = rates
+        .into_iter()
+        .map(parse_throttle_rate)
+        .collect::<Result<Vec<_>, _>>()?;
+    let changes = others
+        .into_iter()
+        .map(operation)
+        .collect::<Result<Vec<_>, _>>()?;
+    let decide = |controller: &ClusterMetadata, resource| {
+        controller.decide_alter_configs(resource, &changes)
+    };
     alter::change(call, (resource_type, name), validate_only, decide).await?;
     if !rates.is_empty() && !validate_only {
         let holds = call.context.throttle.change(&rates);
@@ -80,45 +121,52 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     Ok(())
 }
 
-/// Parses a change to a replication throttle rate. Returns the config name and the new rate, or `None` as the rate to remove the throttle.
-fn parse_throttle_rate(config: &AlterableConfig) -> Result<(&'static str, Option<u64>), alter::ApiError> {
+/// Parses a change to a replication throttle rate. Returns the config name and the new rate, or
+/// `None` as the rate to remove the throttle.
+fn parse_throttle_rate(
+    config: &AlterableConfig,
+) -> Result<(&'static str, Option<u64>), alter::ApiError> {
     let name = rate(&config.name).expect("the caller passes only throttle configs");
     let invalid = |what: String| Err((ErrorCode::INVALID_REQUEST, what));
-    match (config.config_operation, config.value.as_deref().map(|value| (value, value.trim().parse::<i64>()))) {
+    match (
+        config.config_operation,
+        config
+            .value
+            .as_deref()
+            .map(|value| (value, value.trim().parse::<i64>())),
+    ) {
         (DELETE, _) => Ok((name, None)),
         (SET, Some((_, Ok(bytes)))) if bytes >= 0 => Ok((name, Some(bytes.unsigned_abs()))),
-        (SET, Some((value, _))) => {
-            invalid(format!("Invalid value {value} for configuration {name}: expected a non-negative number of bytes per second."))
-        }
-        _ => invalid(format!("{name} is not a list: it can only be set or deleted.")),
+        (SET, Some((value, _))) => invalid(format!(
+            "Invalid value {value} for configuration {name}: expected a non-negative number of \
+             bytes per second."
+        )),
+        _ => invalid(format!(
+            "{name} is not a list: it can only be set or deleted."
+        )),
     }
 }
 
-/// Declares a broker permanently lost, which discards all records that only that broker had. This happens only at an operator's request.
-async fn declare_broker_lost(call: &Call, resource: &AlterConfigsResource, validate_only: bool) -> Outcome {
-    let is_meant = |config: &AlterableConfig| config.config_operation == SET && config.value.as_deref() == Some("true");
+/// Handles the pseudo-config through which 0.1.0 clients declare a broker lost.
+async fn declare_broker_lost(
+    call: &Call,
+    resource: &AlterConfigsResource,
+    validate_only: bool,
+) -> Outcome {
+    let is_meant = |config: &AlterableConfig| {
+        config.config_operation == SET && config.value.as_deref() == Some("true")
+    };
     let broker = match (&resource.configs[..], resource.resource_name.parse()) {
         ([config], Ok(id)) if is_meant(config) => BrokerId(id),
         _ => {
-            let why = format!("{DECLARE_LOST} must be set to true on one broker, without any other config.");
+            let why = format!(
+                "{DECLARE_LOST} must be set to true on one broker, without any other config."
+            );
             return Err((ErrorCode::INVALID_REQUEST, why));
         }
     };
 
-    let is_alive = call.context.is_alive(broker);
-    let changed = call.context.controller.change(|controller| {
-        let records = controller.decide_declare_lost(broker, is_alive).map_err(alter::controller_error)?;
-        Ok((if validate_only { Vec::new() } else { records }, ()))
-    });
-    changed.await.map_err(alter::change_failed)?;
-    if !validate_only {
-        call.audit_change(format_args!("given up: broker {broker}"));
-        tracing::error!(
-            broker = broker.0,
-            "an operator declared a broker permanently lost: its partitions continue from their remaining replicas"
-        );
-    }
-    Ok(())
+    super::admin::declare_lost(call, broker, validate_only).await
 }
 
 fn operation(config: &AlterableConfig) -> Result<(String, ConfigOp), alter::ApiError> {
@@ -128,7 +176,12 @@ fn operation(config: &AlterableConfig) -> Result<(String, ConfigOp), alter::ApiE
         DELETE => ConfigOp::Delete,
         APPEND => ConfigOp::Append(value),
         SUBTRACT => ConfigOp::Subtract(value),
-        other => return Err((ErrorCode::INVALID_REQUEST, format!("Unknown operations type {other}"))),
+        other => {
+            return Err((
+                ErrorCode::INVALID_REQUEST,
+                format!("Unknown operations type {other}"),
+            ));
+        }
     };
     Ok((config.name.to_string(), change))
 }

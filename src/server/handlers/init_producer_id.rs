@@ -1,14 +1,16 @@
-//! InitProducerId: assigns a producer id and epoch (KIP-98), and fences any previous producer with the same transactional id.
+//! InitProducerId: assigns a producer id and epoch (KIP-98), and fences any previous producer with
+//! the same transactional id.
+
+use ottla_base::ids::ProducerIdentity;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::transactions::{Request, TxnResponse};
 
 use super::coordinator_topics::has_transactions;
-use crate::ids::ProducerIdentity;
-use crate::machine::access::Operation;
-use crate::machine::transactions::{TxnResponse, Request};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
-use crate::server::error;
+use crate::call::Call;
+use crate::error;
 
 /// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 4;
@@ -25,7 +27,8 @@ pub async fn handle(call: &Call, request: InitProducerIdRequest) -> InitProducer
     if let Err(code) = allowed {
         return failed(code);
     }
-    let half_given = (request.producer_id == NO_PRODUCER_ID) != (request.producer_epoch == NO_PRODUCER_EPOCH);
+    let half_given =
+        (request.producer_id == NO_PRODUCER_ID) != (request.producer_epoch == NO_PRODUCER_EPOCH);
     if half_given {
         return failed(ErrorCode::INVALID_REQUEST);
     }
@@ -41,14 +44,23 @@ pub async fn handle(call: &Call, request: InitProducerIdRequest) -> InitProducer
         };
     }
 
-    // A producer without a transactional id always gets a new producer id, even if the request contains its old one.
+    // A producer without a transactional id always gets a new producer id, even if the request
+    // contains its old one.
     match call.context.controller.producer_id().await {
-        Ok(id) => InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() },
+        Ok(id) => InitProducerIdResponse {
+            producer_id: id.0,
+            producer_epoch: 0,
+            ..Default::default()
+        },
         Err(_) => failed(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
     }
 }
 
-async fn transactional(call: &Call, id: &Text, request: &InitProducerIdRequest) -> Result<ProducerIdentity, ErrorCode> {
+async fn transactional(
+    call: &Call,
+    id: &Text,
+    request: &InitProducerIdRequest,
+) -> Result<ProducerIdentity, ErrorCode> {
     if id.is_empty() || !has_transactions(call).await {
         return Err(ErrorCode::INVALID_REQUEST);
     }
@@ -56,9 +68,22 @@ async fn transactional(call: &Call, id: &Text, request: &InitProducerIdRequest) 
     if !(1..=call.context.transaction_rules.timeout_max_ms).contains(&timeout_ms) {
         return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
     }
-    let expected = (request.producer_id != NO_PRODUCER_ID)
-        .then_some(ProducerIdentity::new(request.producer_id, request.producer_epoch));
-    match call.context.transactions.call(id, Request::Init { timeout_ms, expected }).await? {
+    let expected = (request.producer_id != NO_PRODUCER_ID).then_some(ProducerIdentity::new(
+        request.producer_id,
+        request.producer_epoch,
+    ));
+    match call
+        .context
+        .transactions
+        .call(
+            id,
+            Request::Init {
+                timeout_ms,
+                expected,
+            },
+        )
+        .await?
+    {
         TxnResponse::Producer(producer) => Ok(producer),
         other => panic!("unexpected coordinator response to InitProducerId: {other:?}"),
     }

@@ -1,12 +1,13 @@
 //! LeaveGroup.
 
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::leave_group::MemberResponse;
+use ottla_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
+use ottla_protocol::value::Text;
+use ottla_state::groups::GroupResponse;
+
 use super::group;
-use crate::machine::groups::GroupResponse;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::leave_group::MemberResponse;
-use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// The first version in which several members can leave at once (KIP-345).
 const MANY_FROM: i16 = 3;
@@ -17,7 +18,13 @@ pub async fn handle(call: &Call, request: LeaveGroupRequest) -> LeaveGroupRespon
     let id = request.group_id.detached();
     let members: Vec<(Text, Option<Text>)> = if is_many {
         let of = request.members.iter();
-        of.map(|member| (member.member_id.detached(), member.group_instance_id.as_ref().map(Text::detached))).collect()
+        of.map(|member| {
+            (
+                member.member_id.detached(),
+                member.group_instance_id.as_ref().map(Text::detached),
+            )
+        })
+        .collect()
     } else {
         vec![(request.member_id.detached(), None)]
     };
@@ -34,16 +41,33 @@ pub async fn handle(call: &Call, request: LeaveGroupRequest) -> LeaveGroupRespon
     };
 
     if !is_many {
-        return failed(codes.first().copied().unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID));
+        return failed(
+            codes
+                .first()
+                .copied()
+                .unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID),
+        );
     }
-    let responses = named.into_iter().zip(codes).map(|((member_id, group_instance_id), error_code)| MemberResponse {
-        member_id,
-        group_instance_id,
-        error_code,
-    });
-    LeaveGroupResponse { members: responses.collect(), ..Default::default() }
+    let responses =
+        named
+            .into_iter()
+            .zip(codes)
+            .map(
+                |((member_id, group_instance_id), error_code)| MemberResponse {
+                    member_id,
+                    group_instance_id,
+                    error_code,
+                },
+            );
+    LeaveGroupResponse {
+        members: responses.collect(),
+        ..Default::default()
+    }
 }
 
 fn failed(error_code: ErrorCode) -> LeaveGroupResponse {
-    LeaveGroupResponse { error_code, ..Default::default() }
+    LeaveGroupResponse {
+        error_code,
+        ..Default::default()
+    }
 }

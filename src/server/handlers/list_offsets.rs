@@ -1,26 +1,30 @@
-//! ListOffsets: returns the earliest or latest offset of partitions, or looks up offsets by timestamp.
+//! ListOffsets: returns the earliest or latest offset of partitions, or looks up offsets by
+//! timestamp.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::on_disk::on_disk;
-use crate::ids::{Offset, PartitionId, PartitionIndex, Term, Timestamp, TopicId};
-use crate::machine::access::Operation;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::list_offsets::{
+use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Term, Timestamp, TopicId};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use crate::protocol::value::Text;
-use crate::replica::Replica;
-use crate::server::call::Call;
-use crate::server::error;
+use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use ottla_protocol::value::Text;
+use ottla_replica::Replica;
+use ottla_state::access::Operation;
+
+use super::on_disk::on_disk;
+use crate::call::Call;
+use crate::error;
 
 /// The first version whose responses include leader epochs.
 const EPOCH_FROM: i16 = 4;
-/// The replica id that consumers send. A client with any other replica id can see offsets above the high watermark.
+/// The replica id that consumers send. A client with any other replica id can see offsets above the
+/// high watermark.
 const CONSUMER: i32 = -1;
-/// The replica id of Kafka's debugging consumer. For this id, the broker reports its own replica's offsets even if it is not the leader.
+/// The replica id of Kafka's debugging consumer. For this id, the broker reports its own replica's
+/// offsets even if it is not the leader.
 const THIS_REPLICA: i32 = -2;
 const UNKNOWN: i64 = -1;
 
@@ -30,13 +34,15 @@ enum OffsetQuery {
     Latest,
     Earliest,
     MaxTimestamp,
-    /// The last offset uploaded to tiered storage, or the first offset pending upload. Ottla has no tiered storage.
+    /// The last offset uploaded to tiered storage, or the first offset pending upload. Ottla has no
+    /// tiered storage.
     Tiered,
     Time(Timestamp),
 }
 
 impl OffsetQuery {
-    /// Decodes the timestamp field. Returns `None` for a sentinel value that this API version does not support.
+    /// Decodes the timestamp field. Returns `None` for a sentinel value that this API version does
+    /// not support.
     fn from_wire(timestamp: i64, version: i16) -> Option<Self> {
         let (wanted, from) = match timestamp {
             -1 => (Self::Latest, 0),
@@ -65,7 +71,9 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
     let mut counts: HashMap<(Text, i32), usize> = HashMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
-            *counts.entry((topic.name.clone(), partition.partition_index)).or_default() += 1;
+            *counts
+                .entry((topic.name.clone(), partition.partition_index))
+                .or_default() += 1;
         }
     }
 
@@ -75,31 +83,65 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
         let id = call.context.controller.topic_id(&topic.name);
         let allowed = call.check_topic(Operation::Describe, &topic.name);
         let place = *places.entry(topic.name.clone()).or_insert_with(|| {
-            topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), ..Default::default() });
+            topics.push(ListOffsetsTopicResponse {
+                name: topic.name.clone(),
+                ..Default::default()
+            });
             topics.len() - 1
         });
         for asked in topic.partitions {
             // A partition that is listed more than once gets a single `INVALID_REQUEST` result.
-            let found = match (counts.remove(&(topic.name.clone(), asked.partition_index)), allowed) {
+            let found = match (
+                counts.remove(&(topic.name.clone(), asked.partition_index)),
+                allowed,
+            ) {
                 (None, _) => continue,
                 (_, Err(code)) => Err(code),
-                (Some(1), _) => look_up_offset(call, id, &asked, request.replica_id, request.isolation_level > 0).await,
+                (Some(1), _) => {
+                    look_up_offset(
+                        call,
+                        id,
+                        &asked,
+                        request.replica_id,
+                        request.isolation_level > 0,
+                    )
+                    .await
+                }
                 (Some(_), _) => Err(ErrorCode::INVALID_REQUEST),
             };
-            topics[place].partitions.push(partition_response(call, asked.partition_index, found));
+            topics[place]
+                .partitions
+                .push(partition_response(call, asked.partition_index, found));
         }
     }
 
-    topics
-        .sort_by_key(|topic| topic.partitions.iter().any(|it| it.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED));
-    ListOffsetsResponse { topics, ..Default::default() }
+    topics.sort_by_key(|topic| {
+        topic
+            .partitions
+            .iter()
+            .any(|it| it.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+    });
+    ListOffsetsResponse {
+        topics,
+        ..Default::default()
+    }
 }
 
-fn partition_response(call: &Call, partition_index: i32, found: Result<OffsetLookup, ErrorCode>) -> ListOffsetsPartitionResponse {
+fn partition_response(
+    call: &Call,
+    partition_index: i32,
+    found: Result<OffsetLookup, ErrorCode>,
+) -> ListOffsetsPartitionResponse {
     match found {
         Err(error_code) => {
-            call.context.metrics.error(call.header.api.key(), error_code.0);
-            ListOffsetsPartitionResponse { partition_index, error_code, ..Default::default() }
+            call.context
+                .metrics
+                .error(call.header.api.key(), error_code.0);
+            ListOffsetsPartitionResponse {
+                partition_index,
+                error_code,
+                ..Default::default()
+            }
         }
         Ok(found) => ListOffsetsPartitionResponse {
             partition_index,
@@ -121,10 +163,18 @@ async fn look_up_offset(
     replica_id: i32,
     read_committed: bool,
 ) -> Result<OffsetLookup, ErrorCode> {
-    let wanted = OffsetQuery::from_wire(asked.timestamp, call.version()).ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
+    let wanted = OffsetQuery::from_wire(asked.timestamp, call.version())
+        .ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
     let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-    let id = PartitionId { topic, partition: PartitionIndex(asked.partition_index) };
-    let replica = call.context.replicas.get(id).ok_or_else(|| error::missing_partition(&call.context, id))?;
+    let id = PartitionId {
+        topic,
+        partition: PartitionIndex(asked.partition_index),
+    };
+    let replica = call
+        .context
+        .replicas
+        .get(id)
+        .ok_or_else(|| error::missing_partition(&call.context, id))?;
     let marks = replica.watermarks();
     if replica_id != THIS_REPLICA {
         error::leader_epoch(marks.term, asked.current_leader_epoch)?;
@@ -135,12 +185,22 @@ async fn look_up_offset(
         CONSUMER => marks.high_watermark,
         _ => replica.log().state().log_end_offset,
     };
-    let at = |offset: Offset, epoch| OffsetLookup { offset: offset.0, timestamp: UNKNOWN, epoch };
+    let at = |offset: Offset, epoch| OffsetLookup {
+        offset: offset.0,
+        timestamp: UNKNOWN,
+        epoch,
+    };
     Ok(match wanted {
         OffsetQuery::Latest => at(end, marks.term),
         OffsetQuery::Earliest => at(marks.log_start, replica.log().epoch_at(marks.log_start)),
-        OffsetQuery::Tiered => OffsetLookup { offset: UNKNOWN, timestamp: UNKNOWN, epoch: None },
-        OffsetQuery::MaxTimestamp | OffsetQuery::Time(_) => by_time(call, &replica, wanted, marks.log_start, end).await?,
+        OffsetQuery::Tiered => OffsetLookup {
+            offset: UNKNOWN,
+            timestamp: UNKNOWN,
+            epoch: None,
+        },
+        OffsetQuery::MaxTimestamp | OffsetQuery::Time(_) => {
+            by_time(call, &replica, wanted, marks.log_start, end).await?
+        }
     })
 }
 
@@ -156,10 +216,23 @@ async fn by_time(
         OffsetQuery::Time(timestamp) => log.offset_for_time(timestamp, start..end),
         _ => log.max_timestamp(start..end),
     };
-    Ok(match on_disk(call, search).await?.map_err(|failure| error::read(&failure))? {
-        Some(found) => OffsetLookup { offset: found.offset.0, timestamp: found.timestamp.0, epoch: Some(found.epoch) },
-        None => OffsetLookup { offset: UNKNOWN, timestamp: UNKNOWN, epoch: None },
-    })
+    Ok(
+        match on_disk(call, search)
+            .await?
+            .map_err(|failure| error::read(&failure))?
+        {
+            Some(found) => OffsetLookup {
+                offset: found.offset.0,
+                timestamp: found.timestamp.0,
+                epoch: Some(found.epoch),
+            },
+            None => OffsetLookup {
+                offset: UNKNOWN,
+                timestamp: UNKNOWN,
+                epoch: None,
+            },
+        },
+    )
 }
 
 #[cfg(test)]
@@ -170,11 +243,29 @@ mod tests {
     fn special_timestamps_exist_from_their_versions_on() {
         assert_eq!(OffsetQuery::from_wire(-1, 1), Some(OffsetQuery::Latest));
         assert_eq!(OffsetQuery::from_wire(-2, 1), Some(OffsetQuery::Earliest));
-        assert_eq!((OffsetQuery::from_wire(-3, 6), OffsetQuery::from_wire(-3, 7)), (None, Some(OffsetQuery::MaxTimestamp)));
-        assert_eq!((OffsetQuery::from_wire(-4, 7), OffsetQuery::from_wire(-4, 8)), (None, Some(OffsetQuery::Earliest)));
-        assert_eq!((OffsetQuery::from_wire(-5, 8), OffsetQuery::from_wire(-5, 9)), (None, Some(OffsetQuery::Tiered)));
-        assert_eq!((OffsetQuery::from_wire(-6, 10), OffsetQuery::from_wire(-6, 11)), (None, Some(OffsetQuery::Tiered)));
+        assert_eq!(
+            (OffsetQuery::from_wire(-3, 6), OffsetQuery::from_wire(-3, 7)),
+            (None, Some(OffsetQuery::MaxTimestamp))
+        );
+        assert_eq!(
+            (OffsetQuery::from_wire(-4, 7), OffsetQuery::from_wire(-4, 8)),
+            (None, Some(OffsetQuery::Earliest))
+        );
+        assert_eq!(
+            (OffsetQuery::from_wire(-5, 8), OffsetQuery::from_wire(-5, 9)),
+            (None, Some(OffsetQuery::Tiered))
+        );
+        assert_eq!(
+            (
+                OffsetQuery::from_wire(-6, 10),
+                OffsetQuery::from_wire(-6, 11)
+            ),
+            (None, Some(OffsetQuery::Tiered))
+        );
         assert_eq!(OffsetQuery::from_wire(-7, 11), None);
-        assert_eq!(OffsetQuery::from_wire(0, 1), Some(OffsetQuery::Time(Timestamp(0))));
+        assert_eq!(
+            OffsetQuery::from_wire(0, 1),
+            Some(OffsetQuery::Time(Timestamp(0)))
+        );
     }
 }

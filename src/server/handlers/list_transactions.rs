@@ -3,26 +3,39 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::ids::Timestamp;
-use crate::machine::access::{Operation, ResourceType};
-use crate::machine::groups::consumer::compile;
-use crate::machine::transactions::{State, Transaction};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::list_transactions::{
+use ottla_base::ids::Timestamp;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use ottla_protocol::value::Text;
+use ottla_state::access::{Operation, ResourceType};
+use ottla_state::groups::consumer::compile;
+use ottla_state::transactions::{State, Transaction};
+
+use crate::call::Call;
 
 /// Handles one ListTransactions request.
 pub async fn handle(call: &Call, request: ListTransactionsRequest) -> ListTransactionsResponse {
-    let unknown = request.state_filters.iter().filter(|name| !State::NAMES.contains(&name.as_str()));
-    let unknown_state_filters = unknown.cloned().collect::<BTreeSet<_>>().into_iter().collect();
+    let unknown = request
+        .state_filters
+        .iter()
+        .filter(|name| !State::NAMES.contains(&name.as_str()));
+    let unknown_state_filters = unknown
+        .cloned()
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
     match list(call, request).await {
-        Ok(transaction_states) => {
-            ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() }
-        }
-        Err(error_code) => ListTransactionsResponse { error_code, ..Default::default() },
+        Ok(transaction_states) => ListTransactionsResponse {
+            unknown_state_filters,
+            transaction_states,
+            ..Default::default()
+        },
+        Err(error_code) => ListTransactionsResponse {
+            error_code,
+            ..Default::default()
+        },
     }
 }
 
@@ -34,16 +47,26 @@ struct Filter {
 
 impl Filter {
     fn passes(&self, transaction: &Transaction, now: Timestamp) -> bool {
-        let age_ms = now.0.saturating_sub(transaction.began.map_or(-1, |at| at.0));
+        let age_ms = now
+            .0
+            .saturating_sub(transaction.began.map_or(-1, |at| at.0));
         (self.states.is_empty() || self.states.contains(transaction.state.name()))
             && (self.producers.is_empty() || self.producers.contains(&transaction.named().id.0))
             && (self.longer_than_ms < 0 || age_ms > self.longer_than_ms)
     }
 }
 
-async fn list(call: &Call, request: ListTransactionsRequest) -> Result<Vec<TransactionState>, ErrorCode> {
-    let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let pattern = pattern.map(|pattern| compile(&pattern)).transpose().map_err(|refusal| refusal.code)?;
+async fn list(
+    call: &Call,
+    request: ListTransactionsRequest,
+) -> Result<Vec<TransactionState>, ErrorCode> {
+    let pattern = request
+        .transactional_id_pattern
+        .filter(|pattern| !pattern.is_empty());
+    let pattern = pattern
+        .map(|pattern| compile(&pattern))
+        .transpose()
+        .map_err(|refusal| refusal.code)?;
     let filter = Arc::new(Filter {
         states: request.state_filters.into_iter().collect(),
         producers: request.producer_id_filters.into_iter().collect(),
@@ -54,17 +77,29 @@ async fn list(call: &Call, request: ListTransactionsRequest) -> Result<Vec<Trans
     for partition in coordinators.ids() {
         let filter = Arc::clone(&filter);
         let listed = coordinators.inspect(partition, move |turn| {
-            turn.shard.all().filter(|(_, it)| filter.passes(it, turn.now.wall)).map(listed).collect::<Vec<_>>()
+            turn.shard
+                .all()
+                .filter(|(_, it)| filter.passes(it, turn.now.wall))
+                .map(listed)
+                .collect::<Vec<_>>()
         });
         // Map every failure to an error code that clients retry.
-        let listed = listed.await.map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
-        all.extend(
-            listed
-                .into_iter()
-                .filter(|it| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&it.transactional_id))),
-        );
+        let listed = listed
+            .await
+            .map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
+        all.extend(listed.into_iter().filter(|it| {
+            pattern
+                .as_ref()
+                .is_none_or(|pattern| pattern.is_match(&it.transactional_id))
+        }));
     }
-    all.retain(|it| call.may(Operation::Describe, ResourceType::TransactionalId, &it.transactional_id));
+    all.retain(|it| {
+        call.may(
+            Operation::Describe,
+            ResourceType::TransactionalId,
+            &it.transactional_id,
+        )
+    });
     Ok(all)
 }
 

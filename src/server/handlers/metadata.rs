@@ -1,29 +1,33 @@
 //! Metadata: describes brokers and topics, and can create missing topics automatically.
 //!
-//! An auto-created topic is included in the response if its leaders are elected in time. Otherwise the client gets `UNKNOWN_TOPIC_OR_PARTITION` and retries, as it always does after its first request to Kafka.
+//! An auto-created topic is included in the response if its leaders are elected in time. Otherwise
+//! the client gets `UNKNOWN_TOPIC_OR_PARTITION` and retries, as it always does after its first
+//! request to Kafka.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
+use ottla_base::ids::TopicId;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::metadata::{
+    MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::{Operation, ResourceType};
+use ottla_state::metadata::CoordinatorKind;
+use ottla_state::metadata::names::{check_name, is_internal};
 use tokio::time::Instant;
 
 use super::topic_view::{self, PartitionView, TopicView};
 use super::{coordinator_topics, create_topics};
-use crate::ids::TopicId;
-use crate::machine::access::{Operation, ResourceType};
-use crate::machine::controller::names::{OFFSETS_TOPIC, check_name, is_internal};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::metadata::{
-    MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
-use crate::protocol::messages::{MetadataRequest, MetadataResponse};
-use crate::protocol::value::Text;
-use crate::server::brokers::BrokerEndpoint;
-use crate::server::call::Call;
+use crate::brokers::BrokerEndpoint;
+use crate::call::Call;
 
 /// The version in which an empty list means all topics.
 const EMPTY_IS_ALL_IN: i16 = 0;
-/// The first version that supports lookups by topic id. Versions 10 and 11 have the field but do not support it.
+/// The first version that supports lookups by topic id. Versions 10 and 11 have the field but do
+/// not support it.
 const IDS_FROM: i16 = 12;
 /// The first version that supports `LISTENER_NOT_FOUND`.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
@@ -39,20 +43,28 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
     };
     if version < IDS_FROM
         && let Some(topics) = &listed
-        && topics.iter().any(|topic| topic.name.is_none() || topic.topic_id != TopicId::ZERO)
+        && topics
+            .iter()
+            .any(|topic| topic.name.is_none() || topic.topic_id != TopicId::ZERO)
     {
         return invalid(topics);
     }
 
     let mut topics = match listed {
         None => all(call),
-        Some(listed) if listed.iter().any(|topic| topic.topic_id != TopicId::ZERO) => by_id(call, &listed),
+        Some(listed) if listed.iter().any(|topic| topic.topic_id != TopicId::ZERO) => {
+            by_id(call, &listed)
+        }
         Some(listed) => by_name(call, listed, request.allow_auto_topic_creation).await,
     };
     if request.include_topic_authorized_operations {
-        for topic in topics.iter_mut().filter(|topic| topic.error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
+        for topic in topics
+            .iter_mut()
+            .filter(|topic| topic.error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        {
             if let Some(name) = &topic.name {
-                topic.topic_authorized_operations = call.authorized_operations(ResourceType::Topic, name);
+                topic.topic_authorized_operations =
+                    call.authorized_operations(ResourceType::Topic, name);
             }
         }
     }
@@ -80,18 +92,37 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
     response
 }
 
-/// Reports the partitions led by `broker` as leaderless. Used when that broker does not have the client's listener, so the client could not reach it.
+/// Reports the partitions led by `broker` as leaderless. Used when that broker does not have the
+/// client's listener, so the client could not reach it.
 fn hide_leader(call: &Call, topics: &mut [MetadataResponseTopic], broker: i32) {
     let knows_code = call.version() >= LISTENER_NOT_FOUND_FROM;
-    let code = if knows_code { ErrorCode::LISTENER_NOT_FOUND } else { ErrorCode::LEADER_NOT_AVAILABLE };
-    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|it| it.leader_id == broker) {
+    let code = if knows_code {
+        ErrorCode::LISTENER_NOT_FOUND
+    } else {
+        ErrorCode::LEADER_NOT_AVAILABLE
+    };
+    for partition in topics
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partitions)
+        .filter(|it| it.leader_id == broker)
+    {
         (partition.error_code, partition.leader_id) = (code, -1);
     }
 }
 
 fn to_response_broker(broker: BrokerEndpoint) -> MetadataResponseBroker {
-    let BrokerEndpoint { id, host, port, rack } = broker;
-    MetadataResponseBroker { node_id: id.0, host, port, rack }
+    let BrokerEndpoint {
+        id,
+        host,
+        port,
+        rack,
+    } = broker;
+    MetadataResponseBroker {
+        node_id: id.0,
+        host,
+        port,
+        rack,
+    }
 }
 
 /// Returns the response that fails every requested topic with `INVALID_REQUEST`.
@@ -102,32 +133,49 @@ fn invalid(topics: &[MetadataRequestTopic]) -> MetadataResponse {
         topic_id: topic.topic_id,
         ..Default::default()
     });
-    MetadataResponse { topics: topics.collect(), ..Default::default() }
+    MetadataResponse {
+        topics: topics.collect(),
+        ..Default::default()
+    }
 }
 
-/// Returns all topics, omitting partitions that have not elected their first leader yet. Some clients (kafkajs) fail on any leaderless partition, even in a topic that they do not use.
+/// Returns all topics, omitting partitions that have not elected their first leader yet. Some
+/// clients (kafkajs) fail on any leaderless partition, even in a topic that they do not use.
 fn all(call: &Call) -> Vec<MetadataResponseTopic> {
-    let views: Vec<_> = call
-        .context
-        .controller
-        .read(|controller| controller.topics().map(|topic| TopicView::of(controller, topic)).collect());
-    let mut seen: Vec<_> = views.into_iter().filter(|view| call.sees_topic(&view.name)).collect();
+    let views: Vec<_> = call.context.controller.read(|controller| {
+        controller
+            .topics()
+            .map(|topic| TopicView::of(controller, topic))
+            .collect()
+    });
+    let mut seen: Vec<_> = views
+        .into_iter()
+        .filter(|view| call.sees_topic(&view.name))
+        .collect();
     // Partition state is stored by topic id, so lookups in id order have better cache locality.
     seen.sort_unstable_by_key(|view| view.id);
-    let served = seen.into_iter().map(|view| describe_some(call, view, |stands| !stands.awaits_first_leader));
-    let mut topics: Vec<_> = served.filter(|topic| !topic.partitions.is_empty()).collect();
+    let served = seen
+        .into_iter()
+        .map(|view| describe_some(call, view, |stands| !stands.awaits_first_leader));
+    let mut topics: Vec<_> = served
+        .filter(|topic| !topic.partitions.is_empty())
+        .collect();
     topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     topics
 }
 
 fn by_id(call: &Call, listed: &[MetadataRequestTopic]) -> Vec<MetadataResponseTopic> {
     let mut seen = HashSet::new();
-    let ids = listed.iter().map(|topic| topic.topic_id).filter(|id| *id != TopicId::ZERO && seen.insert(*id));
+    let ids = listed
+        .iter()
+        .map(|topic| topic.topic_id)
+        .filter(|id| *id != TopicId::ZERO && seen.insert(*id));
     let found = ids.map(|id| {
-        let view = call
-            .context
-            .controller
-            .read(|controller| controller.topic_by_id(id).map(|topic| TopicView::of(controller, topic)));
+        let view = call.context.controller.read(|controller| {
+            controller
+                .topic_by_id(id)
+                .map(|topic| TopicView::of(controller, topic))
+        });
         match view {
             Some(view) => match call.check_topic(Operation::Describe, &view.name) {
                 Ok(()) => describe(call, view),
@@ -139,7 +187,11 @@ fn by_id(call: &Call, listed: &[MetadataRequestTopic]) -> Vec<MetadataResponseTo
     found.collect()
 }
 
-async fn by_name(call: &Call, listed: Vec<MetadataRequestTopic>, may_create: bool) -> Vec<MetadataResponseTopic> {
+async fn by_name(
+    call: &Call,
+    listed: Vec<MetadataRequestTopic>,
+    may_create: bool,
+) -> Vec<MetadataResponseTopic> {
     let auto_create = call.context.topics.auto_create;
     let deadline = Instant::now() + CREATE_TIME_MAX;
     let mut seen = HashSet::new();
@@ -149,25 +201,41 @@ async fn by_name(call: &Call, listed: Vec<MetadataRequestTopic>, may_create: boo
             continue;
         }
         if let Err(error_code) = call.check_topic(Operation::Describe, &name) {
-            topics.push(MetadataResponseTopic { error_code, name: Some(name), ..Default::default() });
+            topics.push(MetadataResponseTopic {
+                error_code,
+                name: Some(name),
+                ..Default::default()
+            });
             continue;
         }
 
-        let is_creating = may_create && (auto_create || *name == *OFFSETS_TOPIC);
+        let is_creating = may_create
+            && (auto_create || CoordinatorKind::of_topic(&name) == Some(CoordinatorKind::Group));
         let found = match view(call, &name) {
             Some(view) => Ok(view),
-            None if is_creating && call.check_topic_or_cluster(Operation::Create, &name).is_err() => {
+            None if is_creating
+                && call
+                    .check_topic_or_cluster(Operation::Create, &name)
+                    .is_err() =>
+            {
                 Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
             }
             None if check_name(&name).is_err() => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
-            // Monitoring tools such as Burrow may request the offsets topic before any group exists. Create it regardless of `auto_create`.
-            None if may_create && *name == *OFFSETS_TOPIC => {
-                match coordinator_topics::create(call, OFFSETS_TOPIC).await {
+            // Monitoring tools such as Burrow may request the offsets topic before any group
+            // exists. Create it regardless of `auto_create`.
+            None if may_create
+                && CoordinatorKind::of_topic(&name) == Some(CoordinatorKind::Group) =>
+            {
+                match coordinator_topics::create(call, CoordinatorKind::Group).await {
                     Ok(()) => view(call, &name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
                     Err(_) => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
                 }
             }
-            None if may_create && auto_create && !is_internal(&name) && Instant::now() < deadline => {
+            None if may_create
+                && auto_create
+                && !is_internal(&name)
+                && Instant::now() < deadline =>
+            {
                 create(call, &name, deadline).await
             }
             None => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
@@ -181,7 +249,11 @@ async fn by_name(call: &Call, listed: Vec<MetadataRequestTopic>, may_create: boo
 }
 
 fn view(call: &Call, name: &str) -> Option<TopicView> {
-    call.context.controller.read(|controller| controller.topic(name).map(|topic| TopicView::of(controller, topic)))
+    call.context.controller.read(|controller| {
+        controller
+            .topic(name)
+            .map(|topic| TopicView::of(controller, topic))
+    })
 }
 
 async fn create(call: &Call, name: &Text, deadline: Instant) -> Result<TopicView, ErrorCode> {
@@ -191,7 +263,13 @@ async fn create(call: &Call, name: &Text, deadline: Instant) -> Result<TopicView
 
 fn failed(error_code: ErrorCode, name: Option<Text>, topic_id: TopicId) -> MetadataResponseTopic {
     let is_internal = name.as_deref().is_some_and(is_internal);
-    MetadataResponseTopic { error_code, name, topic_id, is_internal, ..Default::default() }
+    MetadataResponseTopic {
+        error_code,
+        name,
+        topic_id,
+        is_internal,
+        ..Default::default()
+    }
 }
 
 fn describe(call: &Call, view: TopicView) -> MetadataResponseTopic {
@@ -199,8 +277,16 @@ fn describe(call: &Call, view: TopicView) -> MetadataResponseTopic {
 }
 
 /// Returns the topic with the partitions that `is_shown` selects.
-fn describe_some(call: &Call, view: TopicView, is_shown: fn(&PartitionView) -> bool) -> MetadataResponseTopic {
-    let TopicView { id, name, partitions } = view;
+fn describe_some(
+    call: &Call,
+    view: TopicView,
+    is_shown: fn(&PartitionView) -> bool,
+) -> MetadataResponseTopic {
+    let TopicView {
+        id,
+        name,
+        partitions,
+    } = view;
     let partitions = partitions.into_iter().filter_map(|(index, replica_nodes)| {
         let stands = topic_view::partition(&call.context, id, index, &replica_nodes);
         is_shown(&stands).then_some(MetadataResponsePartition {

@@ -1,18 +1,21 @@
-//! OffsetCommit: commits a group's offsets after checking that the partitions exist and that the metadata is within the size limit.
+//! OffsetCommit: commits a group's offsets after checking that the partitions exist and that the
+//! metadata is within the size limit.
+
+use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic,
+};
+use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::groups::classic::MemberIdentity;
+use ottla_state::groups::offsets::OffsetCommit;
+use ottla_state::groups::record::CommittedOffset;
 
 use super::group;
-use crate::ids::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
-use crate::machine::access::Operation;
-use crate::machine::groups::classic::MemberIdentity;
-use crate::machine::groups::offsets::OffsetCommit;
-use crate::machine::groups::record::CommittedOffset;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::offset_commit::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
-};
-use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// The maximum size of the metadata stored with an offset (Kafka's `offset.metadata.max.bytes`).
 const METADATA_BYTES_MAX: usize = 4096;
@@ -27,18 +30,34 @@ pub(super) type Offsets = Vec<(Text, PartitionIndex, CommittedOffset)>;
 /// Handles one OffsetCommit request.
 pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
     if let Err(code) = call.check_group(Operation::Read, &request.group_id) {
-        return OffsetCommitResponse { topics: reject_all(&request.topics, code), ..Default::default() };
+        return OffsetCommitResponse {
+            topics: reject_all(&request.topics, code),
+            ..Default::default()
+        };
     }
-    let (offsets, mut topics) =
-        check_all(call, &request.topics, call.version() >= IDS_FROM, request.retention_time_ms).await;
+    let (offsets, mut topics) = check_all(
+        call,
+        &request.topics,
+        call.version() >= IDS_FROM,
+        request.retention_time_ms,
+    )
+    .await;
     let code = commit(call, &request, offsets).await;
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-    partitions.filter(|it| !it.error_code.is_error()).for_each(|partition| partition.error_code = code);
-    OffsetCommitResponse { topics, ..Default::default() }
+    partitions
+        .filter(|it| !it.error_code.is_error())
+        .for_each(|partition| partition.error_code = code);
+    OffsetCommitResponse {
+        topics,
+        ..Default::default()
+    }
 }
 
 /// Returns response topics in which every partition has `error_code`.
-pub(super) fn reject_all(asked: &[OffsetCommitRequestTopic], error_code: ErrorCode) -> Vec<OffsetCommitResponseTopic> {
+pub(super) fn reject_all(
+    asked: &[OffsetCommitRequestTopic],
+    error_code: ErrorCode,
+) -> Vec<OffsetCommitResponseTopic> {
     let refused = |it: &OffsetCommitRequestPartition| OffsetCommitResponsePartition {
         partition_index: it.partition_index,
         error_code,
@@ -51,7 +70,8 @@ pub(super) fn reject_all(asked: &[OffsetCommitRequestTopic], error_code: ErrorCo
     topics.collect()
 }
 
-/// Validates the requested offsets. Returns the offsets that may be committed, and response topics with the errors for the others.
+/// Validates the requested offsets. Returns the offsets that may be committed, and response topics
+/// with the errors for the others.
 pub(super) async fn check_all(
     call: &Call,
     asked: &[OffsetCommitRequestTopic],
@@ -60,8 +80,12 @@ pub(super) async fn check_all(
 ) -> (Offsets, Vec<OffsetCommitResponseTopic>) {
     let now = call.context.clock.now();
     let expires = (retention_ms >= 0).then(|| Timestamp(now.0.saturating_add(retention_ms)));
-    // If this broker cannot catch up with the controller, it reports new topics as unknown and the client retries the commit.
-    group::knows_topics(call, || asked.iter().all(|topic| is_known(call, topic, by_id))).await;
+    // If this broker cannot catch up with the controller, it reports new topics as unknown and the
+    // client retries the commit.
+    group::knows_topics(call, || {
+        asked.iter().all(|topic| is_known(call, topic, by_id))
+    })
+    .await;
 
     let mut names = group::TopicNameCache::default();
     let mut offsets = Vec::new();
@@ -73,7 +97,11 @@ pub(super) async fn check_all(
                 let committed = CommittedOffset {
                     offset: Offset(partition.committed_offset),
                     leader_epoch: partition.committed_leader_epoch,
-                    metadata: partition.committed_metadata.as_ref().map(Text::detached).unwrap_or_default(),
+                    metadata: partition
+                        .committed_metadata
+                        .as_ref()
+                        .map(Text::detached)
+                        .unwrap_or_default(),
                     at: now,
                     expires,
                     topic: Some(id),
@@ -81,20 +109,36 @@ pub(super) async fn check_all(
                 offsets.push((name, PartitionIndex(partition.partition_index), committed));
             });
             let error_code = checked.err().unwrap_or(ErrorCode::NONE);
-            OffsetCommitResponsePartition { partition_index: partition.partition_index, error_code }
+            OffsetCommitResponsePartition {
+                partition_index: partition.partition_index,
+                error_code,
+            }
         });
         let partitions = partitions.collect();
-        topics.push(OffsetCommitResponseTopic { name: topic.name.clone(), topic_id: topic.topic_id, partitions });
+        topics.push(OffsetCommitResponseTopic {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions,
+        });
     }
     (offsets, topics)
 }
 
 fn is_known(call: &Call, topic: &OffsetCommitRequestTopic, by_id: bool) -> bool {
-    let partitions = topic.partitions.iter().map(|partition| partition.partition_index).max();
+    let partitions = topic
+        .partitions
+        .iter()
+        .map(|partition| partition.partition_index)
+        .max();
     call.context.controller.read(|controller| {
-        let found = if by_id { controller.topic_by_id(topic.topic_id) } else { controller.topic(&topic.name) };
+        let found = if by_id {
+            controller.topic_by_id(topic.topic_id)
+        } else {
+            controller.topic(&topic.name)
+        };
         let has = |last: i32| {
-            usize::try_from(last).is_ok_and(|last| found.is_some_and(|topic| last < topic.partitions.len()))
+            usize::try_from(last)
+                .is_ok_and(|last| found.is_some_and(|topic| last < topic.partitions.len()))
         };
         partitions.is_none_or(has)
     })
@@ -110,12 +154,18 @@ fn authorize_topic(
     by_id: bool,
 ) -> Result<ResolvedTopic, ErrorCode> {
     if by_id {
-        let name = names.of(call, topic.topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        let name = names
+            .of(call, topic.topic_id)
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
         call.check_topic(Operation::Read, &name)?;
         return Ok((topic.topic_id, name));
     }
     call.check_topic(Operation::Read, &topic.name)?;
-    let id = call.context.controller.topic_id(&topic.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let id = call
+        .context
+        .controller
+        .topic_id(&topic.name)
+        .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     Ok((id, topic.name.detached()))
 }
 
@@ -125,12 +175,22 @@ fn check(
     partition: &OffsetCommitRequestPartition,
 ) -> Result<ResolvedTopic, ErrorCode> {
     let (topic, name) = topic.clone()?;
-    let id = PartitionId { topic, partition: PartitionIndex(partition.partition_index) };
+    let id = PartitionId {
+        topic,
+        partition: PartitionIndex(partition.partition_index),
+    };
     if !call.context.controller.has_partition(id) {
         return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
-    let metadata = partition.committed_metadata.as_ref().map_or(0, |metadata| metadata.len());
-    if metadata > METADATA_BYTES_MAX { Err(ErrorCode::OFFSET_METADATA_TOO_LARGE) } else { Ok((topic, name)) }
+    let metadata = partition
+        .committed_metadata
+        .as_ref()
+        .map_or(0, |metadata| metadata.len());
+    if metadata > METADATA_BYTES_MAX {
+        Err(ErrorCode::OFFSET_METADATA_TOO_LARGE)
+    } else {
+        Ok((topic, name))
+    }
 }
 
 async fn commit(call: &Call, request: &OffsetCommitRequest, offsets: Offsets) -> ErrorCode {
@@ -142,7 +202,12 @@ async fn commit(call: &Call, request: &OffsetCommitRequest, offsets: Offsets) ->
     };
     let knows_member_epochs = call.version() >= MEMBER_EPOCHS_FROM;
     let asked = group::call_coordinator(call, &request.group_id, false, move |turn, ticket| {
-        let commit = OffsetCommit { ticket, member, offsets, knows_member_epochs };
+        let commit = OffsetCommit {
+            ticket,
+            member,
+            offsets,
+            knows_member_epochs,
+        };
         turn.shard.commit_offsets(turn.now, &id, commit, turn.out);
     });
     group::code(asked.await)

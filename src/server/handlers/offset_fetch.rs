@@ -1,24 +1,26 @@
-//! OffsetFetch: returns committed offsets. Offsets committed for a deleted topic do not apply to a new topic with the same name.
+//! OffsetFetch: returns committed offsets. Offsets committed for a deleted topic do not apply to a
+//! new topic with the same name.
 
 use std::collections::{BTreeSet, HashSet};
 
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{PartitionIndex, TopicId};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::offset_fetch::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use ottla_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::groups::GroupResponse;
+use ottla_state::groups::offsets::OffsetReader;
+use ottla_state::groups::record::CommittedOffset;
 use tokio::sync::oneshot;
 
 use super::group;
-use crate::flaws::Flaw;
-use crate::ids::{PartitionIndex, TopicId};
-use crate::machine::access::Operation;
-use crate::machine::groups::GroupResponse;
-use crate::machine::groups::offsets::OffsetReader;
-use crate::machine::groups::record::CommittedOffset;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::offset_fetch::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics, OffsetFetchResponseGroup,
-    OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
-};
-use crate::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
+use crate::call::Call;
 
 /// The first version that supports several groups per request (KIP-709).
 const GROUPS_FROM: i16 = 8;
@@ -27,9 +29,11 @@ const IDS_FROM: i16 = 10;
 /// The sentinel values for "no committed offset" and "no leader epoch".
 const NONE: i64 = -1;
 const NO_EPOCH: i32 = -1;
-/// librdkafka's sentinel for "use the committed offset". It makes librdkafka retry the request instead of applying `auto.offset.reset`.
+/// librdkafka's sentinel for "use the committed offset". It makes librdkafka retry the request
+/// instead of applying `auto.offset.reset`.
 const AS_COMMITTED: i64 = -1000;
-/// The error code returned while this broker cannot tell whether an offset's topic was deleted or was just created. All clients retry on this code.
+/// The error code returned while this broker cannot tell whether an offset's topic was deleted or
+/// was just created. All clients retry on this code.
 const NOT_CAUGHT_UP: ErrorCode = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
 
 /// The requested partitions by topic, or `None` for all partitions.
@@ -37,38 +41,71 @@ type RequestedPartitions = Option<Vec<(Text, Vec<i32>)>>;
 
 /// Handles one OffsetFetch request.
 pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    let stable = request.require_stable && !call.context.node.flaws().has(Flaw::UnstableOffsetsFetched);
+    let stable =
+        request.require_stable && !call.context.node.flaws().has(Flaw::UnstableOffsetsFetched);
     if call.version() >= GROUPS_FROM {
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut seen = HashSet::new();
-        // Return each group only once even if it is listed repeatedly, because a result can be large.
-        for group in request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone())) {
+        // Return each group only once even if it is listed repeatedly, because a result can be
+        // large.
+        for group in request
+            .groups
+            .into_iter()
+            .filter(|group| seen.insert(group.group_id.clone()))
+        {
             groups.push(of_group(call, group, stable).await);
         }
-        return OffsetFetchResponse { groups, ..Default::default() };
+        return OffsetFetchResponse {
+            groups,
+            ..Default::default()
+        };
     }
 
     let named = |topic: OffsetFetchRequestTopic| (topic.name.detached(), topic.partition_indexes);
-    let wanted: RequestedPartitions = request.topics.map(|topics| topics.into_iter().map(named).collect());
-    let group = OffsetFetchRequestGroup { group_id: request.group_id, ..Default::default() };
+    let wanted: RequestedPartitions = request
+        .topics
+        .map(|topics| topics.into_iter().map(named).collect());
+    let group = OffsetFetchRequestGroup {
+        group_id: request.group_id,
+        ..Default::default()
+    };
     if let Err(error_code) = call.check_group(Operation::Describe, &group.group_id) {
         let topics = failed(wanted.filter(|_| call.version() == 1), error_code);
-        return OffsetFetchResponse { error_code, topics, ..Default::default() };
+        return OffsetFetchResponse {
+            error_code,
+            topics,
+            ..Default::default()
+        };
     }
     match fetch(call, &group, wanted.clone(), stable).await {
-        Ok(topics) => OffsetFetchResponse { topics, ..Default::default() },
+        Ok(topics) => OffsetFetchResponse {
+            topics,
+            ..Default::default()
+        },
         // Also set the error on each partition, because version 1 has no top-level error code.
-        Err(error_code) => OffsetFetchResponse { error_code, topics: failed(wanted, error_code), ..Default::default() },
+        Err(error_code) => OffsetFetchResponse {
+            error_code,
+            topics: failed(wanted, error_code),
+            ..Default::default()
+        },
     }
 }
 
-async fn of_group(call: &Call, mut group: OffsetFetchRequestGroup, stable: bool) -> OffsetFetchResponseGroup {
+async fn of_group(
+    call: &Call,
+    mut group: OffsetFetchRequestGroup,
+    stable: bool,
+) -> OffsetFetchResponseGroup {
     if let Err(code) = call.check_group(Operation::Describe, &group.group_id) {
         return group_error_response(group.group_id, code, None);
     }
     let topics = group.topics.take();
-    let is_known = |topic: &OffsetFetchRequestTopics| call.context.controller.topic_name(topic.topic_id).is_some();
-    if call.version() >= IDS_FROM && !group::knows_topics(call, || topics.iter().flatten().all(is_known)).await {
+    let is_known = |topic: &OffsetFetchRequestTopics| {
+        call.context.controller.topic_name(topic.topic_id).is_some()
+    };
+    if call.version() >= IDS_FROM
+        && !group::knows_topics(call, || topics.iter().flatten().all(is_known)).await
+    {
         return group_error_response(group.group_id, NOT_CAUGHT_UP, topics);
     }
 
@@ -78,38 +115,59 @@ async fn of_group(call: &Call, mut group: OffsetFetchRequestGroup, stable: bool)
     let found = fetch(call, &group, wanted, stable).await;
     let group_id = group.group_id;
     match found {
-        Ok(found) => OffsetFetchResponseGroup { group_id, topics: asked.into_response_topics(call, found), ..Default::default() },
+        Ok(found) => OffsetFetchResponseGroup {
+            group_id,
+            topics: asked.into_response_topics(call, found),
+            ..Default::default()
+        },
         Err(error_code) => group_error_response(group_id, error_code, again),
     }
 }
 
 /// Returns the response for a group-level error.
 ///
-/// For retriable errors, the response also lists the requested partitions: librdkafka retries only the listed partitions and does not consume the others until the next rebalance. Other clients look only at the group's error code.
+/// For retriable errors, the response also lists the requested partitions: librdkafka retries only
+/// the listed partitions and does not consume the others until the next rebalance. Other clients
+/// look only at the group's error code.
 fn group_error_response(
     group_id: Text,
     error_code: ErrorCode,
     asked: Option<Vec<OffsetFetchRequestTopics>>,
 ) -> OffsetFetchResponseGroup {
     let of_partitions = match error_code {
-        ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => ErrorCode::UNSTABLE_OFFSET_COMMIT,
+        ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => {
+            ErrorCode::UNSTABLE_OFFSET_COMMIT
+        }
         ErrorCode::STALE_MEMBER_EPOCH => error_code,
-        _ => return OffsetFetchResponseGroup { group_id, error_code, ..Default::default() },
+        _ => {
+            return OffsetFetchResponseGroup {
+                group_id,
+                error_code,
+                ..Default::default()
+            };
+        }
     };
-    let topics = asked.into_iter().flatten().map(|topic| OffsetFetchResponseTopics {
-        name: topic.name,
-        topic_id: topic.topic_id,
-        partitions: topic
-            .partition_indexes
-            .into_iter()
-            .map(|partition| OffsetFetchResponsePartitions {
-                committed_offset: AS_COMMITTED,
-                error_code: of_partitions,
-                ..batched(partition_response(PartitionIndex(partition), None))
-            })
-            .collect(),
-    });
-    OffsetFetchResponseGroup { group_id, error_code, topics: topics.collect() }
+    let topics = asked
+        .into_iter()
+        .flatten()
+        .map(|topic| OffsetFetchResponseTopics {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            partitions: topic
+                .partition_indexes
+                .into_iter()
+                .map(|partition| OffsetFetchResponsePartitions {
+                    committed_offset: AS_COMMITTED,
+                    error_code: of_partitions,
+                    ..batched(partition_response(PartitionIndex(partition), None))
+                })
+                .collect(),
+        });
+    OffsetFetchResponseGroup {
+        group_id,
+        error_code,
+        topics: topics.collect(),
+    }
 }
 
 /// Translates between the topic ids in a request and the topic names that the coordinator uses.
@@ -124,7 +182,11 @@ struct TopicIdMapping {
 
 impl TopicIdMapping {
     /// Returns the requested partitions keyed by topic name.
-    fn names(&mut self, call: &Call, topics: Vec<OffsetFetchRequestTopics>) -> Vec<(Text, Vec<i32>)> {
+    fn names(
+        &mut self,
+        call: &Call,
+        topics: Vec<OffsetFetchRequestTopics>,
+    ) -> Vec<(Text, Vec<i32>)> {
         let mut wanted = Vec::with_capacity(topics.len());
         for topic in topics {
             if call.version() < IDS_FROM {
@@ -139,23 +201,42 @@ impl TopicIdMapping {
         wanted
     }
 
-    /// Builds the response topics: first the topics in `found`, then the unknown ones. If the client requested all topics, their ids are looked up by name.
-    fn into_response_topics(self, call: &Call, found: Vec<OffsetFetchResponseTopic>) -> Vec<OffsetFetchResponseTopics> {
+    /// Builds the response topics: first the topics in `found`, then the unknown ones. If the
+    /// client requested all topics, their ids are looked up by name.
+    fn into_response_topics(
+        self,
+        call: &Call,
+        found: Vec<OffsetFetchResponseTopic>,
+    ) -> Vec<OffsetFetchResponseTopics> {
         let mut ids = self.ids.into_iter();
-        let found = found.into_iter().filter_map(|OffsetFetchResponseTopic { name, partitions }| {
-            let topic_id = match call.version() >= IDS_FROM {
-                // Omit a topic that was deleted in the meantime, because it no longer has an id.
-                true => ids.next().or_else(|| call.context.controller.topic_id(&name))?,
-                false => TopicId::ZERO,
-            };
-            let partitions = partitions.into_iter().map(batched).collect();
-            Some(OffsetFetchResponseTopics { name, topic_id, partitions })
-        });
+        let found =
+            found
+                .into_iter()
+                .filter_map(|OffsetFetchResponseTopic { name, partitions }| {
+                    let topic_id = match call.version() >= IDS_FROM {
+                        // Omit a topic that was deleted in the meantime, because it no longer has
+                        // an id.
+                        true => ids
+                            .next()
+                            .or_else(|| call.context.controller.topic_id(&name))?,
+                        false => TopicId::ZERO,
+                    };
+                    let partitions = partitions.into_iter().map(batched).collect();
+                    Some(OffsetFetchResponseTopics {
+                        name,
+                        topic_id,
+                        partitions,
+                    })
+                });
         let unknown = self.unknown.iter().map(|topic| {
-            let partitions = topic.partition_indexes.iter().map(|partition| OffsetFetchResponsePartitions {
-                error_code: ErrorCode::UNKNOWN_TOPIC_ID,
-                ..batched(partition_response(PartitionIndex(*partition), None))
-            });
+            let partitions =
+                topic
+                    .partition_indexes
+                    .iter()
+                    .map(|partition| OffsetFetchResponsePartitions {
+                        error_code: ErrorCode::UNKNOWN_TOPIC_ID,
+                        ..batched(partition_response(PartitionIndex(*partition), None))
+                    });
             OffsetFetchResponseTopics {
                 topic_id: topic.topic_id,
                 partitions: partitions.collect(),
@@ -166,7 +247,9 @@ impl TopicIdMapping {
     }
 }
 
-/// Fetches the offsets of `wanted` from the group coordinator, in request order. The topic list in `group` is ignored. If `stable` is set, an offset with a pending transactional commit returns an error that the client retries (KIP-447).
+/// Fetches the offsets of `wanted` from the group coordinator, in request order. The topic list in
+/// `group` is ignored. If `stable` is set, an offset with a pending transactional commit returns an
+/// error that the client retries (KIP-447).
 async fn fetch(
     call: &Call,
     group: &OffsetFetchRequestGroup,
@@ -174,12 +257,21 @@ async fn fetch(
     stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopic>, ErrorCode> {
     let id = group.group_id.detached();
-    let reader = OffsetReader { member_id: group.member_id.as_ref().map(Text::detached), epoch: group.member_epoch };
-    let shape: Option<Vec<(Text, usize)>> =
-        wanted.as_ref().map(|wanted| wanted.iter().map(|(name, indexes)| (name.clone(), indexes.len())).collect());
+    let reader = OffsetReader {
+        member_id: group.member_id.as_ref().map(Text::detached),
+        epoch: group.member_epoch,
+    };
+    let shape: Option<Vec<(Text, usize)>> = wanted.as_ref().map(|wanted| {
+        wanted
+            .iter()
+            .map(|(name, indexes)| (name.clone(), indexes.len()))
+            .collect()
+    });
     let (tell, unstable) = oneshot::channel();
     let asked = group::call_coordinator(call, &group.group_id, false, move |turn, ticket| {
-        let found = turn.shard.fetch(&id, &reader, wanted.as_deref(), turn.committed);
+        let found = turn
+            .shard
+            .fetch(&id, &reader, wanted.as_deref(), turn.committed);
         if stable {
             drop(tell.send(turn.shard.unstable(&id, wanted.as_deref(), turn.committed)));
         }
@@ -197,29 +289,46 @@ async fn fetch(
     if !group::knows_topics(call, || !found.iter().any(is_of_another)).await {
         return Err(NOT_CAUGHT_UP);
     }
-    found.iter_mut().filter(|found| is_of_another(found)).for_each(|(_, _, committed)| *committed = None);
+    found
+        .iter_mut()
+        .filter(|found| is_of_another(found))
+        .for_each(|(_, _, committed)| *committed = None);
 
     let unstable = unstable.await.unwrap_or_default();
     let Some(shape) = shape else {
-        return Ok(all(found, &unstable).into_iter().filter(|topic| call.sees_topic(&topic.name)).collect());
+        return Ok(all(found, &unstable)
+            .into_iter()
+            .filter(|topic| call.sees_topic(&topic.name))
+            .collect());
     };
-    let mut found = found.into_iter().map(|found| stable_partition_response(found, &unstable));
+    let mut found = found
+        .into_iter()
+        .map(|found| stable_partition_response(found, &unstable));
     let topic = |(name, count): (Text, usize)| {
         let refusal = call.check_topic(Operation::Describe, &name).err();
         let partitions = found.by_ref().take(count).map(|found| match refusal {
-            Some(error_code) => {
-                OffsetFetchResponsePartition { error_code, ..partition_response(PartitionIndex(found.partition_index), None) }
-            }
+            Some(error_code) => OffsetFetchResponsePartition {
+                error_code,
+                ..partition_response(PartitionIndex(found.partition_index), None)
+            },
             None => found,
         });
-        OffsetFetchResponseTopic { name, partitions: partitions.collect() }
+        OffsetFetchResponseTopic {
+            name,
+            partitions: partitions.collect(),
+        }
     };
     Ok(shape.into_iter().map(topic).collect())
 }
 
-/// Replaces `COORDINATOR_NOT_AVAILABLE` with `NOT_COORDINATOR`. Java consumers up to 3.8 fail on the former, but rediscover the coordinator and retry on the latter.
+/// Replaces `COORDINATOR_NOT_AVAILABLE` with `NOT_COORDINATOR`. Java consumers up to 3.8 fail on
+/// the former, but rediscover the coordinator and retry on the latter.
 fn map_coordinator_error(error_code: ErrorCode) -> ErrorCode {
-    if error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE { ErrorCode::NOT_COORDINATOR } else { error_code }
+    if error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE {
+        ErrorCode::NOT_COORDINATOR
+    } else {
+        error_code
+    }
 }
 
 type UnstablePartitions = BTreeSet<(Text, PartitionIndex)>;
@@ -228,17 +337,26 @@ type FetchedOffset = (Text, PartitionIndex, Option<CommittedOffset>);
 /// Groups all offsets by topic, preserving their order. Omits the offsets of deleted topics.
 fn all(found: Vec<FetchedOffset>, unstable: &UnstablePartitions) -> Vec<OffsetFetchResponseTopic> {
     let mut topics: Vec<OffsetFetchResponseTopic> = Vec::new();
-    for (name, partition, committed) in found.into_iter().filter(|(_, _, committed)| committed.is_some()) {
+    for (name, partition, committed) in found
+        .into_iter()
+        .filter(|(_, _, committed)| committed.is_some())
+    {
         let partition = stable_partition_response((name.clone(), partition, committed), unstable);
         match topics.last_mut().filter(|last| last.name == name) {
             Some(last) => last.partitions.push(partition),
-            None => topics.push(OffsetFetchResponseTopic { name, partitions: vec![partition] }),
+            None => topics.push(OffsetFetchResponseTopic {
+                name,
+                partitions: vec![partition],
+            }),
         }
     }
     topics
 }
 
-fn stable_partition_response((topic, partition, committed): FetchedOffset, unstable: &UnstablePartitions) -> OffsetFetchResponsePartition {
+fn stable_partition_response(
+    (topic, partition, committed): FetchedOffset,
+    unstable: &UnstablePartitions,
+) -> OffsetFetchResponsePartition {
     if unstable.contains(&(topic, partition)) {
         return OffsetFetchResponsePartition {
             error_code: ErrorCode::UNSTABLE_OFFSET_COMMIT,
@@ -248,9 +366,16 @@ fn stable_partition_response((topic, partition, committed): FetchedOffset, unsta
     partition_response(partition, committed)
 }
 
-fn partition_response(partition: PartitionIndex, committed: Option<CommittedOffset>) -> OffsetFetchResponsePartition {
+fn partition_response(
+    partition: PartitionIndex,
+    committed: Option<CommittedOffset>,
+) -> OffsetFetchResponsePartition {
     let (offset, epoch, metadata) = match committed {
-        Some(committed) => (committed.offset.0, committed.leader_epoch, committed.metadata),
+        Some(committed) => (
+            committed.offset.0,
+            committed.leader_epoch,
+            committed.metadata,
+        ),
         None => (NONE, NO_EPOCH, Text::default()),
     };
     OffsetFetchResponsePartition {
@@ -276,8 +401,14 @@ fn failed(wanted: RequestedPartitions, error_code: ErrorCode) -> Vec<OffsetFetch
     let topics = wanted.into_iter().flatten().map(|(name, partitions)| {
         let partitions = partitions
             .into_iter()
-            .map(|partition| OffsetFetchResponsePartition { error_code, ..partition_response(PartitionIndex(partition), None) });
-        OffsetFetchResponseTopic { name, partitions: partitions.collect() }
+            .map(|partition| OffsetFetchResponsePartition {
+                error_code,
+                ..partition_response(PartitionIndex(partition), None)
+            });
+        OffsetFetchResponseTopic {
+            name,
+            partitions: partitions.collect(),
+        }
     });
     topics.collect()
 }
@@ -295,16 +426,34 @@ mod tests {
         };
         let told = |error_code| {
             let answer = group_error_response("readers".into(), error_code, Some(vec![topic()]));
-            assert_eq!((&*answer.group_id, answer.error_code), ("readers", error_code));
+            assert_eq!(
+                (&*answer.group_id, answer.error_code),
+                ("readers", error_code)
+            );
             let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
             partitions
-                .map(|partition| (partition.partition_index, partition.committed_offset, partition.error_code))
+                .map(|partition| {
+                    (
+                        partition.partition_index,
+                        partition.committed_offset,
+                        partition.error_code,
+                    )
+                })
                 .collect::<Vec<_>>()
         };
         let again = |error_code| vec![(0, AS_COMMITTED, error_code), (3, AS_COMMITTED, error_code)];
-        assert_eq!(told(ErrorCode::NOT_COORDINATOR), again(ErrorCode::UNSTABLE_OFFSET_COMMIT));
-        assert_eq!(told(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS), again(ErrorCode::UNSTABLE_OFFSET_COMMIT));
-        assert_eq!(told(ErrorCode::STALE_MEMBER_EPOCH), again(ErrorCode::STALE_MEMBER_EPOCH));
+        assert_eq!(
+            told(ErrorCode::NOT_COORDINATOR),
+            again(ErrorCode::UNSTABLE_OFFSET_COMMIT)
+        );
+        assert_eq!(
+            told(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+            again(ErrorCode::UNSTABLE_OFFSET_COMMIT)
+        );
+        assert_eq!(
+            told(ErrorCode::STALE_MEMBER_EPOCH),
+            again(ErrorCode::STALE_MEMBER_EPOCH)
+        );
         assert_eq!(told(ErrorCode::GROUP_AUTHORIZATION_FAILED), []);
     }
 }

@@ -1,31 +1,32 @@
-//! Produce: runs the stateless checks on each batch and submits it to the partition leader, which runs the stateful checks. The response waits for the guarantee that `acks` requests.
+//! Produce: runs the stateless checks on each batch and submits it to the partition leader, which
+//! runs the stateful checks. The response waits for the guarantee that `acks` requests.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ottla_base::ids::{BrokerId, Offset, PartitionId, PartitionIndex, TopicId};
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::frame::decode_request;
+use ottla_protocol::messages::produce::{
+    LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
+    TopicProduceData, TopicProduceResponse,
+};
+use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
+use ottla_replica::{AppendWaitResult, PendingAppend, SubmitError};
+use ottla_state::access::{Operation, Quota};
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::metadata::names::is_internal;
 use tokio::time::{Duration, Instant};
 
 use super::batch_sampler::BatchSampler;
 use super::produce_check::{ValidatedBatch, check, failed};
 use super::produce_transaction::{TransactionVerification, not_admitted};
-use crate::ids::{BrokerId, Offset, PartitionId, PartitionIndex, TopicId};
-use crate::machine::access::{Operation, Quota};
-use crate::machine::controller::ClusterMetadata;
-use crate::machine::controller::names::is_internal;
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::decode_request;
-use crate::protocol::messages::produce::{
-    LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse, TopicProduceData,
-    TopicProduceResponse,
-};
-use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{PendingAppend, SubmitError, AppendWaitResult};
-use crate::server::brokers::BrokerEndpoint;
-use crate::server::call::Call;
-use crate::server::error;
-use crate::server::memory::MemoryPermit;
-use crate::server::reply::{ConnectionError, Reply, ReplySlot};
+use crate::brokers::BrokerEndpoint;
+use crate::call::Call;
+use crate::error;
+use crate::memory::MemoryPermit;
+use crate::reply::{ConnectionError, Reply, ReplySlot};
 
 /// The first version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
@@ -33,7 +34,8 @@ const IDS_FROM: i16 = 13;
 /// The `acks` value for `acks=all`.
 const ALL: i16 = -1;
 
-/// The handler yields to other tasks after a batch that decompresses to at least this many bytes or is rejected. One request can contain thousands of batches.
+/// The handler yields to other tasks after a batch that decompresses to at least this many bytes or
+/// is rejected. One request can contain thousands of batches.
 const YIELD_FROM: usize = 16 << 10;
 
 /// The result for one partition's batch, which is either final or still pending.
@@ -43,7 +45,8 @@ enum ProduceOutcome {
         id: PartitionId,
         append_time: i64,
         log_start: Offset,
-        /// The number of replicas that must have the batch (`min.insync.replicas`). Checked only if greater than one.
+        /// The number of replicas that must have the batch (`min.insync.replicas`). Checked only if
+        /// greater than one.
         needed: usize,
         appended: PendingAppend,
     },
@@ -61,35 +64,73 @@ pub async fn handle(
 ) -> Result<ReplySlot, ConnectionError> {
     call.charge(Quota::ProducedBytes, body.len());
     let request = decode_request::<ProduceRequest>(body, call.version())?;
-    let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    call.context.request_memory.grow_for_responses(memory, partitions).await?;
+    let partitions = request
+        .topic_data
+        .iter()
+        .map(|topic| topic.partition_data.len())
+        .sum();
+    call.context
+        .request_memory
+        .grow_for_responses(memory, partitions)
+        .await?;
 
     let acks = request.acks;
-    // As in Kafka, the client's timeout limits the wait for other replicas, not the leader's own append.
+    // As in Kafka, the client's timeout limits the wait for other replicas, not the leader's own
+    // append.
     let patience = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = (acks == -1 || call.context.node.has_peers()).then(|| Instant::now() + patience);
-    let allowed = request.transactional_id.as_ref().map_or(Ok(()), |id| call.check_transaction(Operation::Write, id));
-    let found: Vec<_> = request.topic_data.iter().map(|topic| allowed.and_then(|()| authorize_topic(call, topic))).collect();
+    let allowed = request
+        .transactional_id
+        .as_ref()
+        .map_or(Ok(()), |id| call.check_transaction(Operation::Write, id));
+    let found: Vec<_> = request
+        .topic_data
+        .iter()
+        .map(|topic| allowed.and_then(|()| authorize_topic(call, topic)))
+        .collect();
     let admissions = match &request.transactional_id {
-        // Box the future so that non-transactional requests do not pay for its size. Awaiting it here blocks the connection's next request, which preserves ordering.
-        Some(id) => Box::pin(TransactionVerification::verify(call, id, transactional_batches(&request, &found))).await,
+        // Box the future so that non-transactional requests do not pay for its size. Awaiting it
+        // here blocks the connection's next request, which preserves ordering.
+        Some(id) => {
+            Box::pin(TransactionVerification::verify(
+                call,
+                id,
+                transactional_batches(&request, &found),
+            ))
+            .await
+        }
         None => TransactionVerification::default(),
     };
 
     let mut topics = Vec::with_capacity(request.topic_data.len());
-    for (topic, found) in
-        request.topic_data.into_iter().zip(found).filter(|(topic, _)| !topic.partition_data.is_empty())
+    for (topic, found) in request
+        .topic_data
+        .into_iter()
+        .zip(found)
+        .filter(|(topic, _)| !topic.partition_data.is_empty())
     {
-        let (found, is_internal) = (found.map(|(topic, _)| topic), found.is_ok_and(|(_, is_internal)| is_internal));
+        let (found, is_internal) = (
+            found.map(|(topic, _)| topic),
+            found.is_ok_and(|(_, is_internal)| is_internal),
+        );
         let mut outcomes = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
             let outcome = match acks {
                 // Only the broker's coordinators write to internal topics.
-                -1..=1 if is_internal && found.is_ok_and(|topic| exists(call, topic, partition.index)) => {
-                    ProduceOutcome::Known(Box::new(failed(partition.index, ErrorCode::INVALID_TOPIC_EXCEPTION)))
+                -1..=1
+                    if is_internal
+                        && found.is_ok_and(|topic| exists(call, topic, partition.index)) =>
+                {
+                    ProduceOutcome::Known(Box::new(failed(
+                        partition.index,
+                        ErrorCode::INVALID_TOPIC_EXCEPTION,
+                    )))
                 }
                 -1..=1 => submit(call, found, partition, acks, samples, &admissions).await,
-                _ => ProduceOutcome::Known(Box::new(failed(partition.index, ErrorCode::INVALID_REQUIRED_ACKS))),
+                _ => ProduceOutcome::Known(Box::new(failed(
+                    partition.index,
+                    ErrorCode::INVALID_REQUIRED_ACKS,
+                ))),
             };
             outcomes.push(outcome);
         }
@@ -104,7 +145,11 @@ pub async fn handle(
             for outcome in outcomes {
                 partition_responses.push(await_outcome(&call, outcome, deadline).await);
             }
-            response.responses.push(TopicProduceResponse { name, topic_id, partition_responses });
+            response.responses.push(TopicProduceResponse {
+                name,
+                topic_id,
+                partition_responses,
+            });
         }
         finish(&call, acks, response)
     }))
@@ -117,48 +162,105 @@ fn authorize_topic(call: &Call, topic: &TopicProduceData) -> AuthorizedTopic {
     if call.version() < IDS_FROM {
         let name = topic.name.as_str();
         call.check_topic(Operation::Write, name)?;
-        let found = call.context.controller.topic_id(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        let found = call
+            .context
+            .controller
+            .topic_id(name)
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         return Ok((found, is_internal(name)));
     }
     call.check_topic_id(Operation::Write, topic.topic_id)?;
-    let name_is_internal = |controller: &ClusterMetadata| Some(is_internal(&controller.topic_by_id(topic.topic_id)?.name));
-    Ok((topic.topic_id, call.context.controller.read(name_is_internal).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?))
+    let name_is_internal = |controller: &ClusterMetadata| {
+        Some(is_internal(&controller.topic_by_id(topic.topic_id)?.name))
+    };
+    Ok((
+        topic.topic_id,
+        call.context
+            .controller
+            .read(name_is_internal)
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?,
+    ))
 }
 
-/// Returns the partition and header of each transactional batch in a request. The headers are not validated yet.
-fn transactional_batches(request: &ProduceRequest, found: &[AuthorizedTopic]) -> Vec<(PartitionId, BatchHeader)> {
+/// Returns the partition and header of each transactional batch in a request. The headers are not
+/// validated yet.
+fn transactional_batches(
+    request: &ProduceRequest,
+    found: &[AuthorizedTopic],
+) -> Vec<(PartitionId, BatchHeader)> {
     let mut batches = Vec::new();
     for (data, found) in request.topic_data.iter().zip(found) {
         let Ok((topic, false)) = *found else { continue };
         batches.extend(data.partition_data.iter().filter_map(|data| {
             let header = BatchHeader::parse(data.records.as_ref()?.slices().next()?).ok()?;
-            header.is_transactional().then_some((PartitionId { topic, partition: PartitionIndex(data.index) }, header))
+            header.is_transactional().then_some((
+                PartitionId {
+                    topic,
+                    partition: PartitionIndex(data.index),
+                },
+                header,
+            ))
         }));
     }
     batches
 }
 
 fn exists(call: &Call, topic: TopicId, index: i32) -> bool {
-    call.context.controller.has_partition(PartitionId { topic, partition: PartitionIndex(index) })
+    call.context.controller.has_partition(PartitionId {
+        topic,
+        partition: PartitionIndex(index),
+    })
 }
 
 fn finish(call: &Call, acks: i16, mut response: ProduceResponse) -> Reply {
-    let codes = || response.responses.iter().flat_map(|topic| &topic.partition_responses).map(|p| p.error_code);
+    let codes = || {
+        response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+            .map(|p| p.error_code)
+    };
     for code in codes().filter(|code| code.is_error()) {
         call.context.metrics.error(call.header.api.key(), code.0);
     }
     if acks == 0 {
-        // With `acks=0` there is no response, so closing the connection is the only way to signal an error.
-        return if codes().any(|code| code.is_error()) { Reply::Close } else { Reply::Nothing };
+        // With `acks=0` there is no response, so closing the connection is the only way to signal
+        // an error.
+        return if codes().any(|code| code.is_error()) {
+            Reply::Close
+        } else {
+            Reply::Nothing
+        };
     }
 
-    let moved = codes().any(|code| code == ErrorCode::NOT_LEADER_OR_FOLLOWER || code == ErrorCode::FENCED_LEADER_EPOCH);
+    let moved = codes().any(|code| {
+        code == ErrorCode::NOT_LEADER_OR_FOLLOWER || code == ErrorCode::FENCED_LEADER_EPOCH
+    });
     if moved && call.version() >= 10 {
-        let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let leaders: BTreeSet<i32> = partitions.map(|partition| partition.current_leader.leader_id).collect();
-        let known = leaders.into_iter().filter_map(|leader| call.session.endpoint(&call.context, BrokerId(leader)));
+        let partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses);
+        let leaders: BTreeSet<i32> = partitions
+            .map(|partition| partition.current_leader.leader_id)
+            .collect();
+        let known = leaders
+            .into_iter()
+            .filter_map(|leader| call.session.endpoint(&call.context, BrokerId(leader)));
         response.node_endpoints = known
-            .map(|BrokerEndpoint { id, host, port, rack }| NodeEndpoint { node_id: id.0, host, port, rack })
+            .map(
+                |BrokerEndpoint {
+                     id,
+                     host,
+                     port,
+                     rack,
+                 }| NodeEndpoint {
+                    node_id: id.0,
+                    host,
+                    port,
+                    rack,
+                },
+            )
             .collect();
     }
     call.respond(response)
@@ -178,20 +280,44 @@ async fn submit(
         Ok(topic) => topic,
         Err(code) => return known(failed(index, code)),
     };
-    let id = PartitionId { topic, partition: PartitionIndex(index) };
+    let id = PartitionId {
+        topic,
+        partition: PartitionIndex(index),
+    };
     let Some(replica) = call.context.replicas.get(id) else {
         let response = failed(index, error::missing_partition(&call.context, id));
         return known(add_leader_hint(call, id, response));
     };
 
-    let bytes = data.records.map(|records| records.into_bytes()).unwrap_or_default();
+    let bytes = data
+        .records
+        .map(|records| records.into_bytes())
+        .unwrap_or_default();
     let config = replica.config();
-    let needed = if acks == ALL { required_replicas(call, id, config.min_insync_replicas) } else { 0 };
-    let checked = check(&config, call.version(), bytes, call.context.clock.now(), samples);
-    if !checked.as_ref().is_ok_and(|checked| checked.unpacked_bytes < YIELD_FROM) {
+    let needed = if acks == ALL {
+        required_replicas(call, id, config.min_insync_replicas)
+    } else {
+        0
+    };
+    let checked = check(
+        &config,
+        call.version(),
+        bytes,
+        call.context.clock.now(),
+        samples,
+    );
+    if !checked
+        .as_ref()
+        .is_ok_and(|checked| checked.unpacked_bytes < YIELD_FROM)
+    {
         tokio::task::yield_now().await;
     }
-    let ValidatedBatch { batch, header, append_time, .. } = match checked {
+    let ValidatedBatch {
+        batch,
+        header,
+        append_time,
+        ..
+    } = match checked {
         Ok(checked) => checked,
         Err(refused) => return known(refused.response(index)),
     };
@@ -210,37 +336,68 @@ async fn submit(
         return known(failed(index, ErrorCode::NOT_ENOUGH_REPLICAS));
     }
 
-    call.context.metrics.produced(u64::try_from(batch.len()).unwrap_or(u64::MAX));
-    call.context.metrics.produce_records.inc_by(u64::try_from(header.record_count).unwrap_or(0));
+    call.context
+        .metrics
+        .produced(u64::try_from(batch.len()).unwrap_or(u64::MAX));
+    call.context
+        .metrics
+        .produce_records
+        .inc_by(u64::try_from(header.record_count).unwrap_or(0));
     let log_start = replica.log_start();
     let appended = replica.append_as(batch, header, admission).await;
-    ProduceOutcome::Pending { id, append_time, log_start, needed, appended }
+    ProduceOutcome::Pending {
+        id,
+        append_time,
+        log_start,
+        needed,
+        appended,
+    }
 }
 
-/// Returns the number of replicas that must have a batch: `min.insync.replicas`, capped at the replication factor.
+/// Returns the number of replicas that must have a batch: `min.insync.replicas`, capped at the
+/// replication factor.
 fn required_replicas(call: &Call, id: PartitionId, configured: i64) -> usize {
     let configured = usize::try_from(configured).unwrap_or(0);
     if configured <= 1 {
         return configured;
     }
-    configured.min(call.context.controller.read(|controller| controller.replicas(id).map_or(0, <[_]>::len)))
+    configured.min(
+        call.context
+            .controller
+            .read(|controller| controller.replicas(id).map_or(0, <[_]>::len)),
+    )
 }
 
 /// Adds the current leader to a `NOT_LEADER_OR_FOLLOWER` response (KIP-951).
-fn add_leader_hint(call: &Call, id: PartitionId, mut response: PartitionProduceResponse) -> PartitionProduceResponse {
+fn add_leader_hint(
+    call: &Call,
+    id: PartitionId,
+    mut response: PartitionProduceResponse,
+) -> PartitionProduceResponse {
     if call.version() >= 10 && response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
         let (leader_id, leader_epoch) = call.context.leader_hint(id);
-        response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+        response.current_leader = LeaderIdAndEpoch {
+            leader_id,
+            leader_epoch,
+        };
     }
     response
 }
 
-async fn await_outcome(call: &Call, outcome: ProduceOutcome, deadline: Option<Instant>) -> PartitionProduceResponse {
+async fn await_outcome(
+    call: &Call,
+    outcome: ProduceOutcome,
+    deadline: Option<Instant>,
+) -> PartitionProduceResponse {
     let (id, append_time, log_start, needed, mut appended) = match outcome {
         ProduceOutcome::Known(response) => return *response,
-        ProduceOutcome::Pending { id, append_time, log_start, needed, appended } => {
-            (id, append_time, log_start, needed, appended)
-        }
+        ProduceOutcome::Pending {
+            id,
+            append_time,
+            log_start,
+            needed,
+            appended,
+        } => (id, append_time, log_start, needed, appended),
     };
     let partition = id.partition.0;
     let submitted = match appended.outcome(deadline).await {

@@ -1,25 +1,41 @@
-//! Virtual broker configs that expose the broker's metrics history for the last hour. The Kafka protocol has no API for this. These configs are never stored.
+//! The pseudo-configs through which 0.1.0 clients read a broker's recent history. Newer clients use
+//! the admin API.
 
 use std::collections::BTreeSet;
 
-use crate::machine::topic_config::{ConfigType, Source};
-use crate::metrics::report::{LAG_KEY, REPORT_KEY};
-use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
-use crate::protocol::value::Text;
-use crate::server::context::Context;
+use ottla_metrics::report::{LAG_KEY, REPORT_KEY};
+use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
+use ottla_protocol::value::Text;
+use ottla_state::topic_config::{ConfigType, Source};
 
-/// The maximum size of one config value. Values are protocol strings, which must be shorter than 32 KiB.
+use crate::context::Context;
+
+/// The maximum size of one config value. Values are protocol strings, which must be shorter than 32
+/// KiB.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// Returns the JSON for the report key and for at most one group lag key in `keys`. A long JSON document is split across several entries.
-pub(super) fn describe(context: &Context, keys: &BTreeSet<Text>) -> Vec<DescribeConfigsResourceResult> {
+/// Returns the JSON for the report key and for at most one group lag key in `keys`. A long JSON
+/// document is split across several entries.
+pub(super) fn describe(
+    context: &Context,
+    keys: &BTreeSet<Text>,
+) -> Vec<DescribeConfigsResourceResult> {
     let (history, mut entries) = (context.metrics.history(), Vec::new());
     if keys.contains(&Text::from(REPORT_KEY)) {
         let report = history.report(context.clock.now().0);
-        entries.extend(pieces(&REPORT_KEY.into(), &serde_json::to_string(&report).unwrap_or_default()));
+        entries.extend(pieces(
+            &REPORT_KEY.into(),
+            &serde_json::to_string(&report).unwrap_or_default(),
+        ));
     }
-    if let Some((key, group)) = keys.iter().find_map(|key| Some((key, key.strip_prefix(LAG_KEY)?))) {
-        entries.extend(pieces(key, &serde_json::to_string(&history.lag(group)).unwrap_or_default()));
+    if let Some((key, group)) = keys
+        .iter()
+        .find_map(|key| Some((key, key.strip_prefix(LAG_KEY)?)))
+    {
+        entries.extend(pieces(
+            key,
+            &serde_json::to_string(&history.lag(group)).unwrap_or_default(),
+        ));
     }
     entries
 }
@@ -48,8 +64,17 @@ mod tests {
     #[test]
     fn a_long_text_is_cut_between_characters() {
         let text = "€".repeat(20_000);
-        let pieces: Vec<Text> = pieces(&"key".into(), &text).into_iter().filter_map(|entry| entry.value).collect();
+        let pieces: Vec<Text> = pieces(&"key".into(), &text)
+            .into_iter()
+            .filter_map(|entry| entry.value)
+            .collect();
         assert!(pieces.len() == 4 && pieces.iter().all(|piece| piece.len() <= PIECE_BYTES));
-        assert_eq!(pieces.iter().map(|piece| piece.as_str()).collect::<String>(), text);
+        assert_eq!(
+            pieces
+                .iter()
+                .map(|piece| piece.as_str())
+                .collect::<String>(),
+            text
+        );
     }
 }

@@ -1,11 +1,13 @@
-//! The view of a topic and its current partition state that Metadata and DescribeTopicPartitions report.
+//! The view of a topic and its current partition state that Metadata and DescribeTopicPartitions
+//! report.
 
-use crate::ids::{BrokerId, PartitionId, PartitionIndex, Term, TopicId};
-use crate::machine::controller::{ClusterMetadata, Topic};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::value::Text;
-use crate::replica::set::HostedPartition;
-use crate::server::context::Context;
+use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, Term, TopicId};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
+use ottla_replica::set::HostedPartition;
+use ottla_state::metadata::{ClusterMetadata, Topic};
+
+use crate::context::Context;
 
 /// A snapshot of a topic, copied from the controller state.
 pub(super) struct TopicView {
@@ -19,10 +21,17 @@ impl TopicView {
     pub(super) fn of(controller: &ClusterMetadata, topic: &Topic) -> Self {
         let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex);
         let partitions = indexes.map(|index| {
-            let told = controller.reported_replicas(PartitionId { topic: topic.id, partition: index });
+            let told = controller.reported_replicas(PartitionId {
+                topic: topic.id,
+                partition: index,
+            });
             (index, told.map(|replica| replica.broker.0).collect())
         });
-        Self { id: topic.id, name: topic.name.as_str().into(), partitions: partitions.collect() }
+        Self {
+            id: topic.id,
+            name: topic.name.as_str().into(),
+            partitions: partitions.collect(),
+        }
     }
 }
 
@@ -38,27 +47,52 @@ pub(super) struct PartitionView {
 }
 
 /// Returns the current state of a partition whose replicas are on the brokers in `replicas`.
-pub(super) fn partition(context: &Context, topic: TopicId, index: PartitionIndex, replicas: &[i32]) -> PartitionView {
-    let id = PartitionId { topic, partition: index };
+pub(super) fn partition(
+    context: &Context,
+    topic: TopicId,
+    index: PartitionIndex,
+    replicas: &[i32],
+) -> PartitionView {
+    let id = PartitionId {
+        topic,
+        partition: index,
+    };
     let held = context.replicas.held(id);
     let is_broken = matches!(held, Some(HostedPartition::Offline(_)));
     let is_offline = |broker: i32| match broker == context.broker.0 {
         true => is_broken,
         false => !context.is_alive(BrokerId(broker)),
     };
-    let offline: Vec<i32> = replicas.iter().copied().filter(|broker| is_offline(*broker)).collect();
+    let offline: Vec<i32> = replicas
+        .iter()
+        .copied()
+        .filter(|broker| is_offline(*broker))
+        .collect();
 
-    // A new replica is not in the ISR until it has caught up and the partition's Raft group relies on it.
-    let (holders, behind) = (context.controller.read(|controller| controller.holders(id)), context.lagging_voters(id));
+    // A new replica is not in the ISR until it has caught up and the partition's Raft group relies
+    // on it.
+    let (holders, behind) = (
+        context.controller.read(|controller| controller.holders(id)),
+        context.lagging_voters(id),
+    );
     let is_in_sync = |broker: &i32| {
-        !offline.contains(broker) && holders.contains(&BrokerId(*broker)) && !behind.contains(&BrokerId(*broker))
+        !offline.contains(broker)
+            && holders.contains(&BrokerId(*broker))
+            && !behind.contains(&BrokerId(*broker))
     };
     let in_sync: Vec<i32> = replicas.iter().copied().filter(is_in_sync).collect();
     // As in Kafka, the ISR is never empty.
-    let isr = if in_sync.is_empty() { replicas.to_vec() } else { in_sync };
+    let isr = if in_sync.is_empty() {
+        replicas.to_vec()
+    } else {
+        in_sync
+    };
 
-    // Read `was_led` before the leader, so that a first leader elected between the two reads is not mistaken for a lost leader. A sole local replica claims leadership shortly before it can serve, so that claim is ignored too.
-    let was_led = context.node.has_seen_leader(id) && !(replicas == [context.broker.0] && context.node.leader(id).is_some());
+    // Read `was_led` before the leader, so that a first leader elected between the two reads is not
+    // mistaken for a lost leader. A sole local replica claims leadership shortly before it can
+    // serve, so that claim is ignored too.
+    let was_led = context.node.has_seen_leader(id)
+        && !(replicas == [context.broker.0] && context.node.leader(id).is_some());
     match context.leader(id) {
         Some((leader, term)) => PartitionView {
             error_code: ErrorCode::NONE,
@@ -69,7 +103,8 @@ pub(super) fn partition(context: &Context, topic: TopicId, index: PartitionIndex
             awaits_first_leader: false,
         },
         None => {
-            // Treat a partition that was deleted while this response was being built like a new partition.
+            // Treat a partition that was deleted while this response was being built like a new
+            // partition.
             let was_led = was_led && context.controller.has_partition(id);
             PartitionView {
                 error_code: ErrorCode::LEADER_NOT_AVAILABLE,

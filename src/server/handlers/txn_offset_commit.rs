@@ -1,82 +1,130 @@
-//! TxnOffsetCommit: stores offsets that take effect only if their transaction commits. The request goes to the transaction coordinator first and then to the group coordinator.
+//! TxnOffsetCommit: stores offsets that take effect only if their transaction commits. The request
+//! goes to the transaction coordinator first and then to the group coordinator.
 
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::ProducerIdentity;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse,
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::groups::GroupResponse;
+use ottla_state::groups::classic::MemberIdentity;
+use ottla_state::groups::offsets::OffsetCommit;
+use ottla_state::groups::transactional::VerifiedTransaction;
+use ottla_state::transactions::AddPartitions;
 use tokio::time::Instant;
 
 use super::add_offsets_to_txn::partition_of_group;
 use super::group;
 use super::offset_commit::{Offsets, check_all, reject_all};
-use crate::flaws::Flaw;
-use crate::ids::ProducerIdentity;
-use crate::machine::access::Operation;
-use crate::machine::groups::GroupResponse;
-use crate::machine::groups::classic::MemberIdentity;
-use crate::machine::groups::offsets::OffsetCommit;
-use crate::machine::groups::transactional::VerifiedTransaction;
-use crate::machine::transactions::AddPartitions;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use crate::protocol::messages::txn_offset_commit::{
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
-    TxnOffsetCommitResponseTopic,
-};
-use crate::protocol::value::Text;
-use crate::server::call::Call;
-use crate::server::error;
+use crate::call::Call;
+use crate::error;
 
-/// The first version whose clients handle `COORDINATOR_LOAD_IN_PROGRESS` in this response (KAFKA-7296).
+/// The first version whose clients handle `COORDINATOR_LOAD_IN_PROGRESS` in this response
+/// (KAFKA-7296).
 const LOADING_FROM: i16 = 2;
 /// The first version that supports `TRANSACTION_ABORTABLE`.
 const ABORTABLE_FROM: i16 = 4;
 /// The first version that does not need a preceding AddOffsetsToTxn request (KIP-890).
 const V2_FROM: i16 = 5;
-/// The first version that identifies topics by id and supports the member epoch error codes (KIP-1319).
+/// The first version that identifies topics by id and supports the member epoch error codes
+/// (KIP-1319).
 const IDS_FROM: i16 = 6;
 
 /// Handles one TxnOffsetCommit request.
 pub async fn handle(call: &Call, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
-    let asked: Vec<_> = std::mem::take(&mut request.topics).into_iter().map(plain).collect();
+    let asked: Vec<_> = std::mem::take(&mut request.topics)
+        .into_iter()
+        .map(plain)
+        .collect();
     let allowed = call.check_transaction(Operation::Write, &request.transactional_id);
-    let (offsets, checked) = match allowed.and_then(|()| call.check_group(Operation::Read, &request.group_id)) {
-        Ok(()) => check_all(call, &asked, call.version() >= IDS_FROM, -1).await,
-        Err(code) => (Vec::new(), reject_all(&asked, code)),
-    };
-    let code =
-        match if offsets.is_empty() { ErrorCode::NONE } else { group::code(commit(call, &request, offsets).await) } {
-            ErrorCode::COORDINATOR_LOAD_IN_PROGRESS if call.version() < LOADING_FROM => {
-                ErrorCode::COORDINATOR_NOT_AVAILABLE
-            }
-            code => code,
+    let (offsets, checked) =
+        match allowed.and_then(|()| call.check_group(Operation::Read, &request.group_id)) {
+            Ok(()) => check_all(call, &asked, call.version() >= IDS_FROM, -1).await,
+            Err(code) => (Vec::new(), reject_all(&asked, code)),
         };
+    let code = match if offsets.is_empty() {
+        ErrorCode::NONE
+    } else {
+        group::code(commit(call, &request, offsets).await)
+    } {
+        ErrorCode::COORDINATOR_LOAD_IN_PROGRESS if call.version() < LOADING_FROM => {
+            ErrorCode::COORDINATOR_NOT_AVAILABLE
+        }
+        code => code,
+    };
 
     let topics = checked.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|checked| TxnOffsetCommitResponsePartition {
-            partition_index: checked.partition_index,
-            error_code: if checked.error_code.is_error() { checked.error_code } else { code },
-        });
-        TxnOffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions: partitions.collect() }
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|checked| TxnOffsetCommitResponsePartition {
+                partition_index: checked.partition_index,
+                error_code: if checked.error_code.is_error() {
+                    checked.error_code
+                } else {
+                    code
+                },
+            });
+        TxnOffsetCommitResponseTopic {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            partitions: partitions.collect(),
+        }
     });
-    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+    TxnOffsetCommitResponse {
+        topics: topics.collect(),
+        ..Default::default()
+    }
 }
 
 fn plain(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
-    let partitions = topic.partitions.into_iter().map(|it| OffsetCommitRequestPartition {
-        partition_index: it.partition_index,
-        committed_offset: it.committed_offset,
-        committed_leader_epoch: it.committed_leader_epoch,
-        committed_metadata: it.committed_metadata,
-    });
-    OffsetCommitRequestTopic { name: topic.name, topic_id: topic.topic_id, partitions: partitions.collect() }
+    let partitions = topic
+        .partitions
+        .into_iter()
+        .map(|it| OffsetCommitRequestPartition {
+            partition_index: it.partition_index,
+            committed_offset: it.committed_offset,
+            committed_leader_epoch: it.committed_leader_epoch,
+            committed_metadata: it.committed_metadata,
+        });
+    OffsetCommitRequestTopic {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partitions: partitions.collect(),
+    }
 }
 
-async fn commit(call: &Call, request: &TxnOffsetCommitRequest, offsets: Offsets) -> Result<GroupResponse, ErrorCode> {
+async fn commit(
+    call: &Call,
+    request: &TxnOffsetCommitRequest,
+    offsets: Offsets,
+) -> Result<GroupResponse, ErrorCode> {
     if request.group_id.is_empty() {
         return Err(ErrorCode::INVALID_GROUP_ID);
     }
-    let partitions = partition_of_group(call, &request.group_id).ok_or(ErrorCode::NOT_COORDINATOR)?;
+    let partitions =
+        partition_of_group(call, &request.group_id).ok_or(ErrorCode::NOT_COORDINATOR)?;
     let producer = ProducerIdentity::new(request.producer_id, request.producer_epoch);
-    let join = AddPartitions { producer, partitions, adds: call.version() >= V2_FROM, connection: None };
+    let join = AddPartitions {
+        producer,
+        partitions,
+        adds: call.version() >= V2_FROM,
+        connection: None,
+    };
     let asked_at = Instant::now();
-    let number = match call.context.transactions.join_anywhere(&request.transactional_id, join).await {
+    let number = match call
+        .context
+        .transactions
+        .join_anywhere(&request.transactional_id, join)
+        .await
+    {
         Ok((number, lacking)) if lacking.is_empty() => number,
         Ok(_) => return Err(error::not_in_transaction(call.version() >= ABORTABLE_FROM)),
         // All clients retry on this code without rediscovering the group coordinator.
@@ -89,10 +137,18 @@ async fn commit(call: &Call, request: &TxnOffsetCommitRequest, offsets: Offsets)
         instance_id: request.group_instance_id.as_ref().map(Text::detached),
         generation: request.generation_id_or_member_epoch,
     };
-    let (id, knows_member_epochs, flaws) =
-        (request.group_id.detached(), call.version() >= IDS_FROM, call.context.node.flaws());
+    let (id, knows_member_epochs, flaws) = (
+        request.group_id.detached(),
+        call.version() >= IDS_FROM,
+        call.context.node.flaws(),
+    );
     let asked = group::call_coordinator(call, &request.group_id, false, move |turn, ticket| {
-        let commit = OffsetCommit { ticket, member, offsets, knows_member_epochs };
+        let commit = OffsetCommit {
+            ticket,
+            member,
+            offsets,
+            knows_member_epochs,
+        };
         if flaws.has(Flaw::OffsetsBeforeCommit) {
             return turn.shard.commit_offsets(turn.now, &id, commit, turn.out);
         }
@@ -101,7 +157,11 @@ async fn commit(call: &Call, request: &TxnOffsetCommitRequest, offsets: Offsets)
             turn.now,
             &id,
             commit,
-            VerifiedTransaction { producer: producer.id, number, age_ms },
+            VerifiedTransaction {
+                producer: producer.id,
+                number,
+                age_ms,
+            },
             turn.out,
         );
     });

@@ -4,7 +4,7 @@
 
 #![no_main]
 
-#[path = "../../codec/every.rs"]
+#[path = "../../integration/codec/every.rs"]
 mod every;
 
 use bytes::Bytes;

@@ -1,22 +1,32 @@
-//! Bugs that the cluster checks must catch, by what clients see. Each is planted in the shipped brokers or their disks.
+//! Bugs that the cluster checks must catch, by what clients see. Each is planted in the shipped
+//! brokers or their disks.
 //!
-//! A bug has a fault schedule in which it does harm. The same schedule on the same seed must be clean without the bug.
+//! A bug has a fault schedule in which it does harm. The same schedule on the same seed must be
+//! clean without the bug.
 
 use std::time::Duration;
 
-use ottla::flaws::Flaw;
+use ottla_base::flaws::Flaw;
 
 use super::schedule::{
-    FOLLOWER_1, FOLLOWER_2, FORMER_LEADER, Fault, LEADER, LinkFault, OTHER, Step, after_rest, between,
+    FOLLOWER_1, FOLLOWER_2, FORMER_LEADER, Fault, LEADER, LinkFault, OTHER, Step, after_rest,
+    between,
 };
 use super::{Plan, compaction, run};
 
 /// Each bug must be caught within this many seeds.
 const SEEDS_MAX: u64 = 24;
 
-/// Violations that show records lost, or visible too early. Assertions in brokers and mere delays do not count.
-const LOST: &[&str] =
-    &["lost-write", "unseen", "inconsistent-offset", "read-past-hw", "stale-read", "offset-vs-realtime"];
+/// Violations that show records lost, or visible too early. Assertions in brokers and mere delays
+/// do not count.
+const LOST: &[&str] = &[
+    "lost-write",
+    "unseen",
+    "inconsistent-offset",
+    "read-past-hw",
+    "stale-read",
+    "offset-vs-realtime",
+];
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -26,21 +36,43 @@ fn at_once(act: Fault) -> (Duration, Fault) {
     (ms(0), act)
 }
 
-/// Runs seeds with and without the bug, until clients see one of the violations `ids`. Runs without it must be clean.
+/// Runs seeds with and without the bug, until clients see one of the violations `ids`. Runs without
+/// it must be clean.
 fn caught(what: &str, ids: &'static [&'static str], plan: impl Fn(u64) -> (Plan, Plan)) {
     for seed in 0..SEEDS_MAX {
         let (flawed, sound) = plan(seed);
         let outcome = run(&sound);
-        assert!(outcome.violations.is_empty(), "{what}: seed {seed} without the bug: {:#?}", outcome.violations);
-        assert!(outcome.struck.missed.is_empty(), "{what}: seed {seed}: never struck: {:?}", outcome.struck.missed);
-        assert!(!sound.trims || outcome.moved_starts > 0, "{what}: seed {seed}: nothing was ever deleted");
-        let violations = run(&Plan { ends_at: ids, ..flawed }).violations;
-        let found = violations.iter().find(|violation| ids.iter().any(|id| violation.starts_with(id)));
+        assert!(
+            outcome.violations.is_empty(),
+            "{what}: seed {seed} without the bug: {:#?}",
+            outcome.violations
+        );
+        assert!(
+            outcome.struck.missed.is_empty(),
+            "{what}: seed {seed}: never struck: {:?}",
+            outcome.struck.missed
+        );
+        assert!(
+            !sound.trims || outcome.moved_starts > 0,
+            "{what}: seed {seed}: nothing was ever deleted"
+        );
+        let violations = run(&Plan {
+            ends_at: ids,
+            ..flawed
+        })
+        .violations;
+        let found = violations
+            .iter()
+            .find(|violation| ids.iter().any(|id| violation.starts_with(id)));
         let Some(found) = found else {
             println!("{what}: seed {seed}: not caught; {:?}", violations.first());
             continue;
         };
-        println!("{what}: caught with {} seeds, {} violations: {found}", seed + 1, violations.len());
+        println!(
+            "{what}: caught with {} seeds, {} violations: {found}",
+            seed + 1,
+            violations.len()
+        );
         return;
     }
     panic!("{what} is not caught in {SEEDS_MAX} seeds");
@@ -50,29 +82,53 @@ fn flaw_caught(flaw: Flaw, ids: &'static [&'static str], plan: impl Fn(u64) -> P
     caught(&format!("{flaw:?}"), ids, |seed| {
         let mut sound = plan(seed);
         sound.fault_steps = after_rest(sound.fault_steps);
-        (Plan { flaw: Some(flaw), ..sound.clone() }, sound)
+        (
+            Plan {
+                flaw: Some(flaw),
+                ..sound.clone()
+            },
+            sound,
+        )
     });
 }
 
 /// All brokers lose power at once, after the disks of two have lied.
 fn all_dark(seed: u64) -> Vec<Step> {
     let dark = (ms(700 + seed * 37), Fault::Power(vec![0, 1, 2]));
-    vec![Step::new(vec![at_once(Fault::Lie(0)), at_once(Fault::Lie(1)), dark], ms(1_500), ms(1_000))]
+    vec![Step::new(
+        vec![at_once(Fault::Lie(0)), at_once(Fault::Lie(1)), dark],
+        ms(1_500),
+        ms(1_000),
+    )]
 }
 
-/// Broker 2 is cut off while broker 0, whose disk lies, loses power. Then both are back, and broker 1 is killed, which
-/// alone has what was acknowledged meanwhile.
+/// Broker 2 is cut off while broker 0, whose disk lies, loses power. Then both are back, and broker
+/// 1 is killed, which alone has what was acknowledged meanwhile.
 fn one_dark_then_another_gone(seed: u64) -> Vec<Step> {
-    let mut acts: Vec<_> = [between(2, 0, LinkFault::Lost), between(2, 1, LinkFault::Lost)].concat();
-    acts.extend([(ms(100), Fault::Lie(0)), (ms(900 + seed * 61), Fault::Power(vec![0]))]);
+    let mut acts: Vec<_> = [
+        between(2, 0, LinkFault::Lost),
+        between(2, 1, LinkFault::Lost),
+    ]
+    .concat();
+    acts.extend([
+        (ms(100), Fault::Lie(0)),
+        (ms(900 + seed * 61), Fault::Power(vec![0])),
+    ]);
     let first = Step::new(acts, ms(1_000), ms(1));
-    vec![first, Step::new(vec![at_once(Fault::Kill(vec![1]))], ms(4_000), ms(500))]
+    vec![
+        first,
+        Step::new(vec![at_once(Fault::Kill(vec![1]))], ms(4_000), ms(500)),
+    ]
 }
 
 fn disks_caught(what: &str, fault_steps: fn(u64) -> Vec<Step>) {
     caught(what, LOST, |seed| {
         let mut sound = fault_steps(seed);
-        sound.iter_mut().for_each(|fault_step| fault_step.faults.retain(|(_, act)| !matches!(act, Fault::Lie(_))));
+        sound.iter_mut().for_each(|fault_step| {
+            fault_step
+                .faults
+                .retain(|(_, act)| !matches!(act, Fault::Lie(_)))
+        });
         (Plan::new(seed, fault_steps(seed)), Plan::new(seed, sound))
     });
 }
@@ -95,20 +151,37 @@ fn acknowledging_before_the_sync_is_caught() {
     flaw_caught(Flaw::AckBeforeSync, LOST, |seed| {
         let slow = |broker| at_once(Fault::SlowDisk(broker, 60));
         let dark = (ms(900 + seed * 37), Fault::Power(vec![0, 1, 2]));
-        Plan::new(seed, vec![Step::new(vec![slow(0), slow(1), slow(2), dark], ms(1_500), ms(1_000))])
+        Plan::new(
+            seed,
+            vec![Step::new(
+                vec![slow(0), slow(1), slow(2), dark],
+                ms(1_500),
+                ms(1_000),
+            )],
+        )
     });
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn acknowledging_before_a_majority_has_it_is_caught() {
-    flaw_caught(Flaw::AckBeforeMajority, LOST, |seed| Plan::new(seed, vec![leader_cut_off(seed)]));
+    flaw_caught(Flaw::AckBeforeMajority, LOST, |seed| {
+        Plan::new(seed, vec![leader_cut_off(seed)])
+    });
 }
 
 /// The leader is cut off from both followers, but not from its clients.
 fn leader_cut_off(seed: u64) -> Step {
-    let closed = if seed.is_multiple_of(2) { LinkFault::Stalled } else { LinkFault::Lost };
-    let acts = [between(LEADER, FOLLOWER_1, closed), between(LEADER, FOLLOWER_2, closed)].concat();
+    let closed = if seed.is_multiple_of(2) {
+        LinkFault::Stalled
+    } else {
+        LinkFault::Lost
+    };
+    let acts = [
+        between(LEADER, FOLLOWER_1, closed),
+        between(LEADER, FOLLOWER_2, closed),
+    ]
+    .concat();
     Step::new(acts, ms(3_000 + seed * 131), ms(1_000)).casts()
 }
 
@@ -116,21 +189,33 @@ fn leader_cut_off(seed: u64) -> Step {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_replica_that_has_forgotten_and_votes_is_caught() {
     flaw_caught(Flaw::ForgottenVotes, LOST, |seed| {
-        // One follower is cut off while the leader loses its page cache. Then both are back, and the other follower is
-        // killed, which alone has what was acknowledged meanwhile.
-        let mut acts: Vec<_> =
-            [between(FOLLOWER_2, LEADER, LinkFault::Lost), between(FOLLOWER_2, FOLLOWER_1, LinkFault::Lost)].concat();
+        // One follower is cut off while the leader loses its page cache. Then both are back, and
+        // the other follower is killed, which alone has what was acknowledged meanwhile.
+        let mut acts: Vec<_> = [
+            between(FOLLOWER_2, LEADER, LinkFault::Lost),
+            between(FOLLOWER_2, FOLLOWER_1, LinkFault::Lost),
+        ]
+        .concat();
         acts.push((ms(900 + seed * 61), Fault::Power(vec![LEADER])));
         let first = Step::new(acts, ms(1_000), ms(1));
-        let second = Step::new(vec![at_once(Fault::Kill(vec![FOLLOWER_1]))], ms(4_000), ms(500));
-        Plan { configs: &[("ottla.durability", "page-cache")], ..Plan::new(seed, vec![first, second]) }
+        let second = Step::new(
+            vec![at_once(Fault::Kill(vec![FOLLOWER_1]))],
+            ms(4_000),
+            ms(500),
+        );
+        Plan {
+            configs: &[("ottla.durability", "page-cache")],
+            ..Plan::new(seed, vec![first, second])
+        }
     });
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn serving_past_the_high_watermark_is_caught() {
-    flaw_caught(Flaw::ServedPastHighWatermark, LOST, |seed| Plan::new(seed, vec![leader_cut_off(seed)]));
+    flaw_caught(Flaw::ServedPastHighWatermark, LOST, |seed| {
+        Plan::new(seed, vec![leader_cut_off(seed)])
+    });
 }
 
 #[test]
@@ -147,12 +232,17 @@ fn giving_offsets_again_after_a_restart_is_caught() {
 fn a_leader_that_goes_on_in_its_old_term_is_caught() {
     flaw_caught(Flaw::LeaderRestored, LOST, |seed| {
         let fault_step = |nth: u64| {
-            let acts =
-                vec![at_once(Fault::SlowDisk(LEADER, 250)), (ms(800 + (seed + nth) * 41), Fault::PowerCycle(LEADER))];
+            let acts = vec![
+                at_once(Fault::SlowDisk(LEADER, 250)),
+                (ms(800 + (seed + nth) * 41), Fault::PowerCycle(LEADER)),
+            ];
             Step::new(acts, ms(2_500), ms(1_000)).casts()
         };
         // Clients are back before another leader is elected.
-        Plan { patience: ms(150), ..Plan::new(seed, (0..4).map(fault_step).collect()) }
+        Plan {
+            patience: ms(150),
+            ..Plan::new(seed, (0..4).map(fault_step).collect())
+        }
     });
 }
 
@@ -160,9 +250,16 @@ fn a_leader_that_goes_on_in_its_old_term_is_caught() {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn an_overlay_that_survives_a_refused_proposal_is_caught() {
     flaw_caught(Flaw::OverlaySurvives, LOST, |seed| {
-        // While a replica is replaced, Raft's own entries come between the batches in flight, which are then refused.
+        // While a replica is replaced, Raft's own entries come between the batches in flight, which
+        // are then refused.
         let wipe = (ms(seed * 29), Fault::Wipe(FOLLOWER_1));
-        Plan::new(seed, vec![Step::new(vec![wipe], ms(1_500), ms(4_000)), leader_cut_off(seed)])
+        Plan::new(
+            seed,
+            vec![
+                Step::new(vec![wipe], ms(1_500), ms(4_000)),
+                leader_cut_off(seed),
+            ],
+        )
     });
 }
 
@@ -170,8 +267,12 @@ fn an_overlay_that_survives_a_refused_proposal_is_caught() {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn taking_a_dead_leader_on_record_for_one_is_caught() {
     flaw_caught(Flaw::LeaderOnRecord, &["availability-gap"], |seed| {
-        let fault_step = Step::new(vec![at_once(Fault::Kill(vec![LEADER]))], ms(6_000), ms(500)).serves();
-        Plan { patience: ms(300), ..Plan::new(seed, vec![fault_step]) }
+        let fault_step =
+            Step::new(vec![at_once(Fault::Kill(vec![LEADER]))], ms(6_000), ms(500)).serves();
+        Plan {
+            patience: ms(300),
+            ..Plan::new(seed, vec![fault_step])
+        }
     });
 }
 
@@ -179,8 +280,16 @@ fn taking_a_dead_leader_on_record_for_one_is_caught() {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn keeping_a_connection_to_the_wrong_broker_is_caught() {
     flaw_caught(Flaw::PeerNotVerified, &["availability-gap"], |seed| {
-        let names = [Fault::StaleName(0, 1), Fault::StaleName(1, 2), Fault::StaleName(2, 0)];
-        let faults = names.into_iter().chain((0..3).map(Fault::Restart)).map(at_once).collect();
+        let names = [
+            Fault::StaleName(0, 1),
+            Fault::StaleName(1, 2),
+            Fault::StaleName(2, 0),
+        ];
+        let faults = names
+            .into_iter()
+            .chain((0..3).map(Fault::Restart))
+            .map(at_once)
+            .collect();
         Plan::new(seed, vec![Step::new(faults, ms(2_000), ms(500))])
     });
 }
@@ -189,8 +298,9 @@ fn keeping_a_connection_to_the_wrong_broker_is_caught() {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_checkpoint_ahead_of_its_log_is_caught() {
     flaw_caught(Flaw::CheckpointAhead, &["availability-gap"], |seed| {
-        // The follower's log syncs hang, while its journal syncs go on. The power cut takes only entries that it never
-        // acknowledged: when the other follower is killed, this one and the leader are still a majority.
+        // The follower's log syncs hang, while its journal syncs go on. The power cut takes only
+        // entries that it never acknowledged: when the other follower is killed, this one and the
+        // leader are still a majority.
         let fault_step = |nth: u64| {
             let blinks = 900 + (seed * 3 + nth) * 37;
             let acts = vec![
@@ -199,7 +309,9 @@ fn a_checkpoint_ahead_of_its_log_is_caught() {
                 (ms(blinks), Fault::PowerCycle(FOLLOWER_1)),
                 (ms(blinks + 60), Fault::Kill(vec![FOLLOWER_2])),
             ];
-            Step::new(acts, ms(blinks + 6_000), ms(2_500)).casts().serves()
+            Step::new(acts, ms(blinks + 6_000), ms(2_500))
+                .casts()
+                .serves()
         };
         Plan {
             value_bytes: 14_000,
@@ -213,44 +325,72 @@ fn a_checkpoint_ahead_of_its_log_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn reading_without_a_lease_is_caught() {
-    flaw_caught(Flaw::ReadWithoutLease, &["stale-read"], |seed| Plan::new(seed, vec![leader_cut_off(seed)]));
+    flaw_caught(Flaw::ReadWithoutLease, &["stale-read"], |seed| {
+        Plan::new(seed, vec![leader_cut_off(seed)])
+    });
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_log_start_that_only_its_leader_knows_is_caught() {
-    flaw_caught(Flaw::LogStartNotReplicated, &["log-start-regress"], |seed| {
-        let kill = (ms(2_000 + seed * 53), Fault::Kill(vec![LEADER]));
-        Plan { trims: true, ..Plan::new(seed, vec![Step::new(vec![kill], ms(5_000), ms(500))]) }
-    });
+    flaw_caught(
+        Flaw::LogStartNotReplicated,
+        &["log-start-regress"],
+        |seed| {
+            let kill = (ms(2_000 + seed * 53), Fault::Kill(vec![LEADER]));
+            Plan {
+                trims: true,
+                ..Plan::new(seed, vec![Step::new(vec![kill], ms(5_000), ms(500))])
+            }
+        },
+    );
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_vote_in_spite_of_a_promise_is_caught() {
-    flaw_caught(Flaw::VoteDespitePromise, &["stale-read", "offset-vs-realtime"], |seed| {
-        let fault_step = |nth: u64| {
-            let acts = between(LEADER, FOLLOWER_2, LinkFault::Stalled).to_vec();
-            Step::new(acts, ms(4_000 + (seed + nth) * 37), ms(1_500)).casts()
-        };
-        // A group with constant writes refuses such votes anyway, so this one rests between batches. Its producer looks
-        // up the leader each time, and finds a new one at once.
-        let often = Plan { rest: ms(750), producers: 1, asks_anew: true, ..Plan::new(seed, Vec::new()) };
-        Plan { patience: ms(300), fault_steps: (0..5).map(fault_step).collect(), ..often }
-    });
+    flaw_caught(
+        Flaw::VoteDespitePromise,
+        &["stale-read", "offset-vs-realtime"],
+        |seed| {
+            let fault_step = |nth: u64| {
+                let acts = between(LEADER, FOLLOWER_2, LinkFault::Stalled).to_vec();
+                Step::new(acts, ms(4_000 + (seed + nth) * 37), ms(1_500)).casts()
+            };
+            // A group with constant writes refuses such votes anyway, so this one rests between
+            // batches. Its producer looks up the leader each time, and finds a new one at once.
+            let often = Plan {
+                rest: ms(750),
+                producers: 1,
+                asks_anew: true,
+                ..Plan::new(seed, Vec::new())
+            };
+            Plan {
+                patience: ms(300),
+                fault_steps: (0..5).map(fault_step).collect(),
+                ..often
+            }
+        },
+    );
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn votes_that_are_not_stored_are_caught() {
     flaw_caught(Flaw::VoteNotStored, LOST, |seed| {
-        // The old leader is cut off, and one follower votes for the other. Then the voter restarts, and reaches only
-        // the old leader, which does not know of the new one.
-        let acts =
-            [between(LEADER, FOLLOWER_1, LinkFault::Lost), between(LEADER, FOLLOWER_2, LinkFault::Lost)].concat();
+        // The old leader is cut off, and one follower votes for the other. Then the voter restarts,
+        // and reaches only the old leader, which does not know of the new one.
+        let acts = [
+            between(LEADER, FOLLOWER_1, LinkFault::Lost),
+            between(LEADER, FOLLOWER_2, LinkFault::Lost),
+        ]
+        .concat();
         let first = Step::new(acts, ms(3_000 + seed * 71), ms(1)).goes_on();
         let mut acts = between(LEADER, OTHER, LinkFault::Lost).to_vec();
-        acts.extend([at_once(Fault::Open(FORMER_LEADER, OTHER)), at_once(Fault::Open(OTHER, FORMER_LEADER))]);
+        acts.extend([
+            at_once(Fault::Open(FORMER_LEADER, OTHER)),
+            at_once(Fault::Open(OTHER, FORMER_LEADER)),
+        ]);
         acts.push(at_once(Fault::Restart(OTHER)));
         let second = Step::new(acts, ms(5_000), ms(1_000)).casts();
         Plan::new(seed, vec![first, second])
@@ -261,11 +401,21 @@ fn votes_that_are_not_stored_are_caught() {
 fn compaction_flaw_caught(flaw: Flaw) {
     for seed in 0..SEEDS_MAX {
         let violations = compaction::run(seed, Some(flaw));
-        if let Some(found) = violations.iter().find(|violation| violation.starts_with("compaction-loss")) {
+        if let Some(found) = violations
+            .iter()
+            .find(|violation| violation.starts_with("compaction-loss"))
+        {
             compaction::check(seed);
-            return println!("{flaw:?}: caught with {} seeds, {} violations: {found}", seed + 1, violations.len());
+            return println!(
+                "{flaw:?}: caught with {} seeds, {} violations: {found}",
+                seed + 1,
+                violations.len()
+            );
         }
-        println!("{flaw:?}: seed {seed}: not caught; {:?}", violations.first());
+        println!(
+            "{flaw:?}: seed {seed}: not caught; {:?}",
+            violations.first()
+        );
     }
     panic!("{flaw:?} is not caught in {SEEDS_MAX} seeds");
 }

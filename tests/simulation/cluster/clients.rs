@@ -1,16 +1,19 @@
-//! Clients of a cluster: they find leaders by metadata, retry what was not acknowledged, and check for stale answers.
+//! Clients of a cluster: they find leaders by metadata, retry what was not acknowledged, and check
+//! for stale answers.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
-use ottla::protocol::messages::metadata::{MetadataRequestTopic, MetadataResponse};
-use ottla::protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use ottla::protocol::messages::{CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest};
-use ottla::protocol::record::{BatchBuilder, NewRecord, Producer as ProducerId};
+use ottla_protocol::compression::Compression;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponse};
+use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::{
+    CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest,
+};
+use ottla_protocol::record::{BatchBuilder, NewRecord, Producer as ProducerId};
 
 use super::evidence::Evidence;
 use super::schedule::BROKERS;
@@ -26,7 +29,8 @@ pub const TOPIC: &str = "replicated";
 const IN_FLIGHT: usize = 5;
 /// A producer sends at least this many batches, and more until the fault schedule is over.
 const BATCHES_MIN: usize = 20;
-/// Uneven producers of a partition are silent together, for so many milliseconds of each period: its group can rest.
+/// Uneven producers of a partition are silent together, for so many milliseconds of each period:
+/// its group can rest.
 const LULL_MS: u64 = 170;
 const LULL_PERIOD_MS: u64 = 430;
 /// One in so many of their batches is too large for the write-ahead log.
@@ -68,7 +72,9 @@ impl ClientContext {
     pub async fn any_broker(&self, turn: &mut u64) -> Client {
         loop {
             let broker = usize::try_from(draw(turn, BROKERS as u64)).expect("small");
-            if let Ok(client) = Client::connect_to(&self.history, &host(broker), self.patience).await {
+            if let Ok(client) =
+                Client::connect_to(&self.history, &host(broker), self.patience).await
+            {
                 return client;
             }
             pause().await;
@@ -76,14 +82,26 @@ impl ClientContext {
     }
 
     pub(super) async fn metadata(&self, client: &mut Client) -> Result<MetadataResponse, Lost> {
-        let topics = vec![MetadataRequestTopic { name: Some(self.topic.into()), ..Default::default() }];
-        let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
+        let topics = vec![MetadataRequestTopic {
+            name: Some(self.topic.into()),
+            ..Default::default()
+        }];
+        let request = MetadataRequest {
+            topics: Some(topics),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
         let response = client.call(VERSION_METADATA, &request).await?;
         let mut seen = self.evidence.lock();
-        seen.clusters.extend(response.cluster_id.as_ref().map(ToString::to_string));
+        seen.clusters
+            .extend(response.cluster_id.as_ref().map(ToString::to_string));
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             if partition.leader_id >= 0 {
-                seen.leads(partition.partition_index, partition.leader_epoch, partition.leader_id);
+                seen.leads(
+                    partition.partition_index,
+                    partition.leader_epoch,
+                    partition.leader_id,
+                );
             }
         }
         Ok(response)
@@ -111,7 +129,11 @@ impl ClientContext {
                 name: (*name).into(),
                 value: Some((*value).into()),
             };
-            let configs = [("segment.bytes", "1048576")].iter().chain(self.configs).map(config).collect();
+            let configs = [("segment.bytes", "1048576")]
+                .iter()
+                .chain(self.configs)
+                .map(config)
+                .collect();
             let topic = CreatableTopic {
                 name: self.topic.into(),
                 num_partitions: self.partitions,
@@ -119,7 +141,11 @@ impl ClientContext {
                 configs,
                 ..Default::default()
             };
-            let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
+            let request = CreateTopicsRequest {
+                topics: vec![topic],
+                timeout_ms: 5_000,
+                ..Default::default()
+            };
             if let Ok(response) = client.call(5, &request).await {
                 let code = response.topics[0].error_code;
                 if code == ErrorCode::NONE || code == ErrorCode::TOPIC_ALREADY_EXISTS {
@@ -133,7 +159,10 @@ impl ClientContext {
     async fn producer_id(&self, turn: &mut u64) -> (i64, i16) {
         loop {
             let mut client = self.any_broker(turn).await;
-            let request = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..Default::default() };
+            let request = InitProducerIdRequest {
+                transaction_timeout_ms: 60_000,
+                ..Default::default()
+            };
             if let Ok(response) = client.call(1, &request).await
                 && response.error_code == ErrorCode::NONE
             {
@@ -147,8 +176,13 @@ impl ClientContext {
 /// Returns the host and the epoch of a partition's leader.
 pub fn leader_in(metadata: &MetadataResponse, partition: i32) -> Option<(String, i32)> {
     let partitions = &metadata.topics.first()?.partitions;
-    let found = partitions.iter().find(|found| found.partition_index == partition)?;
-    let broker = metadata.brokers.iter().find(|broker| broker.node_id == found.leader_id)?;
+    let found = partitions
+        .iter()
+        .find(|found| found.partition_index == partition)?;
+    let broker = metadata
+        .brokers
+        .iter()
+        .find(|broker| broker.node_id == found.leader_id)?;
     Some((broker.host.to_string(), found.leader_epoch))
 }
 
@@ -173,7 +207,8 @@ pub struct Producer {
     pub asks_anew: bool,
     /// The state of its random draws.
     pub turn: u64,
-    /// Whether a leader did not know the producer's acknowledged batches, in a run that may lose them.
+    /// Whether a leader did not know the producer's acknowledged batches, in a run that may lose
+    /// them.
     pub is_forgotten: bool,
 }
 
@@ -234,7 +269,8 @@ impl Producer {
         under_way < outbox.unacked.len() || (!self.asks_anew && self.has_more(outbox))
     }
 
-    /// Sends all unacknowledged batches in order, then new ones, until the connection or the leadership is lost.
+    /// Sends all unacknowledged batches in order, then new ones, until the connection or the
+    /// leadership is lost.
     async fn produce(&mut self, mut client: Client, id: (i64, i16), outbox: &mut Outbox) -> Left {
         let mut on_wire: VecDeque<i32> = VecDeque::new();
         loop {
@@ -245,13 +281,23 @@ impl Producer {
                 } else {
                     self.stage.history.lock().resent += 1;
                 }
-                match client.send(VERSION_PRODUCE, &self.request(&outbox.unacked[on_wire.len()])).await {
+                match client
+                    .send(
+                        VERSION_PRODUCE,
+                        &self.request(&outbox.unacked[on_wire.len()]),
+                    )
+                    .await
+                {
                     Ok(correlation) => on_wire.push_back(correlation),
                     Err(Lost) => break,
                 }
             }
             let Some(correlation) = on_wire.pop_front() else {
-                return if outbox.unacked.is_empty() && !self.has_more(outbox) { Left::Done } else { Left::Lost };
+                return if outbox.unacked.is_empty() && !self.has_more(outbox) {
+                    Left::Done
+                } else {
+                    Left::Lost
+                };
             };
             match self.acknowledged(&mut client, correlation).await {
                 Ok(base_offset) => self.note(base_offset, outbox),
@@ -264,33 +310,67 @@ impl Producer {
     fn write(&mut self, id: (i64, i16), outbox: &mut Outbox) {
         let number = outbox.sent;
         let mut values = Vec::new();
-        let producer = ProducerId { id: id.0, epoch: id.1, base_sequence: outbox.sequence };
+        let producer = ProducerId {
+            id: id.0,
+            epoch: id.1,
+            base_sequence: outbox.sequence,
+        };
         let mut builder = BatchBuilder::new(Compression::None).producer(producer);
         for record in 0..=number % 3 {
             let mut value = format!("{}-{number:05}-{record}", self.name);
             let is_large = self.is_uneven && record == 0 && number % LARGE_EVERY == LARGE_EVERY / 2;
-            let bytes = if is_large { LARGE_VALUE_BYTES } else { self.value_bytes };
+            let bytes = if is_large {
+                LARGE_VALUE_BYTES
+            } else {
+                self.value_bytes
+            };
             value.push_str(&".".repeat(bytes.saturating_sub(value.len())));
             let timestamp = 1_700_000_000_000 + i64::try_from(number).expect("small");
-            builder.push(&NewRecord { timestamp, key: None, value: Some(value.as_bytes()), headers: &[] });
+            builder.push(&NewRecord {
+                timestamp,
+                key: None,
+                value: Some(value.as_bytes()),
+                headers: &[],
+            });
             values.push(value);
         }
         outbox.sequence += i32::try_from(values.len()).expect("small");
         outbox.sent += 1;
-        self.stage.history.lock().sent.extend(values.iter().map(|value| (self.partition, value.clone())));
+        self.stage
+            .history
+            .lock()
+            .sent
+            .extend(values.iter().map(|value| (self.partition, value.clone())));
         let floor = self.stage.evidence.lock().floor(self.partition);
-        outbox.unacked.push_back(Batch { values, bytes: builder.build(), floor });
+        outbox.unacked.push_back(Batch {
+            values,
+            bytes: builder.build(),
+            floor,
+        });
     }
 
     fn request(&self, batch: &Batch) -> ProduceRequest {
-        let data = PartitionProduceData { index: self.partition, records: Some(batch.bytes.clone().into()) };
-        let topic =
-            TopicProduceData { name: self.stage.topic.into(), partition_data: vec![data], ..Default::default() };
-        ProduceRequest { acks: -1, timeout_ms: 1_500, topic_data: vec![topic], ..Default::default() }
+        let data = PartitionProduceData {
+            index: self.partition,
+            records: Some(batch.bytes.clone().into()),
+        };
+        let topic = TopicProduceData {
+            name: self.stage.topic.into(),
+            partition_data: vec![data],
+            ..Default::default()
+        };
+        ProduceRequest {
+            acks: -1,
+            timeout_ms: 1_500,
+            topic_data: vec![topic],
+            ..Default::default()
+        }
     }
 
     async fn acknowledged(&mut self, client: &mut Client, correlation: i32) -> Result<i64, Lost> {
-        let response = client.receive::<ProduceRequest>(VERSION_PRODUCE, correlation).await?;
+        let response = client
+            .receive::<ProduceRequest>(VERSION_PRODUCE, correlation)
+            .await?;
         let partition = &response.responses[0].partition_responses[0];
         let code = partition.error_code;
         if code == ErrorCode::NONE {
@@ -300,8 +380,12 @@ impl Producer {
         if code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
             seen.redirected += 1;
         }
-        // All batches before the first unacknowledged one were acknowledged, so every leader must know them.
-        let forgotten = [ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode::UNKNOWN_PRODUCER_ID];
+        // All batches before the first unacknowledged one were acknowledged, so every leader must
+        // know them.
+        let forgotten = [
+            ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+            ErrorCode::UNKNOWN_PRODUCER_ID,
+        ];
         if forgotten.contains(&code) {
             self.is_forgotten = self.stage.may_lose;
             seen.broke(format!(
@@ -317,12 +401,19 @@ impl Producer {
         let mut seen = self.stage.evidence.lock();
         if base_offset < batch.floor {
             let (floor, value) = (batch.floor, &batch.values[0]);
-            seen.broke(format!("offset-vs-realtime: {value} got {base_offset}, {floor} was known when it was sent"));
+            seen.broke(format!(
+                "offset-vs-realtime: {value} got {base_offset}, {floor} was known when it was sent"
+            ));
         }
         self.stage.cluster.acked(self.partition);
-        seen.known(self.partition, base_offset + i64::try_from(batch.values.len()).expect("small"));
+        seen.known(
+            self.partition,
+            base_offset + i64::try_from(batch.values.len()).expect("small"),
+        );
         drop(seen);
-        let acked = (base_offset..).zip(batch.values).map(|(at, value)| ((self.partition, at), value));
+        let acked = (base_offset..)
+            .zip(batch.values)
+            .map(|(at, value)| ((self.partition, at), value));
         self.stage.history.lock().acked.extend(acked);
     }
 }

@@ -1,4 +1,5 @@
-//! What brokers told clients beside records: leaders, log starts and log ends. Stale answers are violations.
+//! What brokers told clients beside records: leaders, log starts and log ends. Stale answers are
+//! violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,7 +22,8 @@ pub struct Seen {
     pub clusters: BTreeSet<String>,
     /// Up to where each partition is known to be committed, by any reply so far.
     known_end: BTreeMap<i32, i64>,
-    /// The known log start of each partition, below which no later answer may be, and the highest start asked for.
+    /// The known log start of each partition, below which no later answer may be, and the highest
+    /// start asked for.
     log_starts: BTreeMap<i32, i64>,
     pub asked_starts: BTreeMap<i32, i64>,
     /// Reassignments that completed, and that were cancelled.
@@ -46,7 +48,9 @@ impl Seen {
     pub fn leads(&mut self, partition: i32, epoch: i32, leader: i32) {
         let leaders = self.leaders.entry((partition, epoch)).or_default();
         if leaders.insert(leader) && leaders.len() > 1 {
-            self.broken.push(format!("two-leaders: partition {partition} has {leaders:?} in epoch {epoch}"));
+            self.broken.push(format!(
+                "two-leaders: partition {partition} has {leaders:?} in epoch {epoch}"
+            ));
         }
     }
 
@@ -55,17 +59,21 @@ impl Seen {
         self.leaders.len()
     }
 
-    /// Returns up to where a partition is known to be committed. No answer to a later request may be lower.
+    /// Returns up to where a partition is known to be committed. No answer to a later request may
+    /// be lower.
     pub fn floor(&self, partition: i32) -> i64 {
         self.known_end.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Checks a leader's answer that the partition is committed up to `end`; `floor` was known when it was asked.
+    /// Checks a leader's answer that the partition is committed up to `end`; `floor` was known when
+    /// it was asked.
     pub fn answered(&mut self, what: &str, partition: i32, floor: i64, end: i64) {
         self.compared += 1;
         if end < floor {
-            self.broken
-                .push(format!("stale-read: {what} of partition {partition} ends at {end}, {floor} was known before"));
+            self.broken.push(format!(
+                "stale-read: {what} of partition {partition} ends at {end}, {floor} was known \
+                 before"
+            ));
         }
         self.known(partition, end);
     }
@@ -75,15 +83,21 @@ impl Seen {
         self.log_starts.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Checks a leader's answer that the partition starts at `start`; `floor` was known when it was asked.
+    /// Checks a leader's answer that the partition starts at `start`; `floor` was known when it was
+    /// asked.
     pub fn starts(&mut self, what: &str, partition: i32, floor: i64, start: i64) {
         if start < floor {
-            let text = format!("{what} of partition {partition} starts at {start}, {floor} was known before");
+            let text = format!(
+                "{what} of partition {partition} starts at {start}, {floor} was known before"
+            );
             self.broken.push(format!("log-start-regress: {text}"));
         }
         let asked = self.asked_starts.get(&partition).copied().unwrap_or(0);
         if start > asked {
-            let text = format!("partition {partition} starts at {start}, and no client asked for more than {asked}");
+            let text = format!(
+                "partition {partition} starts at {start}, and no client asked for more than \
+                 {asked}"
+            );
             self.broken.push(format!("early-delete: {text}"));
         }
         let known = self.log_starts.entry(partition).or_insert(start);

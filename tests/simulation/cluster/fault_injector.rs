@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla::log::disk::Disk;
+use ottla_log::disk::Disk;
 
 use super::replicas::{self, Leaders};
 use super::schedule::{BROKERS, Fault, LEADER, LinkFault, Roles, Step};
@@ -41,11 +41,12 @@ struct State {
     is_wiped: bool,
     /// It has no power: its peers do not even hear that connections are closed.
     is_dark: bool,
-    /// At the end of the step, a damaged disk is replaced by an empty one, and stopped Raft cores start again.
+    /// At the end of the step, a damaged disk is replaced by an empty one, and stopped Raft cores
+    /// start again.
     is_damaged: bool,
     has_dead_cores: bool,
-    /// Pending faults that do not end the process, each with a counter's value from its beginning. One whose counter
-    /// has not grown struck nothing.
+    /// Pending faults that do not end the process, each with a counter's value from its beginning.
+    /// One whose counter has not grown struck nothing.
     since: Vec<(Fault, u64)>,
 }
 
@@ -117,13 +118,21 @@ impl<'a> FaultInjector<'a> {
             }
             self.began = Some(now);
         }
-        let Some(fault_step) = self.fault_steps.get(self.fault_step) else { return self.room.ends() };
+        let Some(fault_step) = self.fault_steps.get(self.fault_step) else {
+            return self.room.ends();
+        };
         if !self.is_set {
-            // A disk may only be lost when all replicas of a disk lost before are filled, or a majority would be gone.
-            // Faults that need disk work wait too: a new broker has none before its peers accept and reach it.
+            // A disk may only be lost when all replicas of a disk lost before are filled, or a
+            // majority would be gone. Faults that need disk work wait too: a new broker has none
+            // before its peers accept and reach it.
             let loses_a_disk = fault_step.faults.iter().any(|(_, act)| act.loses_a_disk());
-            let needs_work = fault_step.faults.iter().any(|(_, act)| act.needs_work(!self.has_lost_a_disk));
-            if (loses_a_disk || needs_work) && (self.began == Some(now) || replicas::compare(self.room).is_err()) {
+            let needs_work = fault_step
+                .faults
+                .iter()
+                .any(|(_, act)| act.needs_work(!self.has_lost_a_disk));
+            if (loses_a_disk || needs_work)
+                && (self.began == Some(now) || replicas::compare(self.room).is_err())
+            {
                 return;
             }
             if !self.is_cast(fault_step) || (fault_step.waits && !self.room.pass_gate()) {
@@ -135,7 +144,8 @@ impl<'a> FaultInjector<'a> {
         let into = now.saturating_sub(self.scene_began);
         if self.is_resting {
             if into >= fault_step.lasts + fault_step.rest {
-                (self.fault_step, self.is_set, self.begun, self.is_resting) = (self.fault_step + 1, false, 0, false);
+                (self.fault_step, self.is_set, self.begun, self.is_resting) =
+                    (self.fault_step + 1, false, 0, false);
                 self.room.ends_scene();
             }
             return;
@@ -143,7 +153,9 @@ impl<'a> FaultInjector<'a> {
         while let Some((at, act)) = fault_step.faults.get(self.begun)
             && *at <= into
         {
-            let Some(act) = self.resolve_fault(act) else { break };
+            let Some(act) = self.resolve_fault(act) else {
+                break;
+            };
             self.begun += 1;
             self.begin(sim, &act, now);
         }
@@ -155,7 +167,8 @@ impl<'a> FaultInjector<'a> {
             }
             let leaders = replicas::leaders(self.room);
             if fault_step.keeps_leaders && leaders != self.leaders {
-                self.room.has_elected(self.fault_step, &self.leaders, &leaders);
+                self.room
+                    .has_elected(self.fault_step, &self.leaders, &leaders);
             }
             if !fault_step.goes_on {
                 self.undo_faults(sim);
@@ -167,11 +180,16 @@ impl<'a> FaultInjector<'a> {
     /// Assigns the roles if the step's faults need that. Returns whether the step can begin.
     fn is_cast(&mut self, fault_step: &Step) -> bool {
         let by_role = Roles::new(0, None);
-        let matters = fault_step.faults.iter().any(|(_, act)| act.cast(by_role) != *act);
+        let matters = fault_step
+            .faults
+            .iter()
+            .any(|(_, act)| act.cast(by_role) != *act);
         if !matters || (self.cast.is_some() && !fault_step.casts) {
             return true;
         }
-        let Some(leader) = replicas::leader_of_first(self.room) else { return false };
+        let Some(leader) = replicas::leader_of_first(self.room) else {
+            return false;
+        };
         // A broker that has just died may still count as the leader.
         if self.states[leader].is_down {
             return false;
@@ -180,12 +198,15 @@ impl<'a> FaultInjector<'a> {
         true
     }
 
-    /// Returns the fault with roles replaced by brokers, or `None` if it must wait. Faults of a leader's
-    /// replicas wait until there is a leader: that of the step's beginning may have lost its followers.
+    /// Returns the fault with roles replaced by brokers, or `None` if it must wait. Faults of a
+    /// leader's replicas wait until there is a leader: that of the step's beginning may have lost
+    /// its followers.
     fn resolve_fault(&self, act: &Fault) -> Option<Fault> {
         let cast = self.cast.map_or_else(|| act.clone(), |cast| act.cast(cast));
         // A broker refuses to start on a full disk, which would count as a violation.
-        let starts = |broker: usize| !self.states[broker].is_down && self.room.brokers[broker].running().is_none();
+        let starts = |broker: usize| {
+            !self.states[broker].is_down && self.room.brokers[broker].running().is_none()
+        };
         if matches!(cast, Fault::Full(_)) && (0..BROKERS).any(starts) {
             return None;
         }
@@ -200,7 +221,8 @@ impl<'a> FaultInjector<'a> {
         if *meant != LEADER || leaders.values().any(|(_, leader)| leader == who) {
             return Some(cast);
         }
-        let leader = replicas::leader_of_first(self.room).filter(|leader| !self.states[*leader].is_down)?;
+        let leader =
+            replicas::leader_of_first(self.room).filter(|leader| !self.states[*leader].is_down)?;
         Some(act.cast(Roles::new(leader, self.cast)))
     }
 
@@ -211,7 +233,10 @@ impl<'a> FaultInjector<'a> {
             if self.states[broker].is_down {
                 continue;
             }
-            let late = self.states[broker].armed.filter(|(_, until)| now >= *until).map(|(armed, _)| armed);
+            let late = self.states[broker]
+                .armed
+                .filter(|(_, until)| now >= *until)
+                .map(|(armed, _)| armed);
             let (end, is_missed) = match (world.process_end(), late) {
                 (Some(end), _) => (end, None),
                 (None, Some(Armed::Stop)) => (ProcessEnd::Process, None),
@@ -312,7 +337,9 @@ impl<'a> FaultInjector<'a> {
     fn do_it(&mut self, sim: &mut turmoil::Sim<'_>, act: &Fault, now: Duration) {
         let brokers = &self.room.brokers;
         match act {
-            Fault::Kill(brokers) => brokers.iter().for_each(|broker| self.end_life(sim, *broker, ProcessEnd::Process)),
+            Fault::Kill(brokers) => brokers
+                .iter()
+                .for_each(|broker| self.end_life(sim, *broker, ProcessEnd::Process)),
             Fault::Power(brokers) => {
                 self.with_armed = brokers[1..].to_vec();
                 self.arm(brokers[0], now);
@@ -329,7 +356,10 @@ impl<'a> FaultInjector<'a> {
                 self.states[*broker].armed = Some((Armed::Stop, now + STOP_TIME_MAX));
             }
             Fault::Close(from, to, closed) => self.close(*from, *to, *closed),
-            Fault::StaleName(name, to) => self.room.wires.misdirect(cluster_address(*name), cluster_address(*to)),
+            Fault::StaleName(name, to) => self
+                .room
+                .wires
+                .misdirect(cluster_address(*name), cluster_address(*to)),
             Fault::Open(from, to) => self.open(*from, *to),
             Fault::Slow(broker, ms) => {
                 self.slow.insert(*broker);
@@ -405,7 +435,9 @@ impl<'a> FaultInjector<'a> {
         self.end_life(sim, broker, ProcessEnd::Power);
         // The disk is fast again too, so that the broker is back before its peers miss it.
         self.room.brokers[broker].slow_down(None);
-        self.room.brokers[broker].disk().set_lose_all_unsynced(false);
+        self.room.brokers[broker]
+            .disk()
+            .set_lose_all_unsynced(false);
         self.start_again(sim, broker);
     }
 
@@ -415,22 +447,34 @@ impl<'a> FaultInjector<'a> {
         sim.bounce(host(broker));
     }
 
-    /// Flips a bit of one of the broker's logs, where it may be read again. Returns whether there was a log.
+    /// Flips a bit of one of the broker's logs, where it may be read again. Returns whether there
+    /// was a log.
     fn flip(&self, broker: usize) -> bool {
         let disk = self.room.brokers[broker].disk();
         let mut turn = self.seed ^ disk.ops();
         let files = replicas::log_files(&disk);
-        let Some(path) = files.get(usize::try_from(draw(&mut turn, files.len() as u64)).expect("few")) else {
+        let Some(path) =
+            files.get(usize::try_from(draw(&mut turn, files.len() as u64)).expect("few"))
+        else {
             return false;
         };
-        let length = disk.open(path, ottla::log::disk::Open::ReadOnly).and_then(|file| file.len()).unwrap_or(0);
-        let (pos, bit) = (draw(&mut turn, length), u32::try_from(draw(&mut turn, 8)).expect("small"));
+        let length = disk
+            .open(path, ottla_log::disk::Open::ReadOnly)
+            .and_then(|file| file.len())
+            .unwrap_or(0);
+        let (pos, bit) = (
+            draw(&mut turn, length),
+            u32::try_from(draw(&mut turn, 8)).expect("small"),
+        );
         disk.flip_bit(path, pos, bit).is_ok() && disk.set_cold(path).is_ok()
     }
 
     fn flap(&mut self, sim: &turmoil::Sim<'_>, into: Duration) {
-        let is_away =
-            |(broker, ms): (&usize, &u64)| (into.as_millis() / u128::from(*ms)).is_multiple_of(2).then_some(*broker);
+        let is_away = |(broker, ms): (&usize, &u64)| {
+            (into.as_millis() / u128::from(*ms))
+                .is_multiple_of(2)
+                .then_some(*broker)
+        };
         let away: BTreeSet<usize> = self.flaps.iter().filter_map(is_away).collect();
         if away != self.away {
             self.away = away;
@@ -476,12 +520,16 @@ impl<'a> FaultInjector<'a> {
             broker.disk().set_capacity(None);
             broker.slow_down(None);
         }
-        let were_down: Vec<usize> = (0..BROKERS).filter(|broker| self.states[*broker].is_down).collect();
+        let were_down: Vec<usize> = (0..BROKERS)
+            .filter(|broker| self.states[*broker].is_down)
+            .collect();
         for broker in &were_down {
             self.states[*broker] = State::default();
         }
         self.wire(sim);
-        were_down.into_iter().for_each(|broker| sim.bounce(host(broker)));
+        were_down
+            .into_iter()
+            .for_each(|broker| sim.bounce(host(broker)));
     }
 
     /// Makes the network drop the packets of all links that are cut now.
@@ -490,10 +538,20 @@ impl<'a> FaultInjector<'a> {
         let is_away = |from: usize, to: usize| {
             from < BROKERS && to < BROKERS && (self.away.contains(&from) || self.away.contains(&to))
         };
-        let name = |place: usize| if place < BROKERS { host(place) } else { CLIENTS.to_owned() };
+        let name = |place: usize| {
+            if place < BROKERS {
+                host(place)
+            } else {
+                CLIENTS.to_owned()
+            }
+        };
         for from in 0..=BROKERS {
             for to in (0..=BROKERS).filter(|to| *to != from) {
-                if is_dark(from) || is_dark(to) || is_away(from, to) || self.lost.contains(&(from, to)) {
+                if is_dark(from)
+                    || is_dark(to)
+                    || is_away(from, to)
+                    || self.lost.contains(&(from, to))
+                {
                     sim.partition_oneway(name(from), name(to));
                 } else {
                     sim.repair_oneway(name(from), name(to));

@@ -1,7 +1,9 @@
-//! Consumer groups on three brokers: members come, go and sleep while brokers fail, and coordinators with them.
+//! Consumer groups on three brokers: members come, go and sleep while brokers fail, and
+//! coordinators with them.
 //!
-//! Members and checks are those of the runs with one broker. A run has two parts. In the first, faults strike members
-//! and brokers. In the second they strike only brokers: coordinators fail over, and no group may rebalance.
+//! Members and checks are those of the runs with one broker. A run has two parts. In the first,
+//! faults strike members and brokers. In the second they strike only brokers: coordinators fail
+//! over, and no group may rebalance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +17,10 @@ use super::schedule::{BROKERS, Fault, FaultKind, Step, fault_schedule};
 use super::sim_cluster::{FaultReport, SimCluster};
 use crate::draw;
 use crate::groups::bugs::CoordinatorProxy;
-use crate::groups::check;
 use crate::groups::events::Log;
 use crate::groups::group_set::GroupSet;
 use crate::groups::scenario::{Broken, Scenario};
-use crate::groups::{GroupContext as GroupStage, TOPIC, others, short_sessions};
+use crate::groups::{GroupContext as GroupStage, TOPIC, check, others, short_sessions};
 use crate::history::Shared;
 use crate::tuning::Activity;
 
@@ -56,11 +57,22 @@ fn scenes(seed: u64) -> Vec<Step> {
     for nth in 0..QUIET {
         // Each broker in turn: one of them coordinates.
         let broker = (first + nth) % BROKERS;
-        let act = [Fault::Kill(vec![broker]), Fault::Power(vec![broker]), Fault::Stop(broker), Fault::Restart(broker)]
-            [any(4)]
+        let act = [
+            Fault::Kill(vec![broker]),
+            Fault::Power(vec![broker]),
+            Fault::Stop(broker),
+            Fault::Restart(broker),
+        ][any(4)]
         .clone();
         let lasts = Duration::from_millis(1_500 + any(2_500) as u64);
-        scenes.push(Step::new(vec![(Duration::ZERO, act)], lasts, Duration::from_millis(1_000)).waits());
+        scenes.push(
+            Step::new(
+                vec![(Duration::ZERO, act)],
+                lasts,
+                Duration::from_millis(1_000),
+            )
+            .waits(),
+        );
     }
     scenes
 }
@@ -75,7 +87,13 @@ fn play(seed: u64, cast: GroupSet) -> Outcome {
     let front = Arc::new(CoordinatorProxy::new(None));
     let room = SimCluster::new(seed, short_sessions, Some(Arc::clone(&front) as _));
     let (wire, log) = (Shared::default(), Log::default());
-    let groups = GroupStage { wire: wire.clone(), log: log.clone(), front, broker: None, cluster: Some(room.clone()) };
+    let groups = GroupStage {
+        wire: wire.clone(),
+        log: log.clone(),
+        front,
+        broker: None,
+        cluster: Some(room.clone()),
+    };
     let clients = ClientContext {
         history: wire,
         evidence: Evidence::default(),
@@ -92,10 +110,22 @@ fn play(seed: u64, cast: GroupSet) -> Outcome {
     let events = log.lock();
     let mut violations = crate::panics::seen();
     violations.extend(check::violations(&events));
-    violations.extend(room.brokers.iter().flat_map(crate::sim_broker::SimBroker::start_errors));
+    violations.extend(
+        room.brokers
+            .iter()
+            .flat_map(crate::sim_broker::SimBroker::start_errors),
+    );
     if ended.stuck {
-        let why = clients.evidence.lock().waits_for.clone().unwrap_or_default();
-        violations.push(format!("stuck-group: the run was not over after {} s: {why}", RUN_TIME_MAX.as_secs()));
+        let why = clients
+            .evidence
+            .lock()
+            .waits_for
+            .clone()
+            .unwrap_or_default();
+        violations.push(format!(
+            "stuck-group: the run was not over after {} s: {why}",
+            RUN_TIME_MAX.as_secs()
+        ));
     }
     Outcome {
         violations,
@@ -112,14 +142,23 @@ async fn drive(clients: ClientContext, groups: GroupStage, cast: GroupSet, seed:
     let mut turn = seed ^ 0xc11e;
     clients.create_topic(&mut turn).await;
     let mut others = JoinSet::new();
-    for group in cast.groups().iter().map(|group| group.name).chain([MEMBERLESS]) {
+    for group in cast
+        .groups()
+        .iter()
+        .map(|group| group.name)
+        .chain([MEMBERLESS])
+    {
         others.spawn(others::observe(groups.clone(), group));
         if !GroupSet::is_classic(group) {
             others.spawn(others::watch(groups.clone(), group));
         }
     }
     for n in 0..2 {
-        others.spawn(others::commit_alone(groups.clone(), format!("alone-{n}"), turn.rotate_left(n * 7)));
+        others.spawn(others::commit_alone(
+            groups.clone(),
+            format!("alone-{n}"),
+            turn.rotate_left(n * 7),
+        ));
     }
     let mut acts = Scenario::new(&groups, cast, seed);
     if let Err(Broken(what)) = happen(&clients.cluster, &groups, &mut acts).await {
@@ -151,7 +190,12 @@ async fn happen(room: &SimCluster, groups: &GroupStage, acts: &mut Scenario) -> 
         while room.scenes_over() < CHURN + nth {
             pause().await;
         }
-        acts.must_rest_as(&resting, fenced, &format!("brokers were struck, step {}", CHURN + nth)).await?;
+        acts.must_rest_as(
+            &resting,
+            fenced,
+            &format!("brokers were struck, step {}", CHURN + nth),
+        )
+        .await?;
     }
     Ok(())
 }
@@ -159,15 +203,36 @@ async fn happen(room: &SimCluster, groups: &GroupStage, acts: &mut Scenario) -> 
 fn check(seed: u64, cast: GroupSet) {
     let outcome = run(seed, cast);
     let first: Vec<_> = outcome.violations.iter().take(5).collect();
-    assert!(first.is_empty(), "seed {seed}: {} violations: {first:#?}", outcome.violations.len());
-    assert!(outcome.struck.missed.is_empty(), "seed {seed}: never struck: {:?}", outcome.struck.missed);
-    let Outcome { coverage, failovers, kept, took, activity, .. } = outcome;
+    assert!(
+        first.is_empty(),
+        "seed {seed}: {} violations: {first:#?}",
+        outcome.violations.len()
+    );
+    assert!(
+        outcome.struck.missed.is_empty(),
+        "seed {seed}: never struck: {:?}",
+        outcome.struck.missed
+    );
+    let Outcome {
+        coverage,
+        failovers,
+        kept,
+        took,
+        activity,
+        ..
+    } = outcome;
     println!("seed {seed}: {took:?}, {failovers} failovers, {coverage:?}, {activity:?}");
     activity.check_wal(seed);
     activity.check_rests(seed, super::BROKERS);
     assert_eq!(kept, QUIET, "seed {seed}: not everything was played");
-    assert!(failovers >= 2, "seed {seed}: coordinators failed over {failovers} times");
-    assert!(coverage.acked >= 200 && coverage.maybe > 0, "seed {seed}: too little was seen: {coverage:?}");
+    assert!(
+        failovers >= 2,
+        "seed {seed}: coordinators failed over {failovers} times"
+    );
+    assert!(
+        coverage.acked >= 200 && coverage.maybe > 0,
+        "seed {seed}: too little was seen: {coverage:?}"
+    );
 }
 
 #[test]

@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
-use ottla::protocol::messages::list_partition_reassignments::ListPartitionReassignmentsTopics;
-use ottla::protocol::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::alter_partition_reassignments::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::list_partition_reassignments::ListPartitionReassignmentsTopics;
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
+};
 
 use super::clients::{ClientContext, pause};
 use super::schedule::BROKERS;
@@ -37,7 +41,8 @@ impl ClientContext {
                 self.reassign(partition, None, &mut turn).await;
                 self.evidence.lock().called_off += 1;
             }
-            // A request to cancel that timed out may have arrived late, and have cancelled the last reassignment.
+            // A request to cancel that timed out may have arrived late, and have cancelled the last
+            // reassignment.
             if is_over && self.replicas(partition, &mut turn).await == BROKERS {
                 return;
             }
@@ -45,10 +50,22 @@ impl ClientContext {
         }
     }
 
-    /// Asks for these replicas, or for `None` to cancel, until a broker accepts or has nothing to cancel.
-    pub(super) async fn reassign(&self, partition_index: i32, replicas: Option<Vec<i32>>, turn: &mut u64) {
-        let partition = ReassignablePartition { partition_index, replicas };
-        let topic = ReassignableTopic { name: self.topic.into(), partitions: vec![partition] };
+    /// Asks for these replicas, or for `None` to cancel, until a broker accepts or has nothing to
+    /// cancel.
+    pub(super) async fn reassign(
+        &self,
+        partition_index: i32,
+        replicas: Option<Vec<i32>>,
+        turn: &mut u64,
+    ) {
+        let partition = ReassignablePartition {
+            partition_index,
+            replicas,
+        };
+        let topic = ReassignableTopic {
+            name: self.topic.into(),
+            partitions: vec![partition],
+        };
         let request = AlterPartitionReassignmentsRequest {
             timeout_ms: 1_000,
             allow_replication_factor_change: true,
@@ -72,7 +89,10 @@ impl ClientContext {
         loop {
             if let Ok(metadata) = self.metadata(&mut self.any_broker(turn).await).await
                 && let Some(topic) = metadata.topics.first()
-                && let Some(found) = topic.partitions.iter().find(|found| found.partition_index == partition)
+                && let Some(found) = topic
+                    .partitions
+                    .iter()
+                    .find(|found| found.partition_index == partition)
             {
                 return found.replica_nodes.len();
             }
@@ -80,8 +100,14 @@ impl ClientContext {
         }
     }
 
-    /// Waits until a broker says that no reassignment is under way. Returns false after `patience_ms`.
-    pub(super) async fn has_moved(&self, partition: i32, patience_ms: Option<u64>, turn: &mut u64) -> bool {
+    /// Waits until a broker says that no reassignment is under way. Returns false after
+    /// `patience_ms`.
+    pub(super) async fn has_moved(
+        &self,
+        partition: i32,
+        patience_ms: Option<u64>,
+        turn: &mut u64,
+    ) -> bool {
         let began = tokio::time::Instant::now();
         loop {
             if let Ok(false) = self.is_moving(partition, turn).await {
@@ -95,8 +121,14 @@ impl ClientContext {
     }
 
     async fn is_moving(&self, partition: i32, turn: &mut u64) -> Result<bool, Lost> {
-        let asked = ListPartitionReassignmentsTopics { name: self.topic.into(), partition_indexes: vec![partition] };
-        let request = ListPartitionReassignmentsRequest { timeout_ms: 1_000, topics: Some(vec![asked]) };
+        let asked = ListPartitionReassignmentsTopics {
+            name: self.topic.into(),
+            partition_indexes: vec![partition],
+        };
+        let request = ListPartitionReassignmentsRequest {
+            timeout_ms: 1_000,
+            topics: Some(vec![asked]),
+        };
         let response = self.any_broker(turn).await.call(0, &request).await?;
         match response.error_code {
             ErrorCode::NONE => Ok(!response.topics.is_empty()),

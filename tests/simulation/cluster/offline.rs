@@ -1,9 +1,10 @@
-//! Replicas that fail on a live broker: a Raft core ends, damage cannot be mended yet, or files cannot be removed.
+//! Replicas that fail on a live broker: a Raft core ends, damage cannot be mended yet, or files
+//! cannot be removed.
 
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::DeleteTopicsRequest;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::DeleteTopicsRequest;
 use tokio::time::Instant;
 
 use super::clients::{ClientContext, pause};
@@ -19,18 +20,25 @@ const OPEN_WITHIN: Duration = Duration::from_secs(8);
 
 /// Returns how many partitions are offline on a broker.
 fn offline(stage: &ClientContext, broker: usize) -> usize {
-    stage.cluster.brokers[broker].running().map_or(0, |running| running.replicas.counts().1)
+    stage.cluster.brokers[broker]
+        .running()
+        .map_or(0, |running| running.replicas.counts().1)
 }
 
-/// The leader has to send entries from a damaged place to a follower that was away. The only other replica that has
-/// them is out of reach for a while.
+/// The leader has to send entries from a damaged place to a follower that was away. The only other
+/// replica that has them is out of reach for a while.
 async fn damage(stage: ClientContext, mut turn: u64) {
     stage.create_topic(&mut turn).await;
     let mut led = stage.leader(&mut turn, 0).await;
     write(&stage, &mut led).await;
     stage.cluster.begin();
     let away = loop {
-        match stage.cluster.brokers.iter().position(|broker| broker.running().is_none()) {
+        match stage
+            .cluster
+            .brokers
+            .iter()
+            .position(|broker| broker.running().is_none())
+        {
             Some(away) => break away,
             None => pause().await,
         }
@@ -44,32 +52,48 @@ async fn damage(stage: ClientContext, mut turn: u64) {
     for _ in 0..40 {
         write(&stage, &mut led).await;
     }
-    let (disk, place) = (stage.cluster.brokers[leader].disk(), before + (log.size_bytes() - before) / 4);
+    let (disk, place) = (
+        stage.cluster.brokers[leader].disk(),
+        before + (log.size_bytes() - before) / 4,
+    );
     drop(log);
     // From now on the other follower is cut off, and the one that was away is only starting.
     while stage.cluster.scenes_over() == 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    let [file] = &replicas::log_files(&disk)[..] else { panic!("one partition has one file") };
-    disk.flip_bit(file, place, 3).and_then(|()| disk.set_cold(file)).expect("it is there");
+    let [file] = &replicas::log_files(&disk)[..] else {
+        panic!("one partition has one file")
+    };
+    disk.flip_bit(file, place, 3)
+        .and_then(|()| disk.set_cold(file))
+        .expect("it is there");
     while stage.cluster.scenes_over() < 2 {
-        assert_eq!(offline(&stage, leader), 0, "the leader goes on, and the other waits");
+        assert_eq!(
+            offline(&stage, leader),
+            0,
+            "the leader goes on, and the other waits"
+        );
         pause().await;
     }
     let took = whole(&stage).await;
-    assert!(took < OPEN_WITHIN, "{took:?} after a replica could be reached that has what is missing");
+    assert!(
+        took < OPEN_WITHIN,
+        "{took:?} after a replica could be reached that has what is missing"
+    );
 }
 
 #[test]
 fn a_leader_outlives_damage_that_no_replica_can_mend_and_fills_a_follower_once_it_is_mended() {
     for seed in crate::seeds(1) {
-        let alone = between(FOLLOWER_1, LEADER, LinkFault::Lost).into_iter().chain(between(
-            FOLLOWER_1,
-            FOLLOWER_2,
-            LinkFault::Lost,
-        ));
+        let alone = between(FOLLOWER_1, LEADER, LinkFault::Lost)
+            .into_iter()
+            .chain(between(FOLLOWER_1, FOLLOWER_2, LinkFault::Lost));
         let fault_steps = [
-            Step::new(vec![(Duration::ZERO, Fault::Kill(vec![FOLLOWER_2]))], Duration::from_secs(5), Duration::ZERO),
+            Step::new(
+                vec![(Duration::ZERO, Fault::Kill(vec![FOLLOWER_2]))],
+                Duration::from_secs(5),
+                Duration::ZERO,
+            ),
             Step::new(alone.collect(), Duration::from_secs(25), Duration::ZERO),
         ];
         play(seed, drawn(seed), &fault_steps, damage);
@@ -100,7 +124,8 @@ fn a_replica_whose_core_has_ended_is_opened_again() {
     }
 }
 
-/// A replica is moved away, and later the topic is deleted, while removals of directories fail for a moment.
+/// A replica is moved away, and later the topic is deleted, while removals of directories fail for
+/// a moment.
 async fn leftovers(stage: ClientContext, mut turn: u64) {
     stage.create_topic(&mut turn).await;
     let mut led = stage.leader(&mut turn, 0).await;
@@ -122,8 +147,11 @@ async fn leftovers(stage: ClientContext, mut turn: u64) {
     assert!(stage.has_moved(0, None, &mut turn).await);
     gone(2).await;
     stage.cluster.brokers[0].disk().refuse_removals(2);
-    let request =
-        DeleteTopicsRequest { topic_names: vec![stage.topic.into()], timeout_ms: 5_000, ..Default::default() };
+    let request = DeleteTopicsRequest {
+        topic_names: vec![stage.topic.into()],
+        timeout_ms: 5_000,
+        ..Default::default()
+    };
     loop {
         let mut client = stage.any_broker(&mut turn).await;
         match client.call(5, &request).await {

@@ -1,13 +1,14 @@
-//! Readers of a cluster: some follow a partition, some ask brokers for log ends or leaders, one reads all at the end.
+//! Readers of a cluster: some follow a partition, some ask brokers for log ends or leaders, one
+//! reads all at the end.
 
 use std::time::Duration;
 
-use ottla::protocol::batch::crc32c;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::fetch::{FetchPartition, FetchTopic};
-use ottla::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::{FetchRequest, ListOffsetsRequest};
-use ottla::protocol::record::read_records;
+use ottla_protocol::batch::crc32c;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
+use ottla_protocol::record::read_records;
 
 use super::clients::{ClientContext, LeaderConnection, pause};
 use super::sim_cluster::host;
@@ -30,7 +31,12 @@ struct Fetched {
 }
 
 impl ClientContext {
-    async fn fetch(&self, led: &mut LeaderConnection, partition: i32, offset: i64) -> Result<Fetched, Lost> {
+    async fn fetch(
+        &self,
+        led: &mut LeaderConnection,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Fetched, Lost> {
         let wanted = FetchPartition {
             partition,
             current_leader_epoch: led.epoch,
@@ -38,7 +44,11 @@ impl ClientContext {
             partition_max_bytes: 16 << 10,
             ..Default::default()
         };
-        let topic = FetchTopic { topic: self.topic.into(), partitions: vec![wanted], ..Default::default() };
+        let topic = FetchTopic {
+            topic: self.topic.into(),
+            partitions: vec![wanted],
+            ..Default::default()
+        };
         let request = FetchRequest {
             max_wait_ms: 100,
             min_bytes: 1,
@@ -52,14 +62,21 @@ impl ClientContext {
             (seen.floor(partition), seen.log_start(partition))
         };
         let response = led.client.call(VERSION_FETCH, &request).await?;
-        let Some(data) = response.responses.first().and_then(|topic| topic.partitions.first()) else {
+        let Some(data) = response
+            .responses
+            .first()
+            .and_then(|topic| topic.partitions.first())
+        else {
             return Err(Lost);
         };
         if data.error_code != ErrorCode::NONE {
-            if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE && offset >= self.asked_start(partition) {
+            if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE
+                && offset >= self.asked_start(partition)
+            {
                 let end = data.high_watermark;
                 self.evidence.lock().broke(format!(
-                    "read-past-hw: a reader of partition {partition} is at {offset}, the leader says {end}"
+                    "read-past-hw: a reader of partition {partition} is at {offset}, the leader \
+                     says {end}"
                 ));
             }
             return Err(Lost);
@@ -69,17 +86,26 @@ impl ClientContext {
             seen.answered("a fetch", partition, floor, data.high_watermark);
             seen.starts("a fetch", partition, start, data.log_start_offset);
         }
-        let bytes = data.records.clone().map(|records| records.into_bytes()).unwrap_or_default();
+        let bytes = data
+            .records
+            .clone()
+            .map(|records| records.into_bytes())
+            .unwrap_or_default();
         let fetched = self.records(partition, offset, bytes);
         if fetched.next_offset > data.high_watermark {
             let (next, end) = (fetched.next_offset, data.high_watermark);
-            self.evidence.lock().broke(format!("read-past-hw: partition {partition} served {next} of {end}"));
+            self.evidence.lock().broke(format!(
+                "read-past-hw: partition {partition} served {next} of {end}"
+            ));
         }
         Ok(fetched)
     }
 
     fn records(&self, partition: i32, offset: i64, mut rest: bytes::Bytes) -> Fetched {
-        let mut fetched = Fetched { values: Vec::new(), next_offset: offset };
+        let mut fetched = Fetched {
+            values: Vec::new(),
+            next_offset: offset,
+        };
         let mut last_epoch = -1;
         while rest.len() >= EPOCH_AT.end {
             let length = u32::from_be_bytes(rest[8..BATCH_PREFIX].try_into().expect("four bytes"));
@@ -90,13 +116,18 @@ impl ClientContext {
             let batch = rest.split_to(size);
             let crc = u32::from_be_bytes(batch[CRC_AT].try_into().expect("four bytes"));
             if crc32c(&[&batch[CRC_AT.end..]]) != crc {
-                let what = format!("corrupt-served: a batch of partition {partition} at or behind {offset}");
+                let what = format!(
+                    "corrupt-served: a batch of partition {partition} at or behind {offset}"
+                );
                 self.evidence.lock().broke(what);
                 return fetched;
             }
             let epoch = i32::from_be_bytes(batch[EPOCH_AT].try_into().expect("four bytes"));
             if epoch < last_epoch {
-                let what = format!("epoch-regress: partition {partition} near {offset}: {epoch} after {last_epoch}");
+                let what = format!(
+                    "epoch-regress: partition {partition} near {offset}: {epoch} after \
+                     {last_epoch}"
+                );
                 self.evidence.lock().broke(what);
             }
             last_epoch = epoch;
@@ -105,10 +136,13 @@ impl ClientContext {
                 if record.offset >= offset {
                     if record.offset != fetched.next_offset {
                         let (at, due) = (record.offset, fetched.next_offset);
-                        let what = format!("poll-skip: partition {partition} served {at} where {due} was due");
+                        let what = format!(
+                            "poll-skip: partition {partition} served {at} where {due} was due"
+                        );
                         self.evidence.lock().broke(what);
                     }
-                    let value = String::from_utf8(record.value.expect("has a value").to_vec()).expect("is text");
+                    let value = String::from_utf8(record.value.expect("has a value").to_vec())
+                        .expect("is text");
                     fetched.values.push((record.offset, value));
                     fetched.next_offset = record.offset + 1;
                 }
@@ -118,25 +152,46 @@ impl ClientContext {
     }
 
     fn asked_start(&self, partition: i32) -> i64 {
-        self.evidence.lock().asked_starts.get(&partition).copied().unwrap_or(0)
+        self.evidence
+            .lock()
+            .asked_starts
+            .get(&partition)
+            .copied()
+            .unwrap_or(0)
     }
 
     /// Returns where a partition starts, as its leader says.
     pub async fn earliest(&self, turn: &mut u64, partition: i32) -> i64 {
         let floor = self.evidence.lock().log_start(partition);
         let start = self.offset_at(turn, partition, -2).await;
-        self.evidence.lock().starts("a list of offsets", partition, floor, start);
+        self.evidence
+            .lock()
+            .starts("a list of offsets", partition, floor, start);
         start
     }
 
     async fn offset_at(&self, turn: &mut u64, partition: i32, timestamp: i64) -> i64 {
         loop {
             let mut led = self.leader(turn, partition).await;
-            let asked = ListOffsetsPartition { partition_index: partition, timestamp, ..Default::default() };
-            let topic = ListOffsetsTopic { name: self.topic.into(), partitions: vec![asked] };
-            let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+            let asked = ListOffsetsPartition {
+                partition_index: partition,
+                timestamp,
+                ..Default::default()
+            };
+            let topic = ListOffsetsTopic {
+                name: self.topic.into(),
+                partitions: vec![asked],
+            };
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                topics: vec![topic],
+                ..Default::default()
+            };
             if let Ok(response) = led.client.call(VERSION_LIST_OFFSETS, &request).await
-                && let Some(found) = response.topics.first().and_then(|topic| topic.partitions.first())
+                && let Some(found) = response
+                    .topics
+                    .first()
+                    .and_then(|topic| topic.partitions.first())
                 && found.error_code == ErrorCode::NONE
             {
                 return found.offset;
@@ -151,7 +206,9 @@ impl ClientContext {
             self.cluster.named(broker, partition, true);
         }
         loop {
-            if let Ok(mut client) = Client::connect_to(&self.history, &host(broker), self.patience).await {
+            if let Ok(mut client) =
+                Client::connect_to(&self.history, &host(broker), self.patience).await
+            {
                 while let Ok(metadata) = self.metadata(&mut client).await {
                     for told in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
                         let is_named = told.leader_id >= 0 && told.error_code == ErrorCode::NONE;
@@ -171,7 +228,10 @@ impl ClientContext {
             let mut led = self.leader(&mut turn, partition).await;
             while let Ok(fetched) = self.fetch(&mut led, partition, offset).await {
                 offset = fetched.next_offset;
-                let polled = fetched.values.into_iter().map(|(at, value)| ((partition, at), value));
+                let polled = fetched
+                    .values
+                    .into_iter()
+                    .map(|(at, value)| ((partition, at), value));
                 self.history.lock().polled.extend(polled);
             }
             // The next records may have been deleted.
@@ -180,10 +240,13 @@ impl ClientContext {
         }
     }
 
-    /// Asks one broker for the end of each partition, forever, whether it leads or not. No answer may be stale.
+    /// Asks one broker for the end of each partition, forever, whether it leads or not. No answer
+    /// may be stale.
     pub async fn probe(self, broker: usize) {
         loop {
-            if let Ok(mut client) = Client::connect_to(&self.history, &host(broker), self.patience).await {
+            if let Ok(mut client) =
+                Client::connect_to(&self.history, &host(broker), self.patience).await
+            {
                 while self.ask(&mut client, broker).await.is_ok() {
                     tokio::time::sleep(PROBE_EVERY).await;
                 }
@@ -193,13 +256,26 @@ impl ClientContext {
     }
 
     async fn ask(&self, client: &mut Client, broker: usize) -> Result<(), Lost> {
-        let partition = |partition_index| ListOffsetsPartition { partition_index, timestamp: -1, ..Default::default() };
+        let partition = |partition_index| ListOffsetsPartition {
+            partition_index,
+            timestamp: -1,
+            ..Default::default()
+        };
         let partitions = (0..self.partitions).map(partition).collect();
-        let topic = ListOffsetsTopic { name: self.topic.into(), partitions };
-        let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+        let topic = ListOffsetsTopic {
+            name: self.topic.into(),
+            partitions,
+        };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![topic],
+            ..Default::default()
+        };
         let floors: Vec<i64> = {
             let seen = self.evidence.lock();
-            (0..self.partitions).map(|partition| seen.floor(partition)).collect()
+            (0..self.partitions)
+                .map(|partition| seen.floor(partition))
+                .collect()
         };
         let response = client.call(VERSION_LIST_OFFSETS, &request).await?;
         let id = i32::try_from(broker + 1).expect("few brokers");
@@ -208,7 +284,12 @@ impl ClientContext {
             if found.error_code == ErrorCode::NONE {
                 let partition = found.partition_index;
                 let floor = floors[usize::try_from(partition).expect("it was asked for")];
-                seen.answered(&format!("broker {id}'s list of offsets"), partition, floor, found.offset);
+                seen.answered(
+                    &format!("broker {id}'s list of offsets"),
+                    partition,
+                    floor,
+                    found.offset,
+                );
                 seen.leads(partition, found.leader_epoch, id);
             }
         }
@@ -231,12 +312,16 @@ impl ClientContext {
                     && let Ok(fetched) = self.fetch(&mut led, partition, offset).await
                 {
                     offset = fetched.next_offset;
-                    let read = fetched.values.into_iter().map(|(at, value)| ((partition, at), value));
+                    let read = fetched
+                        .values
+                        .into_iter()
+                        .map(|(at, value)| ((partition, at), value));
                     self.history.lock().last_read.extend(read);
                 }
                 pause().await;
                 if offset < end {
-                    // A deletion that was under way when its client ended may have moved the start since.
+                    // A deletion that was under way when its client ended may have moved the start
+                    // since.
                     let start = self.earliest(turn, partition).await;
                     self.history.lock().log_starts.insert(partition, start);
                     offset = offset.max(start);

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla::ids::{LogId, PartitionId, RaftIndex, ReplicaId, Term, TopicId};
-use ottla::log::disk::Disk;
-use ottla::log::disk::mem_disk::MemDisk;
-use ottla::log::{Log, TOPICS};
-use ottla::raft::Group;
-use ottla::raft::group::Members;
+use ottla_base::ids::{LogId, PartitionId, RaftIndex, ReplicaId, Term, TopicId};
+use ottla_log::disk::Disk;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::{Log, TOPICS};
+use ottla_raft::Group;
+use ottla_raft::group::Members;
 
 use super::schedule::BROKERS;
 use super::sim_cluster::SimCluster;
@@ -27,18 +27,38 @@ struct Copy {
 
 impl Copy {
     fn of(group: &Group, broker: usize) -> Self {
-        let (id, me, members, log) = (group.id(), group.me(), group.members(), Arc::clone(group.log()));
-        Self { id, broker, me, members, log }
+        let (id, me, members, log) = (
+            group.id(),
+            group.me(),
+            group.members(),
+            Arc::clone(group.log()),
+        );
+        Self {
+            id,
+            broker,
+            me,
+            members,
+            log,
+        }
     }
 }
 
-/// Returns an error unless every partition is open on every broker, with the same entries and members.
+/// Returns an error unless every partition is open on every broker, with the same entries and
+/// members.
 pub fn compare(room: &SimCluster) -> Result<(), String> {
     let mut copies: Vec<Copy> = Vec::new();
     for (broker, world) in room.brokers.iter().enumerate() {
-        let running = world.running().ok_or_else(|| format!("broker {} does not run", broker + 1))?;
+        let running = world
+            .running()
+            .ok_or_else(|| format!("broker {} does not run", broker + 1))?;
         copies.push(Copy::of(running.controller.group(), broker));
-        copies.extend(running.replicas.open().iter().map(|replica| Copy::of(replica.group(), broker)));
+        copies.extend(
+            running
+                .replicas
+                .open()
+                .iter()
+                .map(|replica| Copy::of(replica.group(), broker)),
+        );
     }
     copies.sort_by_key(|copy| (copy.id, copy.broker));
     for group in copies.chunk_by(|one, other| one.id == other.id) {
@@ -50,9 +70,13 @@ pub fn compare(room: &SimCluster) -> Result<(), String> {
         for copy in group {
             let broker = copy.broker + 1;
             if copy.members.voters != [replicas.clone()] || !copy.members.learners.is_empty() {
-                return Err(format!("partition {id}, broker {broker}: its members are {:?}", copy.members));
+                return Err(format!(
+                    "partition {id}, broker {broker}: its members are {:?}",
+                    copy.members
+                ));
             }
-            same(&group[0].log, &copy.log).map_err(|what| format!("partition {id}, broker {broker}: {what}"))?;
+            same(&group[0].log, &copy.log)
+                .map_err(|what| format!("partition {id}, broker {broker}: {what}"))?;
         }
     }
     Ok(())
@@ -61,18 +85,27 @@ pub fn compare(room: &SimCluster) -> Result<(), String> {
 fn same(one: &Log, other: &Log) -> Result<(), String> {
     let (mine, theirs) = (one.state(), other.state());
     if mine.last != theirs.last || mine.log_end_offset != theirs.log_end_offset {
-        return Err(format!("its log ends at {:?}, the first broker's at {:?}", theirs.last, mine.last));
+        return Err(format!(
+            "its log ends at {:?}, the first broker's at {:?}",
+            theirs.last, mine.last
+        ));
     }
     let after = |purged: Option<LogId>| purged.map_or(0, |id| id.index.0 + 1);
     let mut next = after(mine.purged).max(after(theirs.purged));
     let end = after(mine.last);
     while next < end {
         let range = RaftIndex(next)..RaftIndex(end);
-        let read = |log: &Log| log.read_entries(range.clone(), READ_BYTES).map_err(|error| error.to_string());
+        let read = |log: &Log| {
+            log.read_entries(range.clone(), READ_BYTES)
+                .map_err(|error| error.to_string())
+        };
         let (mine, theirs) = (read(one)?, read(other)?);
         for (mine, theirs) in mine.iter().zip(&theirs) {
             if mine != theirs {
-                return Err(format!("replica-divergence: entry {} is not the first broker's", mine.id.index.0));
+                return Err(format!(
+                    "replica-divergence: entry {} is not the first broker's",
+                    mine.id.index.0
+                ));
             }
             next = mine.id.index.0 + 1;
         }
@@ -83,11 +116,15 @@ fn same(one: &Log, other: &Log) -> Result<(), String> {
 /// The leader of each partition, and its term.
 pub type Leaders = BTreeMap<PartitionId, (Term, usize)>;
 
-/// Returns the leaders of topics' partitions, as the Raft cores have it: of several, the one in the latest term.
+/// Returns the leaders of topics' partitions, as the Raft cores have it: of several, the one in the
+/// latest term.
 pub fn leaders(room: &SimCluster) -> Leaders {
     let mut leaders = Leaders::new();
     for (broker, world) in room.brokers.iter().enumerate() {
-        let open = world.running().map(|running| running.replicas.open()).unwrap_or_default();
+        let open = world
+            .running()
+            .map(|running| running.replicas.open())
+            .unwrap_or_default();
         for replica in open.iter().filter(|replica| !replica.coordinates()) {
             if let Some(term) = replica.group().term() {
                 let leader = leaders.entry(replica.id()).or_insert((term, broker));
@@ -100,29 +137,43 @@ pub fn leaders(room: &SimCluster) -> Leaders {
 
 /// Returns the broker that leads the first partition of the topic.
 pub fn leader_of_first(room: &SimCluster) -> Option<usize> {
-    let of_first = leaders(room).into_iter().find(|(id, _)| id.partition.0 == 0);
+    let of_first = leaders(room)
+        .into_iter()
+        .find(|(id, _)| id.partition.0 == 0);
     of_first.map(|(_, (_, broker))| broker)
 }
 
 /// Returns how many entries of a broker's partitions are not synced.
 pub fn unsynced(world: &SimBroker) -> u64 {
-    let Some(running) = world.running() else { return 0 };
+    let Some(running) = world.running() else {
+        return 0;
+    };
     let behind = |log: &Log| {
         let state = log.state();
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index.0);
         index(state.last) - index(state.flushed)
     };
-    running.replicas.open().iter().map(|replica| behind(replica.log())).sum()
+    running
+        .replicas
+        .open()
+        .iter()
+        .map(|replica| behind(replica.log()))
+        .sum()
 }
 
 /// Returns the log files of all topics' partitions.
 pub fn log_files(disk: &MemDisk) -> Vec<String> {
     let names = |dir: &str| disk.list(dir).unwrap_or_default();
     let mut found = Vec::new();
-    for topic in names(TOPICS).iter().filter(|topic| topic.name != TopicId::CONTROLLER.to_string()) {
+    for topic in names(TOPICS)
+        .iter()
+        .filter(|topic| topic.name != TopicId::CONTROLLER.to_string())
+    {
         for partition in names(&format!("{TOPICS}/{}", topic.name)) {
             let dir = format!("{TOPICS}/{}/{}", topic.name, partition.name);
-            let logs = names(&dir).into_iter().filter(|file| file.name.ends_with(".log"));
+            let logs = names(&dir)
+                .into_iter()
+                .filter(|file| file.name.ends_with(".log"));
             found.extend(logs.map(|file| format!("{dir}/{}", file.name)));
         }
     }

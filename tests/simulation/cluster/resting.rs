@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ottla::broker::Tuning;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::DeleteRecordsRequest;
-use ottla::protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla_broker::Tuning;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::DeleteRecordsRequest;
+use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -16,7 +16,8 @@ use crate::tuning::{drawn, tuning};
 
 /// When a leader is struck: at the same point between two beats, in the runs that are compared.
 const STRUCK_AT: Duration = Duration::from_secs(3);
-/// What a failover may take longer for a rest: a few messages, and far less than the time between two beats.
+/// What a failover may take longer for a rest: a few messages, and far less than the time between
+/// two beats.
 const WAKING_MAX: Duration = Duration::from_millis(20);
 
 /// The seed's write-ahead log, and a time before a rest in which no waking goes unseen.
@@ -29,10 +30,14 @@ fn resting(stage: &ClientContext) -> Vec<bool> {
 }
 
 async fn until_at_rest(stage: &ClientContext, replicas: usize) {
-    until("all replicas rest", || resting(stage) == vec![true; replicas]).await;
+    until("all replicas rest", || {
+        resting(stage) == vec![true; replicas]
+    })
+    .await;
 }
 
-/// Creates the topic with one record, and waits until housekeeping is done with the new partition, and it rests.
+/// Creates the topic with one record, and waits until housekeeping is done with the new partition,
+/// and it rests.
 async fn set_up(stage: &ClientContext, turn: &mut u64) {
     stage.create_topic(turn).await;
     stage.write_records(turn, 1).await;
@@ -43,7 +48,8 @@ async fn set_up(stage: &ClientContext, turn: &mut u64) {
 async fn rest_and_wake(stage: ClientContext, mut turn: u64) {
     set_up(&stage, &mut turn).await;
     let terms = || stage.of_replicas(|replica| (replica.term(), replica.group().leader()));
-    let ends = || stage.of_replicas(|replica| replica.log().state().last.map(|id| (id.term, id.index.0)));
+    let ends =
+        || stage.of_replicas(|replica| replica.log().state().last.map(|id| (id.term, id.index.0)));
     let (before, epoch) = (terms(), stage.leader(&mut turn, 0).await.epoch);
     let (term, index) = ends()[0].expect("a record was written");
     // The longest rest outlasts every lease.
@@ -53,8 +59,16 @@ async fn rest_and_wake(stage: ClientContext, mut turn: u64) {
         assert_eq!(resting(&stage), [false; BROKERS]);
         until_at_rest(&stage, BROKERS).await;
         assert_eq!(terms(), before, "rest-changes-leader");
-        assert_eq!(stage.leader(&mut turn, 0).await.epoch, epoch, "rest-changes-leader");
-        assert_eq!(ends(), [Some((term, index + written)); BROKERS], "rest-changes-leader: one entry for each write");
+        assert_eq!(
+            stage.leader(&mut turn, 0).await.epoch,
+            epoch,
+            "rest-changes-leader"
+        );
+        assert_eq!(
+            ends(),
+            [Some((term, index + written)); BROKERS],
+            "rest-changes-leader: one entry for each write"
+        );
     }
     stage.check_ends_at(&mut turn, 5).await;
 }
@@ -77,12 +91,26 @@ async fn poll(stage: ClientContext, mut turn: u64) {
         assert_eq!(resting(&stage), [true; BROKERS], "needless-wake");
     }
     for broker in stage.cluster.brokers.iter() {
-        assert_eq!(broker.running().expect("it runs").metrics.partitions_resting.get(), 1);
+        assert_eq!(
+            broker
+                .running()
+                .expect("it runs")
+                .metrics
+                .partitions_resting
+                .get(),
+            1
+        );
     }
     let answers = stage.evidence.lock().compared;
-    assert!(answers >= 80, "the resting leader gave only {answers} answers");
+    assert!(
+        answers >= 80,
+        "the resting leader gave only {answers} answers"
+    );
     stage.write_records(&mut turn, 1).await;
-    until("the reader has both records", || stage.history.lock().polled.len() == 2).await;
+    until("the reader has both records", || {
+        stage.history.lock().polled.len() == 2
+    })
+    .await;
 }
 
 #[test]
@@ -92,21 +120,39 @@ fn polling_wakes_nothing() {
 
 /// Returns how long it takes from the fault until another broker serves an idle partition.
 fn failover(seed: u64, fault: &Fault, rests: bool) -> Duration {
-    let fault_steps = [Step::new(vec![(Duration::ZERO, fault.clone())], Duration::from_secs(20), Duration::ZERO)];
-    let tuning =
-        if rests { rests_soon(seed) } else { tuning(drawn(seed).wal_file_bytes, Tuning::default().rest_after) };
-    play(seed, tuning, &fault_steps, async move |stage: ClientContext, mut turn: u64| {
-        stage.create_topic(&mut turn).await;
-        stage.write_records(&mut turn, 1).await;
-        sleep(STRUCK_AT.saturating_sub(turmoil::elapsed())).await;
-        assert_eq!(resting(&stage), [rests; BROKERS]);
-        let leader = stage.serving().expect("it was written to");
-        stage.cluster.begin();
-        let took = until("another broker serves", || stage.serving().is_some_and(|now| now != leader)).await;
-        until("the former leader is gone", || stage.cluster.brokers[leader].running().is_none()).await;
-        stage.write_records(&mut turn, 1).await;
-        took
-    })
+    let fault_steps = [Step::new(
+        vec![(Duration::ZERO, fault.clone())],
+        Duration::from_secs(20),
+        Duration::ZERO,
+    )];
+    let tuning = if rests {
+        rests_soon(seed)
+    } else {
+        tuning(drawn(seed).wal_file_bytes, Tuning::default().rest_after)
+    };
+    play(
+        seed,
+        tuning,
+        &fault_steps,
+        async move |stage: ClientContext, mut turn: u64| {
+            stage.create_topic(&mut turn).await;
+            stage.write_records(&mut turn, 1).await;
+            sleep(STRUCK_AT.saturating_sub(turmoil::elapsed())).await;
+            assert_eq!(resting(&stage), [rests; BROKERS]);
+            let leader = stage.serving().expect("it was written to");
+            stage.cluster.begin();
+            let took = until("another broker serves", || {
+                stage.serving().is_some_and(|now| now != leader)
+            })
+            .await;
+            until("the former leader is gone", || {
+                stage.cluster.brokers[leader].running().is_none()
+            })
+            .await;
+            stage.write_records(&mut turn, 1).await;
+            took
+        },
+    )
 }
 
 #[test]
@@ -115,12 +161,16 @@ fn a_killed_or_stopped_leader_that_rests_is_replaced_as_fast_as_one_that_is_awak
         for fault in [Fault::Kill(vec![LEADER]), Fault::Stop(LEADER)] {
             let (awake, at_rest) = (failover(seed, &fault, false), failover(seed, &fault, true));
             println!("seed {seed}, {fault:?}: {awake:?} awake, {at_rest:?} at rest");
-            assert!(at_rest <= awake + WAKING_MAX, "availability-gap: seed {seed}, {fault:?}");
+            assert!(
+                at_rest <= awake + WAKING_MAX,
+                "availability-gap: seed {seed}, {fault:?}"
+            );
         }
     }
 }
 
-/// The leader's replica is moved away, and back. Each move finds the partition at rest, and no write helps it.
+/// The leader's replica is moved away, and back. Each move finds the partition at rest, and no
+/// write helps it.
 async fn move_at_rest(stage: ClientContext, mut turn: u64) {
     set_up(&stage, &mut turn).await;
     let all: Vec<i32> = (1..).take(BROKERS).collect();
@@ -129,7 +179,10 @@ async fn move_at_rest(stage: ClientContext, mut turn: u64) {
     for replicas in [others, all] {
         let count = replicas.len();
         stage.reassign(0, Some(replicas), &mut turn).await;
-        assert!(stage.has_moved(0, Some(5_000), &mut turn).await, "not moved to {count} replicas");
+        assert!(
+            stage.has_moved(0, Some(5_000), &mut turn).await,
+            "not moved to {count} replicas"
+        );
         until_at_rest(&stage, count).await;
     }
     stage.check_ends_at(&mut turn, 1).await;
@@ -147,16 +200,35 @@ async fn purge_and_wake(stage: ClientContext, mut turn: u64) {
     let terms = || stage.of_replicas(|replica| replica.group().term());
     let before = terms();
     stage.evidence.lock().asked_starts.insert(0, 1);
-    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
-    let topics = vec![DeleteRecordsTopic { name: stage.topic.into(), partitions }];
-    let request = DeleteRecordsRequest { topics, timeout_ms: 1_000 };
-    let response = stage.leader(&mut turn, 0).await.client.call(1, &request).await.expect("the leader answers");
+    let partitions = vec![DeleteRecordsPartition {
+        partition_index: 0,
+        offset: 1,
+    }];
+    let topics = vec![DeleteRecordsTopic {
+        name: stage.topic.into(),
+        partitions,
+    }];
+    let request = DeleteRecordsRequest {
+        topics,
+        timeout_ms: 1_000,
+    };
+    let response = stage
+        .leader(&mut turn, 0)
+        .await
+        .client
+        .call(1, &request)
+        .await
+        .expect("the leader answers");
     assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
-    let purged = || stage.of_replicas(|replica| replica.log().state().purged == replica.log().state().last);
+    let purged =
+        || stage.of_replicas(|replica| replica.log().state().purged == replica.log().state().last);
     until("no replica has an entry", || purged() == [true; BROKERS]).await;
     until_at_rest(&stage, BROKERS).await;
     let took = super::write_latency::write(&stage, &mut stage.leader(&mut turn, 0).await).await;
-    assert!(took < Duration::from_millis(50), "the first write took {took:?}");
+    assert!(
+        took < Duration::from_millis(50),
+        "the first write took {took:?}"
+    );
     until_at_rest(&stage, BROKERS).await;
     assert_eq!(terms(), before, "rest-changes-leader");
     stage.check_ends_at(&mut turn, 2).await;

@@ -27,7 +27,10 @@ pub struct Roles {
 impl Roles {
     /// Assigns the roles for this leader. `before` is the previous assignment.
     pub fn new(leader: usize, before: Option<Self>) -> Self {
-        Self { leader, former: before.map_or(leader, |before| before.leader) }
+        Self {
+            leader,
+            former: before.map_or(leader, |before| before.leader),
+        }
     }
 
     /// Returns the broker that a number or a role stands for.
@@ -48,7 +51,8 @@ impl Roles {
 pub enum LinkFault {
     /// Packets are lost. Connections with packets in flight never recover.
     Lost,
-    /// Packets are sent again until they get through. All arrive in order when the link is open again.
+    /// Packets are sent again until they get through. All arrive in order when the link is open
+    /// again.
     Stalled,
 }
 
@@ -73,7 +77,8 @@ pub enum Fault {
     StaleName(usize, usize),
     /// Opens a closed link.
     Open(usize, usize),
-    /// Cuts a broker off from the others and reconnects it, again and again, for this many milliseconds each.
+    /// Cuts a broker off from the others and reconnects it, again and again, for this many
+    /// milliseconds each.
     Flap(usize, u64),
     /// Kills a process and starts it again at once.
     Restart(usize),
@@ -85,14 +90,15 @@ pub enum Fault {
     SlowDisk(usize, u64),
     /// Makes one of a broker's next syncs fail, which ends its process.
     FailSync(usize),
-    /// Flips a bit of a log, on the device and in memory. The broker's disk is replaced at the end of the step.
+    /// Flips a bit of a log, on the device and in memory. The broker's disk is replaced at the end
+    /// of the step.
     Flip(usize),
     /// Transfers what one broker leads to another.
     Transfer(usize, usize),
     /// Stops the Raft cores of what a broker leads, while its process goes on.
     StopRaftCores(usize),
-    /// From now on the disk reports everything as durable, and forgets it when the power is cut. This is a planted bug:
-    /// no cluster can bear it on a majority.
+    /// From now on the disk reports everything as durable, and forgets it when the power is cut.
+    /// This is a planted bug: no cluster can bear it on a majority.
     Lie(usize),
     /// Cuts the power and replaces the disk by an empty one.
     Wipe(usize),
@@ -127,10 +133,11 @@ impl Fault {
         }
     }
 
-    /// Returns whether the fault strikes only a broker with disk work. A slow disk needs work throughout, a torn write
-    /// or a failed sync only soon, which `now` promises.
+    /// Returns whether the fault strikes only a broker with disk work. A slow disk needs work
+    /// throughout, a torn write or a failed sync only soon, which `now` promises.
     pub fn needs_work(&self, now: bool) -> bool {
-        matches!(self, Self::SlowDisk(..)) || (!now && matches!(self, Self::Tear(_) | Self::FailSync(_)))
+        matches!(self, Self::SlowDisk(..))
+            || (!now && matches!(self, Self::Tear(_) | Self::FailSync(_)))
     }
 
     pub fn loses_a_disk(&self) -> bool {
@@ -138,7 +145,8 @@ impl Fault {
     }
 }
 
-/// One step of a fault schedule: faults that begin shortly after each other, last, and end together.
+/// One step of a fault schedule: faults that begin shortly after each other, last, and end
+/// together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     /// The faults, each with its delay after the beginning of the step.
@@ -150,7 +158,8 @@ pub struct Step {
     pub casts: bool,
     /// Whether its faults go on into the next step.
     pub goes_on: bool,
-    /// Whether a majority is up and connected: each partition must acknowledge something shortly before the end.
+    /// Whether a majority is up and connected: each partition must acknowledge something shortly
+    /// before the end.
     pub serves: bool,
     /// Whether no replica has a reason to start an election.
     pub keeps_leaders: bool,
@@ -174,39 +183,62 @@ impl Step {
     }
 
     pub fn casts(self) -> Self {
-        Self { casts: true, ..self }
+        Self {
+            casts: true,
+            ..self
+        }
     }
 
     pub fn goes_on(self) -> Self {
-        Self { goes_on: true, ..self }
+        Self {
+            goes_on: true,
+            ..self
+        }
     }
 
     pub fn waits(self) -> Self {
-        Self { waits: true, ..self }
+        Self {
+            waits: true,
+            ..self
+        }
     }
 
     pub fn keeps_leaders(self) -> Self {
-        Self { keeps_leaders: true, ..self }
+        Self {
+            keeps_leaders: true,
+            ..self
+        }
     }
 
     pub fn serves(self) -> Self {
-        Self { serves: true, ..self }
+        Self {
+            serves: true,
+            ..self
+        }
     }
 }
 
 /// Puts a step without faults first, so that leaders are settled when the roles are assigned.
 pub fn after_rest(scenes: Vec<Step>) -> Vec<Step> {
-    let mut fault_steps = vec![Step::new(Vec::new(), Duration::from_millis(1_500), Duration::ZERO)];
+    let mut fault_steps = vec![Step::new(
+        Vec::new(),
+        Duration::from_millis(1_500),
+        Duration::ZERO,
+    )];
     fault_steps.extend(scenes);
     fault_steps
 }
 
 /// Closes the links between two hosts, both ways.
 pub fn between(one: usize, other: usize, closed: LinkFault) -> [(Duration, Fault); 2] {
-    [(Duration::ZERO, Fault::Close(one, other, closed)), (Duration::ZERO, Fault::Close(other, one, closed))]
+    [
+        (Duration::ZERO, Fault::Close(one, other, closed)),
+        (Duration::ZERO, Fault::Close(other, one, closed)),
+    ]
 }
 
-/// Within this time a lasting fault finds something to strike, because clients write every few tens of milliseconds.
+/// Within this time a lasting fault finds something to strike, because clients write every few tens
+/// of milliseconds.
 const STRIKES_WITHIN: Duration = Duration::from_millis(300);
 
 /// The kinds of faults from which a schedule is drawn.
@@ -232,7 +264,8 @@ pub enum FaultKind {
     AllDark,
     /// A broker loses power while another is killed.
     DarkAndKill,
-    /// Leaders transfer their partitions, restart at once, or lose their Raft cores while their processes live.
+    /// Leaders transfer their partitions, restart at once, or lose their Raft cores while their
+    /// processes live.
     Leaders,
     /// Links are closed, and brokers killed or without power, while the cluster is founded.
     Founding,
@@ -240,7 +273,8 @@ pub enum FaultKind {
     StaleNames,
     /// Kills, closed links, power cuts and lost disks together.
     All,
-    /// Faults while replicas move. No disk is lost for good, because a group may have only two replicas then.
+    /// Faults while replicas move. No disk is lost for good, because a group may have only two
+    /// replicas then.
     Moves,
     /// Almost every kind, often together with closed links or a flapping broker.
     Any,
@@ -298,7 +332,11 @@ fn fault_step(dice: &mut ScheduleRng, kind: FaultKind) -> Step {
             ];
             let one = all[dice.below(all.len())];
             let both = one != FaultKind::Cuts && dice.one_in(2);
-            if both { vec![FaultKind::Cuts, one] } else { vec![one] }
+            if both {
+                vec![FaultKind::Cuts, one]
+            } else {
+                vec![one]
+            }
         }
         FaultKind::Any => {
             let all = [
@@ -325,18 +363,30 @@ fn fault_step(dice: &mut ScheduleRng, kind: FaultKind) -> Step {
             }
         }
         FaultKind::Moves => {
-            let all = [FaultKind::Kills, FaultKind::Cuts, FaultKind::Power, FaultKind::Flaps, FaultKind::AllDark];
+            let all = [
+                FaultKind::Kills,
+                FaultKind::Cuts,
+                FaultKind::Power,
+                FaultKind::Flaps,
+                FaultKind::AllDark,
+            ];
             vec![all[dice.below(all.len())]]
         }
         FaultKind::StaleNames if dice.one_in(3) => vec![FaultKind::Cuts, kind],
-        FaultKind::Founding => vec![FaultKind::Cuts, [FaultKind::Power, FaultKind::Kills][dice.below(2)]],
+        FaultKind::Founding => vec![
+            FaultKind::Cuts,
+            [FaultKind::Power, FaultKind::Kills][dice.below(2)],
+        ],
         kind => vec![kind],
     };
     let mut acts = Vec::new();
     for kind in kinds {
         // Links are closed first, while both hosts are up.
-        let begins =
-            if matches!(kind, FaultKind::Cuts | FaultKind::Flaps) { dice.ms(0, 200) } else { dice.ms(200, 1_000) };
+        let begins = if matches!(kind, FaultKind::Cuts | FaultKind::Flaps) {
+            dice.ms(0, 200)
+        } else {
+            dice.ms(200, 1_000)
+        };
         acts.extend(faults(dice, kind).into_iter().map(|act| (begins, act)));
     }
     if kind == FaultKind::Founding {
@@ -345,12 +395,27 @@ fn fault_step(dice: &mut ScheduleRng, kind: FaultKind) -> Step {
         return Step::new(acts, dice.ms(300, 1_200), dice.ms(1, 400));
     }
     // From shorter than it takes to suspect a leader to longer than it takes to elect another.
-    let lasts = if dice.one_in(3) { dice.ms(900, 1_400) } else { dice.ms(1_500, 5_000) };
+    let lasts = if dice.one_in(3) {
+        dice.ms(900, 1_400)
+    } else {
+        dice.ms(1_500, 5_000)
+    };
     // A fault that ends as soon as it begins strikes nothing.
-    let last = acts.iter().map(|(begins, _)| *begins).max().unwrap_or_default();
+    let last = acts
+        .iter()
+        .map(|(begins, _)| *begins)
+        .max()
+        .unwrap_or_default();
     let lasts = lasts.max(last + STRIKES_WITHIN);
-    let rest = if dice.one_in(3) { dice.ms(1, 300) } else { dice.ms(1_000, 4_000) };
-    Step { casts: true, ..Step::new(acts, lasts, rest) }
+    let rest = if dice.one_in(3) {
+        dice.ms(1, 300)
+    } else {
+        dice.ms(1_000, 4_000)
+    };
+    Step {
+        casts: true,
+        ..Step::new(acts, lasts, rest)
+    }
 }
 
 fn faults(dice: &mut ScheduleRng, kind: FaultKind) -> Vec<Fault> {
@@ -359,20 +424,35 @@ fn faults(dice: &mut ScheduleRng, kind: FaultKind) -> Vec<Fault> {
         FaultKind::Kills => vec![Fault::Kill(dice.some())],
         FaultKind::Power => vec![Fault::Power(dice.some())],
         FaultKind::Wipe => vec![Fault::Wipe(dice.below(BROKERS))],
-        FaultKind::SlowDisk => vec![Fault::SlowDisk(dice.below(BROKERS), 30 + draw(&mut dice.0, 400))],
-        FaultKind::Flaps => vec![Fault::Flap(dice.below(BROKERS), 50 + draw(&mut dice.0, 900))],
+        FaultKind::SlowDisk => vec![Fault::SlowDisk(
+            dice.below(BROKERS),
+            30 + draw(&mut dice.0, 400),
+        )],
+        FaultKind::Flaps => vec![Fault::Flap(
+            dice.below(BROKERS),
+            50 + draw(&mut dice.0, 900),
+        )],
         FaultKind::Full => dice.some().into_iter().map(Fault::Full).collect(),
         FaultKind::Disk => {
             let broker = dice.below(BROKERS);
             vec![
-                [Fault::FailSync(broker), Fault::Tear(broker), Fault::Flip(broker), Fault::Tear(broker)][dice.below(4)]
-                    .clone(),
+                [
+                    Fault::FailSync(broker),
+                    Fault::Tear(broker),
+                    Fault::Flip(broker),
+                    Fault::Tear(broker),
+                ][dice.below(4)]
+                .clone(),
             ]
         }
         FaultKind::StaleNames => {
             let (moved, shift) = (dice.some(), 1 + dice.below(BROKERS - 1));
-            let names = moved.iter().map(|broker| Fault::StaleName(*broker, (broker + shift) % BROKERS));
-            names.chain(moved.iter().copied().map(Fault::Restart)).collect()
+            let names = moved
+                .iter()
+                .map(|broker| Fault::StaleName(*broker, (broker + shift) % BROKERS));
+            names
+                .chain(moved.iter().copied().map(Fault::Restart))
+                .collect()
         }
         FaultKind::AllDark => vec![Fault::Power((0..BROKERS).collect())],
         FaultKind::DarkAndKill => {
@@ -389,15 +469,28 @@ fn faults(dice: &mut ScheduleRng, kind: FaultKind) -> Vec<Fault> {
             ];
             vec![all[dice.below(all.len())].clone()]
         }
-        FaultKind::Cuts | FaultKind::Founding | FaultKind::All | FaultKind::Moves | FaultKind::Any => cut(dice),
+        FaultKind::Cuts
+        | FaultKind::Founding
+        | FaultKind::All
+        | FaultKind::Moves
+        | FaultKind::Any => cut(dice),
     }
 }
 
 fn cut(dice: &mut ScheduleRng) -> Vec<Fault> {
-    let closed = if dice.one_in(2) { LinkFault::Lost } else { LinkFault::Stalled };
+    let closed = if dice.one_in(2) {
+        LinkFault::Lost
+    } else {
+        LinkFault::Stalled
+    };
     let one = dice.below(BROKERS);
     let others = [(one + 1) % BROKERS, (one + 2) % BROKERS];
-    let both = |other: usize| [Fault::Close(one, other, closed), Fault::Close(other, one, closed)];
+    let both = |other: usize| {
+        [
+            Fault::Close(one, other, closed),
+            Fault::Close(other, one, closed),
+        ]
+    };
     match dice.below(6) {
         // The broker and the others do not hear each other.
         0 | 1 => others.into_iter().flat_map(both).collect(),

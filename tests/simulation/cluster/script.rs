@@ -1,12 +1,13 @@
-//! Runs in which one client follows a script, on a topic with one partition, and looks at the replicas as it goes.
+//! Runs in which one client follows a script, on a topic with one partition, and looks at the
+//! replicas as it goes.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use ottla::broker::Tuning;
-use ottla::ids::Offset;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::replica::Replica;
+use ottla_base::ids::Offset;
+use ottla_broker::Tuning;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_replica::Replica;
 use tokio::time::{Instant, sleep};
 
 use super::clients::{ClientContext, TOPIC, pause};
@@ -47,14 +48,25 @@ pub fn play<T: Send + 'static>(
             configs: &[],
             may_lose: false,
         };
-        let lasts: Duration = fault_steps.iter().map(|fault_step| fault_step.lasts + fault_step.rest).sum();
+        let lasts: Duration = fault_steps
+            .iter()
+            .map(|fault_step| fault_step.lasts + fault_step.rest)
+            .sum();
         let (tell, told) = mpsc::channel();
-        let client = async move { tell.send(script(stage, seed ^ 0x0ff).await).expect("the test waits") };
+        let client = async move {
+            tell.send(script(stage, seed ^ 0x0ff).await)
+                .expect("the test waits")
+        };
         let (_, struck) = room.simulate(seed, fault_steps, lasts + TIME_MAX, client);
         let mut violations = crate::panics::seen();
         violations.extend(evidence.lock().broken.iter().cloned());
         violations.extend(room.brokers.iter().flat_map(SimBroker::start_errors));
-        violations.extend(struck.missed.iter().map(|fault| format!("never struck: {fault:?}")));
+        violations.extend(
+            struck
+                .missed
+                .iter()
+                .map(|fault| format!("never struck: {fault:?}")),
+        );
         assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
         told.try_recv().expect("the script ends in time")
     })
@@ -86,19 +98,29 @@ impl ClientContext {
         let running = self.cluster.brokers[broker].running()?;
         let is_meant = |replica: &Arc<Replica>| {
             let topic = replica.id().topic;
-            running.controller.read(|state| state.topic_by_id(topic).is_some_and(|it| it.name == self.topic))
+            running.controller.read(|state| {
+                state
+                    .topic_by_id(topic)
+                    .is_some_and(|it| it.name == self.topic)
+            })
         };
         running.replicas.open().into_iter().find(is_meant)
     }
 
     /// Looks at each open replica of the partition.
     pub fn of_replicas<T>(&self, look: impl Fn(&Replica) -> T) -> Vec<T> {
-        (0..BROKERS).filter_map(|broker| self.replica(broker)).map(|replica| look(&replica)).collect()
+        (0..BROKERS)
+            .filter_map(|broker| self.replica(broker))
+            .map(|replica| look(&replica))
+            .collect()
     }
 
     /// Returns the broker that serves the partition.
     pub fn serving(&self) -> Option<usize> {
-        (0..BROKERS).find(|broker| self.replica(*broker).is_some_and(|replica| replica.term().is_some()))
+        (0..BROKERS).find(|broker| {
+            self.replica(*broker)
+                .is_some_and(|replica| replica.term().is_some())
+        })
     }
 
     /// Writes records one by one, without a retry.
@@ -109,19 +131,32 @@ impl ClientContext {
         }
     }
 
-    /// The same after a move. A leader refuses the first batch that follows entries of Raft's own, and stores nothing.
+    /// The same after a move. A leader refuses the first batch that follows entries of Raft's own,
+    /// and stores nothing.
     pub async fn write_after_move(&self, turn: &mut u64, records: i64) {
         let code = try_write(self, &mut self.leader(turn, 0).await).await;
-        assert!([ErrorCode::NONE, ErrorCode::NOT_LEADER_OR_FOLLOWER].contains(&code), "{code:?}");
-        self.write_records(turn, records - i64::from(code == ErrorCode::NONE)).await;
+        assert!(
+            [ErrorCode::NONE, ErrorCode::NOT_LEADER_OR_FOLLOWER].contains(&code),
+            "{code:?}"
+        );
+        self.write_records(turn, records - i64::from(code == ErrorCode::NONE))
+            .await;
     }
 
-    /// Checks that all replicas become equal and end at this offset, and that a client can read up to it.
+    /// Checks that all replicas become equal and end at this offset, and that a client can read up
+    /// to it.
     pub async fn check_ends_at(&self, turn: &mut u64, end: i64) {
         self.evidence.lock().known(0, end);
-        until("all replicas are open", || self.of_replicas(Replica::id).len() == BROKERS).await;
+        until("all replicas are open", || {
+            self.of_replicas(Replica::id).len() == BROKERS
+        })
+        .await;
         whole(self).await;
-        assert_eq!(self.of_replicas(|it| it.log().state().log_end_offset), [Offset(end); BROKERS], "lost-write");
+        assert_eq!(
+            self.of_replicas(|it| it.log().state().log_end_offset),
+            [Offset(end); BROKERS],
+            "lost-write"
+        );
         self.read_all(turn).await;
     }
 }

@@ -1,4 +1,5 @@
-//! The simulated cluster: its brokers and links, and what its clients and the fault schedule tell each other.
+//! The simulated cluster: its brokers and links, and what its clients and the fault schedule tell
+//! each other.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -6,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla::broker::Tuning;
-use ottla::config::{Config, HostPort};
-use ottla::coordinator::CoordinatorFaultHook;
-use ottla::ids::BrokerId;
-use ottla::machine::groups::shard::GroupShard;
+use ottla_base::ids::BrokerId;
+use ottla_broker::Tuning;
+use ottla_config::{Config, HostPort};
+use ottla_coordinator::CoordinatorFaultHook;
+use ottla_state::groups::shard::GroupShard;
 
 use super::fault_injector::FaultInjector;
 use super::replicas::Leaders;
@@ -25,7 +26,8 @@ use crate::tuning::{self, Activity};
 const CLUSTER_PORT: u16 = 9192;
 /// The host name of the clients.
 pub const CLIENTS: &str = "clients";
-/// How old the last acknowledgement, or the last answer with the leader, may be at the end of a step that must serve.
+/// How old the last acknowledgement, or the last answer with the leader, may be at the end of a
+/// step that must serve.
 const SERVED_WITHIN: Duration = Duration::from_secs(2);
 /// The highest latency of messages between hosts, unless a fault makes them slower.
 pub const LATENCY_MAX: Duration = Duration::from_micros(500);
@@ -86,15 +88,23 @@ fn configure(config: &mut Config, broker: usize) {
     config.broker.id = BrokerId(i32::try_from(broker + 1).expect("few brokers"));
     config.cluster.listen = HostPort::new("0.0.0.0", CLUSTER_PORT);
     config.cluster.advertise = Some(HostPort::new(&host(broker), CLUSTER_PORT));
-    config.cluster.seeds = (0..BROKERS).map(|seed| HostPort::new(&host(seed), CLUSTER_PORT)).collect();
+    config.cluster.seeds = (0..BROKERS)
+        .map(|seed| HostPort::new(&host(seed), CLUSTER_PORT))
+        .collect();
 }
 
 impl SimCluster {
     /// Creates brokers with empty disks, and the seed's tuning.
-    pub fn new(seed: u64, adjust: fn(&mut Config), tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>) -> Self {
+    pub fn new(
+        seed: u64,
+        adjust: fn(&mut Config),
+        tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
+    ) -> Self {
         let wires = Links::default();
         let broker = |broker: usize| {
-            let own = seed.wrapping_mul(0x2545_f491_4f6c_dd1d).wrapping_add(broker as u64);
+            let own = seed
+                .wrapping_mul(0x2545_f491_4f6c_dd1d)
+                .wrapping_add(broker as u64);
             let world = SimBroker::named(&host(broker), own, wires.clone());
             let adjust = move |config: &mut Config| {
                 configure(config, broker);
@@ -122,7 +132,10 @@ impl SimCluster {
 
     /// Returns the activity of all brokers together.
     pub fn activity(&self) -> Activity {
-        self.brokers.iter().map(SimBroker::activity).fold(Activity::default(), Activity::plus)
+        self.brokers
+            .iter()
+            .map(SimBroker::activity)
+            .fold(Activity::default(), Activity::plus)
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
@@ -131,10 +144,13 @@ impl SimCluster {
 
     /// Records that a client got an acknowledgement from a partition.
     pub fn acked(&self, partition: i32) {
-        self.seen().acked.insert(partition, turmoil::sim_elapsed().unwrap_or_default());
+        self.seen()
+            .acked
+            .insert(partition, turmoil::sim_elapsed().unwrap_or_default());
     }
 
-    /// Records that a client asked a broker for a partition's leader, and whether the broker named one.
+    /// Records that a client asked a broker for a partition's leader, and whether the broker named
+    /// one.
     pub fn named(&self, broker: usize, partition: i32, is_named: bool) {
         let mut seen = self.seen();
         let at = seen.named.entry((broker, partition)).or_default();
@@ -151,18 +167,27 @@ impl SimCluster {
         let late = |at: &Duration| *at + SERVED_WITHIN < now;
         for (partition, _) in seen.acked.iter().filter(|(_, at)| late(at)) {
             let what = format!("nothing of partition {partition} was acknowledged for {within} s");
-            seen.broken
-                .push(format!("availability-gap: {what}, at the end of step {fault_step}, though a majority was up"));
+            seen.broken.push(format!(
+                "availability-gap: {what}, at the end of step {fault_step}, though a majority was \
+                 up"
+            ));
         }
         for ((broker, partition), _) in seen.named.iter().filter(|(_, at)| late(at)) {
-            let what = format!("broker {} names no leader of partition {partition} for {within} s", broker + 1);
-            seen.broken.push(format!("leader-hidden: {what}, at the end of step {fault_step}"));
+            let what = format!(
+                "broker {} names no leader of partition {partition} for {within} s",
+                broker + 1
+            );
+            seen.broken.push(format!(
+                "leader-hidden: {what}, at the end of step {fault_step}"
+            ));
         }
     }
 
     /// Records the violation that leaders changed without a reason.
     pub fn has_elected(&self, fault_step: usize, before: &Leaders, now: &Leaders) {
-        let what = format!("needless-election: {before:?} led before step {fault_step}, {now:?} afterwards");
+        let what = format!(
+            "needless-election: {before:?} led before step {fault_step}, {now:?} afterwards"
+        );
         self.seen().broken.push(what);
     }
 
@@ -209,7 +234,8 @@ impl SimCluster {
         self.over.load(Ordering::Relaxed)
     }
 
-    /// Runs brokers, clients and a fault schedule until the clients are done, or for `time_max` of simulated time.
+    /// Runs brokers, clients and a fault schedule until the clients are done, or for `time_max` of
+    /// simulated time.
     pub fn simulate(
         &self,
         seed: u64,
@@ -240,7 +266,19 @@ impl SimCluster {
                 break;
             }
         }
-        let disk_ops = play.disk_ops + self.brokers.iter().map(|broker| broker.disk().ops()).sum::<u64>();
-        (Ended { stuck, disk_ops, took: sim.elapsed() }, play.struck)
+        let disk_ops = play.disk_ops
+            + self
+                .brokers
+                .iter()
+                .map(|broker| broker.disk().ops())
+                .sum::<u64>();
+        (
+            Ended {
+                stuck,
+                disk_ops,
+                took: sim.elapsed(),
+            },
+            play.struck,
+        )
     }
 }

@@ -7,12 +7,33 @@ use super::{Outcome, Plan, run};
 
 pub fn check(plan: &Plan) -> Outcome {
     let outcome = run(plan);
-    assert!(outcome.violations.is_empty(), "{plan:#?}: {:#?}", outcome.violations);
-    assert!(outcome.struck.missed.is_empty(), "seed {}: never struck: {:?}", plan.seed, outcome.struck.missed);
-    assert!(!plan.trims || outcome.moved_starts > 0, "seed {}: nothing was ever deleted", plan.seed);
-    assert!(!plan.moves || outcome.moves > 0, "seed {}: nothing was ever moved", plan.seed);
+    assert!(
+        outcome.violations.is_empty(),
+        "{plan:#?}: {:#?}",
+        outcome.violations
+    );
+    assert!(
+        outcome.struck.missed.is_empty(),
+        "seed {}: never struck: {:?}",
+        plan.seed,
+        outcome.struck.missed
+    );
+    assert!(
+        !plan.trims || outcome.moved_starts > 0,
+        "seed {}: nothing was ever deleted",
+        plan.seed
+    );
+    assert!(
+        !plan.moves || outcome.moves > 0,
+        "seed {}: nothing was ever moved",
+        plan.seed
+    );
     let stalls = |act: &Fault| matches!(act, Fault::Close(_, _, LinkFault::Stalled));
-    let has_stalled = plan.fault_steps.iter().flat_map(|fault_step| &fault_step.faults).any(|(_, act)| stalls(act));
+    let has_stalled = plan
+        .fault_steps
+        .iter()
+        .flat_map(|fault_step| &fault_step.faults)
+        .any(|(_, act)| stalls(act));
     // While a cluster is founded, brokers may have nothing to send over a stalled link.
     assert!(
         !has_stalled || plan.is_early || outcome.held_up > 0,
@@ -23,13 +44,21 @@ pub fn check(plan: &Plan) -> Outcome {
 }
 
 fn calm(seed: u64) -> Plan {
-    Plan { partitions: 3, ..Plan::new(seed, Vec::new()) }
+    Plan {
+        partitions: 3,
+        ..Plan::new(seed, Vec::new())
+    }
 }
 
 fn plan(seed: u64, kind: FaultKind, scenes: usize) -> Plan {
     // On some seeds, values are large enough for segments to roll.
     let value_bytes = if seed % 3 == 2 { 2_500 } else { 100 };
-    Plan { value_bytes, partitions: 2, is_uneven: true, ..Plan::new(seed, fault_schedule(seed, kind, scenes)) }
+    Plan {
+        value_bytes,
+        partitions: 2,
+        is_uneven: true,
+        ..Plan::new(seed, fault_schedule(seed, kind, scenes))
+    }
 }
 
 /// Runs a schedule with this many steps of one kind on each seed.
@@ -41,7 +70,8 @@ fn stories(kind: FaultKind, default_seeds: u64, scenes: usize, adjust: fn(&mut P
         let outcome = check(&plan);
         simulated += outcome.took;
         println!(
-            "{kind:?} {seed}: {:?}, {} acked, {} resent, {} epochs, {} compared, {} faults, {} moves, {:?}",
+            "{kind:?} {seed}: {:?}, {} acked, {} resent, {} epochs, {} compared, {} faults, {} \
+             moves, {:?}",
             outcome.took,
             outcome.acked,
             outcome.resent,
@@ -55,7 +85,10 @@ fn stories(kind: FaultKind, default_seeds: u64, scenes: usize, adjust: fn(&mut P
         outcome.activity.check_wal(seed);
     }
     let per_second = simulated.as_secs_f64() / began.elapsed().as_secs_f64();
-    println!("{kind:?}: {simulated:?} simulated in {:?}: {per_second:.1} s each second", began.elapsed());
+    println!(
+        "{kind:?}: {simulated:?} simulated in {:?}: {per_second:.1} s each second",
+        began.elapsed()
+    );
 }
 
 #[test]
@@ -63,7 +96,11 @@ fn three_brokers_found_one_cluster_and_keep_every_record_on_each() {
     let outcome = check(&calm(1));
     assert!(outcome.acked >= 6 * 20, "only {} records", outcome.acked);
     assert_eq!(outcome.resent, 0, "nothing went wrong");
-    assert!(outcome.compared > 20, "only {} answers were compared", outcome.compared);
+    assert!(
+        outcome.compared > 20,
+        "only {} answers were compared",
+        outcome.compared
+    );
 }
 
 #[test]
@@ -78,10 +115,14 @@ fn a_cluster_does_the_same_for_the_same_seed() {
 /// Set in the process that only prints its hashes.
 const ONLY_SAY: &str = "OTTLA_SIM_ONLY_SAY";
 
-/// Returns the hashes of runs of some kinds, over all bytes that brokers and clients read and that disks were given.
+/// Returns the hashes of runs of some kinds, over all bytes that brokers and clients read and that
+/// disks were given.
 fn hashes() -> String {
     let hash = |(seed, kind)| {
-        let outcome = check(&Plan { is_early: kind == FaultKind::Founding, ..plan(seed, kind, 2) });
+        let outcome = check(&Plan {
+            is_early: kind == FaultKind::Founding,
+            ..plan(seed, kind, 2)
+        });
         format!("{:016x}", outcome.hash)
     };
     let runs = [
@@ -96,7 +137,11 @@ fn hashes() -> String {
 
 #[test]
 fn another_process_does_the_same_for_the_same_seed() {
-    let said = |text: &str| text.lines().find_map(|line| line.split_once("hashes: ")).map(|(_, it)| it.to_owned());
+    let said = |text: &str| {
+        text.lines()
+            .find_map(|line| line.split_once("hashes: "))
+            .map(|(_, it)| it.to_owned())
+    };
     let mine = hashes();
     println!("hashes: {mine}");
     if std::env::var_os(ONLY_SAY).is_some() {
@@ -105,9 +150,18 @@ fn another_process_does_the_same_for_the_same_seed() {
     let me = std::env::current_exe().expect("a test knows its own program");
     let name = "cluster::tests::another_process_does_the_same_for_the_same_seed";
     let mut other = std::process::Command::new(me);
-    let other = other.args(["--exact", name, "--nocapture"]).env(ONLY_SAY, "1").output().expect("it can be run");
+    let other = other
+        .args(["--exact", name, "--nocapture"])
+        .env(ONLY_SAY, "1")
+        .output()
+        .expect("it can be run");
     let theirs = said(&String::from_utf8_lossy(&other.stdout));
-    assert_eq!(theirs.as_ref(), Some(&mine), "{}", String::from_utf8_lossy(&other.stderr));
+    assert_eq!(
+        theirs.as_ref(),
+        Some(&mine),
+        "{}",
+        String::from_utf8_lossy(&other.stderr)
+    );
 }
 
 #[test]
@@ -124,7 +178,10 @@ fn brokers_that_cannot_talk_tell_no_client_old_news() {
 fn brokers_whose_names_lead_to_other_brokers_find_each_other_again() {
     for seed in crate::seeds(1) {
         let outcome = check(&plan(seed, FaultKind::StaleNames, 3));
-        assert!(outcome.misdirected > 0, "seed {seed}: no connection reached another broker");
+        assert!(
+            outcome.misdirected > 0,
+            "seed {seed}: no connection reached another broker"
+        );
     }
 }
 
@@ -134,7 +191,10 @@ fn a_seed_whose_name_leads_to_another_broker_does_not_split_a_new_cluster() {
     let faults = vec![(Duration::ZERO, Fault::StaleName(0, 2))];
     let outcome = check(&Plan {
         is_early: true,
-        ..Plan::new(1, vec![Step::new(faults, Duration::from_secs(2), Duration::ZERO)])
+        ..Plan::new(
+            1,
+            vec![Step::new(faults, Duration::from_secs(2), Duration::ZERO)],
+        )
     });
     assert!(outcome.misdirected > 0);
 }
@@ -169,7 +229,8 @@ fn failed_syncs_torn_writes_and_flipped_bits_lose_nothing_acknowledged() {
     stories(FaultKind::Disk, 2, 2, |_| {});
 }
 
-/// If a step were over before its last fault had begun, that fault would be reported as one that struck nothing.
+/// If a step were over before its last fault had begun, that fault would be reported as one that
+/// struck nothing.
 #[test]
 fn no_fault_is_over_before_it_can_strike() {
     for kind in [
@@ -181,12 +242,22 @@ fn no_fault_is_over_before_it_can_strike() {
         FaultKind::Any,
         FaultKind::Moves,
     ] {
-        for (seed, fault_step) in (0..500)
-            .flat_map(|seed| fault_schedule(seed, kind, 3).into_iter().map(move |fault_step| (seed, fault_step)))
-        {
-            let last = fault_step.faults.iter().map(|(begins, _)| *begins).max().expect("something happens");
+        for (seed, fault_step) in (0..500).flat_map(|seed| {
+            fault_schedule(seed, kind, 3)
+                .into_iter()
+                .map(move |fault_step| (seed, fault_step))
+        }) {
+            let last = fault_step
+                .faults
+                .iter()
+                .map(|(begins, _)| *begins)
+                .max()
+                .expect("something happens");
             let strikes = fault_step.lasts.checked_sub(last);
-            assert!(strikes >= Some(Duration::from_millis(300)), "{kind:?}, seed {seed}: {fault_step:?}");
+            assert!(
+                strikes >= Some(Duration::from_millis(300)),
+                "{kind:?}, seed {seed}: {fault_step:?}"
+            );
         }
     }
 }
@@ -231,18 +302,25 @@ fn power_lost_by_one_while_another_is_killed_loses_nothing_acknowledged() {
 /// Entries that no broker had synced may be gone. Everything else must hold.
 #[test]
 fn power_lost_everywhere_leaves_page_cache_replicas_equal() {
-    stories(FaultKind::AllDark, 1, 1, |plan| (plan.configs, plan.may_lose) = (PAGE_CACHE, true));
+    stories(FaultKind::AllDark, 1, 1, |plan| {
+        (plan.configs, plan.may_lose) = (PAGE_CACHE, true)
+    });
 }
 
 #[test]
 fn power_lost_by_one_while_another_is_killed_loses_nothing_of_page_cache_topics() {
-    stories(FaultKind::DarkAndKill, 1, 1, |plan| plan.configs = PAGE_CACHE);
+    stories(FaultKind::DarkAndKill, 1, 1, |plan| {
+        plan.configs = PAGE_CACHE
+    });
 }
 
 /// Runs a seed that once failed.
 fn seed(kind: FaultKind, seed: u64) {
     let scenes = if kind == FaultKind::Founding { 2 } else { 3 };
-    check(&Plan { is_early: kind == FaultKind::Founding, ..plan(seed, kind, scenes) });
+    check(&Plan {
+        is_early: kind == FaultKind::Founding,
+        ..plan(seed, kind, scenes)
+    });
 }
 
 /// After its learner had lost power, the controller's only voter did not serve it any more.
@@ -254,7 +332,9 @@ fn founding_5_a_learner_loses_its_power() {
 /// A producer's first batch was refused, and its second accepted.
 #[test]
 fn founding_10_17_and_37_a_new_producers_first_batch_is_refused() {
-    [10, 17, 37].into_iter().for_each(|nth| seed(FaultKind::Founding, nth));
+    [10, 17, 37]
+        .into_iter()
+        .for_each(|nth| seed(FaultKind::Founding, nth));
 }
 
 /// A journal sync failed that no caller waited for, and the broker went on.
@@ -263,7 +343,8 @@ fn any_1795332505_a_sync_of_the_journal_fails() {
     seed(FaultKind::Any, 1_795_332_505);
 }
 
-/// A sync failed while a partition was opened. The broker treated only that partition as failed, and went on.
+/// A sync failed while a partition was opened. The broker treated only that partition as failed,
+/// and went on.
 #[test]
 fn any_233_a_sync_fails_while_a_partition_is_opened() {
     seed(FaultKind::Any, 233);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::DeleteRecordsRequest;
-use ottla::protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::DeleteRecordsRequest;
+use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 
 use super::clients::{ClientContext, pause};
 
@@ -27,10 +27,21 @@ impl ClientContext {
                     *asked = offset.max(*asked);
                     (offset, seen.log_start(partition))
                 };
-                let asked = DeleteRecordsPartition { partition_index: partition, offset };
-                let topic = DeleteRecordsTopic { name: self.topic.into(), partitions: vec![asked] };
-                let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1_000 };
-                let Ok(response) = led.client.call(VERSION, &request).await else { break };
+                let asked = DeleteRecordsPartition {
+                    partition_index: partition,
+                    offset,
+                };
+                let topic = DeleteRecordsTopic {
+                    name: self.topic.into(),
+                    partitions: vec![asked],
+                };
+                let request = DeleteRecordsRequest {
+                    topics: vec![topic],
+                    timeout_ms: 1_000,
+                };
+                let Ok(response) = led.client.call(VERSION, &request).await else {
+                    break;
+                };
                 let found = &response.topics[0].partitions[0];
                 if found.error_code != ErrorCode::NONE {
                     break;
@@ -38,7 +49,12 @@ impl ClientContext {
                 let mut seen = self.evidence.lock();
                 seen.moved_starts += u64::from(found.low_watermark > floor);
                 // An earlier deletion may have moved the start further.
-                seen.starts("a deletion", partition, floor.max(offset), found.low_watermark);
+                seen.starts(
+                    "a deletion",
+                    partition,
+                    floor.max(offset),
+                    found.low_watermark,
+                );
             }
             pause().await;
         }

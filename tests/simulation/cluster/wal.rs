@@ -1,11 +1,12 @@
-//! Power cuts after which only the write-ahead log has what was acknowledged. Its files are too large to become full.
+//! Power cuts after which only the write-ahead log has what was acknowledged. Its files are too
+//! large to become full.
 
 use std::time::Duration;
 
-use ottla::broker::Tuning;
-use ottla::log::disk::mem_disk::MemDisk;
-use ottla::log::disk::{Disk, Open};
-use ottla::log::wal;
+use ottla_broker::Tuning;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::disk::{Disk, Open};
+use ottla_log::wal;
 
 use super::clients::{ClientContext, pause};
 use super::evidence::Evidence;
@@ -24,7 +25,11 @@ fn large_wal(seed: u64) -> Tuning {
 
 async fn away_and_back(stage: ClientContext, mut turn: u64) {
     // An idle write-ahead log would be drained anyway.
-    let other = ClientContext { topic: "busy", evidence: Evidence::default(), ..stage.clone() };
+    let other = ClientContext {
+        topic: "busy",
+        evidence: Evidence::default(),
+        ..stage.clone()
+    };
     other.create_topic(&mut turn).await;
     stage.create_topic(&mut turn).await;
     let busy = tokio::spawn(async move {
@@ -44,21 +49,33 @@ async fn away_and_back(stage: ClientContext, mut turn: u64) {
     for (replicas, is_there) in [(all[..BROKERS - 1].to_vec(), false), (all, true)] {
         stage.reassign(0, Some(replicas), &mut turn).await;
         assert!(stage.has_moved(0, Some(5_000), &mut turn).await);
-        until("the broker has followed the move", || stage.replica(last).is_some() == is_there).await;
+        until("the broker has followed the move", || {
+            stage.replica(last).is_some() == is_there
+        })
+        .await;
         stage.write_after_move(&mut turn, RECORDS).await;
     }
-    assert!(moved.activity().recycled > recycled, "wal-replays-old: the former replica's records were not ended");
+    assert!(
+        moved.activity().recycled > recycled,
+        "wal-replays-old: the former replica's records were not ended"
+    );
     busy.abort();
     let before = stage.of_replicas(|replica| replica.group().me());
     stage.cluster.begin();
     until("the power is back", || stage.cluster.is_over()).await;
     stage.check_ends_at(&mut turn, 3 * RECORDS).await;
-    assert_eq!(stage.of_replicas(|replica| replica.group().me()), before, "no replica has forgotten anything");
+    assert_eq!(
+        stage.of_replicas(|replica| replica.group().me()),
+        before,
+        "no replica has forgotten anything"
+    );
 }
 
 #[test]
 fn a_replica_that_moved_away_and_came_back_outlives_a_power_cut() {
-    let dark = (0..BROKERS).map(|broker| (Duration::ZERO, Fault::PowerCycle(broker))).collect();
+    let dark = (0..BROKERS)
+        .map(|broker| (Duration::ZERO, Fault::PowerCycle(broker)))
+        .collect();
     let fault_steps = [Step::new(dark, Duration::ZERO, Duration::ZERO)];
     crate::seeds(1).for_each(|seed| play(seed, large_wal(seed), &fault_steps, away_and_back));
 }
@@ -68,37 +85,61 @@ fn values_in(disk: &MemDisk, path: &str) -> Vec<u64> {
     let file = disk.open(path, Open::ReadOnly).expect("it is there");
     let mut bytes = vec![0; usize::try_from(file.len().expect("it is open")).expect("it is small")];
     file.read_direct(0, &mut bytes).expect("it is open");
-    (0..).zip(bytes.windows(VALUE.len())).filter(|(_, found)| *found == VALUE).map(|(at, _)| at).collect()
+    (0..)
+        .zip(bytes.windows(VALUE.len()))
+        .filter(|(_, found)| *found == VALUE)
+        .map(|(at, _)| at)
+        .collect()
 }
 
-/// While a broker has no power, a bit flips in the last frame but two: in its head, or in its record.
+/// While a broker has no power, a bit flips in the last frame but two: in its head, or in its
+/// record.
 async fn flip(stage: ClientContext, mut turn: u64, role: usize, in_head: bool) {
     stage.create_topic(&mut turn).await;
     stage.write_records(&mut turn, RECORDS).await;
     whole(&stage).await;
     let before = stage.of_replicas(|replica| replica.group().me());
-    let broker = &stage.cluster.brokers[Roles::new(stage.serving().expect("it was written to"), None).broker(role)];
+    let broker = &stage.cluster.brokers
+        [Roles::new(stage.serving().expect("it was written to"), None).broker(role)];
     broker.disk().set_lose_all_unsynced(true);
     stage.cluster.begin();
     until("the power is cut", || broker.running().is_none()).await;
     let disk = broker.disk();
     let synced = values_in(&disk, &replicas::log_files(&disk)[0]).len();
-    assert!(synced < 10, "the segment does not need the frame: it has {synced} records");
-    let found = wal::FILES.into_iter().find_map(|name| Some((name, values_in(&disk, name).into_iter().nth_back(2)?)));
+    assert!(
+        synced < 10,
+        "the segment does not need the frame: it has {synced} records"
+    );
+    let found = wal::FILES
+        .into_iter()
+        .find_map(|name| Some((name, values_in(&disk, name).into_iter().nth_back(2)?)));
     let (name, value) = found.expect("the write-ahead log has the records");
-    let at = if in_head { value - value % BLOCK_BYTES + crate::draw(&mut turn, 100) } else { value };
+    let at = if in_head {
+        value - value % BLOCK_BYTES + crate::draw(&mut turn, 100)
+    } else {
+        value
+    };
     disk.flip_bit(name, at, 3).expect("it is there");
     stage.check_ends_at(&mut turn, RECORDS).await;
-    assert_eq!(stage.of_replicas(|replica| replica.group().me()), before, "corrupt-unrepaired: it was replaced");
+    assert_eq!(
+        stage.of_replicas(|replica| replica.group().me()),
+        before,
+        "corrupt-unrepaired: it was replaced"
+    );
 }
 
 #[test]
 fn a_flipped_bit_in_a_frame_is_mended_from_the_other_replicas() {
     for seed in crate::seeds(1) {
-        for (role, in_head) in [(LEADER, seed.is_multiple_of(2)), (FOLLOWER_1, !seed.is_multiple_of(2))] {
+        for (role, in_head) in [
+            (LEADER, seed.is_multiple_of(2)),
+            (FOLLOWER_1, !seed.is_multiple_of(2)),
+        ] {
             let dark = vec![(Duration::ZERO, Fault::Power(vec![role]))];
             let fault_steps = [Step::new(dark, Duration::from_millis(600), Duration::ZERO)];
-            play(seed, large_wal(seed), &fault_steps, move |stage, turn| flip(stage, turn, role, in_head));
+            play(seed, large_wal(seed), &fault_steps, move |stage, turn| {
+                flip(stage, turn, role, in_head)
+            });
         }
     }
 }

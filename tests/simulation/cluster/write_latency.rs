@@ -1,15 +1,16 @@
-//! The first write after a rest takes two round trips between brokers and one sync, beside the client's own round trip.
+//! The first write after a rest takes two round trips between brokers and one sync, beside the
+//! client's own round trip.
 //!
 //! The first of the two proves that the leader still leads.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::ProduceRequest;
-use ottla::protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use ottla::protocol::record::{BatchBuilder, NewRecord};
+use ottla_protocol::compression::Compression;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::ProduceRequest;
+use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::record::{BatchBuilder, NewRecord};
 use tokio::time::Instant;
 
 use super::clients::{ClientContext, LeaderConnection, pause};
@@ -21,10 +22,14 @@ use crate::tuning::{drawn, tuning};
 
 const ONE_WAY: Duration = Duration::from_millis(30);
 const SYNC: Duration = Duration::from_millis(20);
-/// What the simulation's steps of 1 ms add: less than a sync or a one-way latency, so that one too many shows.
+/// What the simulation's steps of 1 ms add: less than a sync or a one-way latency, so that one too
+/// many shows.
 const STEPS: Duration = Duration::from_millis(14);
-const RESTS_MS: [u64; 10] = [0, 500, 1_000, 2_000, 3_000, 5_000, 10_000, 15_000, 20_000, 40_000];
-/// The longer rests find all Raft cores shut down, which must cost neither a round trip nor a job of the disk.
+const RESTS_MS: [u64; 10] = [
+    0, 500, 1_000, 2_000, 3_000, 5_000, 10_000, 15_000, 20_000, 40_000,
+];
+/// The longer rests find all Raft cores shut down, which must cost neither a round trip nor a job
+/// of the disk.
 const CORES_REST_AFTER: Duration = Duration::from_secs(4);
 const VERSION: i16 = 8;
 /// The value of each record.
@@ -36,11 +41,32 @@ type Took = Arc<Mutex<Vec<(u64, Duration)>>>;
 /// Writes one record, and returns the answer.
 pub(super) async fn try_write(stage: &ClientContext, led: &mut LeaderConnection) -> ErrorCode {
     let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(&NewRecord { timestamp: 1_700_000_000_000, key: None, value: Some(VALUE), headers: &[] });
-    let data = PartitionProduceData { index: 0, records: Some(builder.build().into()) };
-    let topic = TopicProduceData { name: stage.topic.into(), partition_data: vec![data], ..Default::default() };
-    let request = ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() };
-    let response = led.client.call(VERSION, &request).await.expect("the leader answers");
+    builder.push(&NewRecord {
+        timestamp: 1_700_000_000_000,
+        key: None,
+        value: Some(VALUE),
+        headers: &[],
+    });
+    let data = PartitionProduceData {
+        index: 0,
+        records: Some(builder.build().into()),
+    };
+    let topic = TopicProduceData {
+        name: stage.topic.into(),
+        partition_data: vec![data],
+        ..Default::default()
+    };
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: 5_000,
+        topic_data: vec![topic],
+        ..Default::default()
+    };
+    let response = led
+        .client
+        .call(VERSION, &request)
+        .await
+        .expect("the leader answers");
     response.responses[0].partition_responses[0].error_code
 }
 
@@ -67,7 +93,9 @@ async fn drive(stage: ClientContext, seed: u64, took: Took) {
     for rest_ms in rests {
         tokio::time::sleep(Duration::from_millis(rest_ms)).await;
         let written = write(&stage, &mut led).await;
-        took.lock().unwrap_or_else(PoisonError::into_inner).push((rest_ms, written));
+        took.lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push((rest_ms, written));
     }
 }
 
@@ -87,14 +115,22 @@ fn play(seed: u64) -> Vec<(u64, Duration)> {
     };
     let sync_ms = u64::try_from(SYNC.as_millis()).expect("short");
     let slow = (0..super::BROKERS).map(|broker| (Duration::ZERO, Fault::SlowDisk(broker, sync_ms)));
-    let far = (Duration::ZERO, Fault::SetLatency(u64::try_from(ONE_WAY.as_millis()).expect("short")));
+    let far = (
+        Duration::ZERO,
+        Fault::SetLatency(u64::try_from(ONE_WAY.as_millis()).expect("short")),
+    );
     let acts = slow.chain([far]).collect();
     let fault_steps = [Step::new(acts, Duration::from_secs(2), Duration::ZERO).goes_on()];
     let took = Arc::default();
     let rests = Duration::from_millis(RESTS_MS.iter().sum());
     let driven = drive(stage, seed, Arc::clone(&took));
-    let (ended, struck) = room.simulate(seed, &fault_steps, rests + Duration::from_secs(60), driven);
-    assert!(!ended.stuck && struck.missed.is_empty(), "seed {seed}: {:?}", struck.missed);
+    let (ended, struck) =
+        room.simulate(seed, &fault_steps, rests + Duration::from_secs(60), driven);
+    assert!(
+        !ended.stuck && struck.missed.is_empty(),
+        "seed {seed}: {:?}",
+        struck.missed
+    );
     room.activity().check_rests(seed, super::BROKERS);
     std::mem::take(&mut *took.lock().unwrap_or_else(PoisonError::into_inner))
 }
@@ -104,13 +140,24 @@ fn the_first_write_after_a_rest_takes_two_round_trips_between_brokers_and_one_sy
     for seed in crate::seeds(2) {
         let took = crate::deterministic_thread::run(seed, || play(seed));
         println!("seed {seed}: {took:?}");
-        assert_eq!(took.len(), RESTS_MS.len(), "seed {seed}: not all was written");
+        assert_eq!(
+            took.len(),
+            RESTS_MS.len(),
+            "seed {seed}: not all was written"
+        );
         for (rest_ms, took) in took {
-            // After a second without a write, the leader needs a round trip to prove that it still leads.
+            // After a second without a write, the leader needs a round trip to prove that it still
+            // leads.
             let round_trips = if rest_ms < 1_000 { 2 } else { 3 };
             let expected = 2 * ONE_WAY * round_trips + SYNC;
-            assert!(took <= expected + STEPS, "seed {seed}: {took:?} after {rest_ms} ms of rest");
-            assert!(took >= expected, "seed {seed}: {took:?}: the ways are not as long as they should be");
+            assert!(
+                took <= expected + STEPS,
+                "seed {seed}: {took:?} after {rest_ms} ms of rest"
+            );
+            assert!(
+                took >= expected,
+                "seed {seed}: {took:?}: the ways are not as long as they should be"
+            );
         }
     }
 }

@@ -1,8 +1,8 @@
 //! When groups that migrate began their epochs anew.
 //!
-//! A consumer group that replaces an empty classic one counts its epochs from the beginning, as in Kafka: no member is
-//! left that knows the classic generations. An epoch below an earlier generation is then no violation, but members of
-//! before must not commit any more.
+//! A consumer group that replaces an empty classic one counts its epochs from the beginning, as in
+//! Kafka: no member is left that knows the classic generations. An epoch below an earlier
+//! generation is then no violation, but members of before must not commit any more.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,11 @@ impl EpochRestarts {
     /// Finds the new beginnings in these events.
     pub fn of(events: &Events) -> Self {
         let mut anew: BTreeMap<&'static str, Vec<Beginning>> = BTreeMap::new();
-        let mut epochs: Vec<&Joined> = events.joined.iter().filter(|joined| joined.leader.is_none()).collect();
+        let mut epochs: Vec<&Joined> = events
+            .joined
+            .iter()
+            .filter(|joined| joined.leader.is_none())
+            .collect();
         epochs.retain(|joined| GroupSet::speaks(joined.group) == Some(GroupProtocols::Both));
         epochs.sort_by_key(|joined| joined.told);
         for joined in epochs {
@@ -31,27 +35,44 @@ impl EpochRestarts {
             let after = known.last().map_or(0, |last| last.told);
             let is_higher = |led: &&Joined| {
                 let is_before = after <= led.sent && led.told < joined.sent;
-                led.group == joined.group && led.leader.is_some() && is_before && led.generation > joined.generation
+                led.group == joined.group
+                    && led.leader.is_some()
+                    && is_before
+                    && led.generation > joined.generation
             };
-            // Or a consumer group that all members of its last epoch have left: it was a classic one in the end.
+            // Or a consumer group that all members of its last epoch have left: it was a classic
+            // one in the end.
             let is_out = |it: &Joined| {
-                let is_it = |out: &Removed| (out.group, &*out.member, out.life) == (it.group, &*it.member, it.life);
-                let was_told = |out: &Removed| is_it(out) && it.told <= out.told && out.told <= joined.told;
+                let is_it = |out: &Removed| {
+                    (out.group, &*out.member, out.life) == (it.group, &*it.member, it.life)
+                };
+                let was_told =
+                    |out: &Removed| is_it(out) && it.told <= out.told && out.told <= joined.told;
                 // A member that has vanished is told nothing, but the group is shown without it.
                 let is_there = |shown: &Shown| {
-                    shown.group == it.group && shown.member.as_ref() == Some(&it.member) && joined.told < shown.sent
+                    shown.group == it.group
+                        && shown.member.as_ref() == Some(&it.member)
+                        && joined.told < shown.sent
                 };
                 events.removed.iter().any(was_told) || !events.shown.iter().any(is_there)
             };
             let has_fallen = || {
-                let is_before = |it: &&Joined| it.group == joined.group && after <= it.sent && it.told < joined.sent;
+                let is_before = |it: &&Joined| {
+                    it.group == joined.group && after <= it.sent && it.told < joined.sent
+                };
                 let before: Vec<&Joined> = events.joined.iter().filter(is_before).collect();
                 let last = before.iter().map(|it| it.generation).max();
                 last > Some(joined.generation)
-                    && before.iter().filter(|it| Some(it.generation) == last).all(|it| is_out(it))
+                    && before
+                        .iter()
+                        .filter(|it| Some(it.generation) == last)
+                        .all(|it| is_out(it))
             };
             if events.joined.iter().any(|led| is_higher(&led)) || has_fallen() {
-                known.push(Beginning { sent: joined.sent, told: joined.told });
+                known.push(Beginning {
+                    sent: joined.sent,
+                    told: joined.told,
+                });
             }
         }
         Self(anew)
@@ -63,7 +84,10 @@ impl EpochRestarts {
 
     /// Returns how often a group had begun anew by then.
     pub fn times(&self, group: &str, at: LogicalTime) -> usize {
-        self.of_group(group).iter().filter(|beginning| beginning.told <= at).count()
+        self.of_group(group)
+            .iter()
+            .filter(|beginning| beginning.told <= at)
+            .count()
     }
 
     /// Returns whether a group began anew between the two.
@@ -73,14 +97,24 @@ impl EpochRestarts {
 
     /// Returns whether a commit was sent after the group began anew, by a member of before.
     pub fn is_of_before(&self, events: &Events, commit: &Commit) -> bool {
-        let Some(last) = self.of_group(commit.group).iter().rev().find(|last| last.told < commit.sent) else {
+        let Some(last) = self
+            .of_group(commit.group)
+            .iter()
+            .rev()
+            .find(|last| last.told < commit.sent)
+        else {
             return false;
         };
         let is_it = |joined: &&Joined| {
             let is_member = joined.group == commit.group && joined.member == commit.member;
             is_member && joined.generation == commit.generation && joined.told < commit.sent
         };
-        let mut told = events.joined.iter().filter(is_it).map(|joined| joined.told).peekable();
+        let mut told = events
+            .joined
+            .iter()
+            .filter(is_it)
+            .map(|joined| joined.told)
+            .peekable();
         told.peek().is_some() && told.all(|told| told < last.sent)
     }
 }
@@ -93,13 +127,31 @@ mod tests {
     fn a_group_whose_last_members_vanished_begins_anew() {
         let joined = |member: &str, generation, sent| {
             let (member, told) = (member.to_owned(), sent + 1);
-            Joined { group: "migrating", generation, leader: None, member, life: 0, sent, told }
+            Joined {
+                group: "migrating",
+                generation,
+                leader: None,
+                member,
+                life: 0,
+                sent,
+                told,
+            }
         };
         let mut events = Events::default();
         events.joined = vec![joined("vanished", 5, 10), joined("first", 2, 50)];
         assert_eq!(EpochRestarts::of(&events).times("migrating", 60), 1);
         let member = Some("vanished".to_owned());
-        events.shown.push(Shown { group: "migrating", member, epoch: 5, sent: 55, told: 56 });
-        assert_eq!(EpochRestarts::of(&events).times("migrating", 60), 0, "the group still has that member");
+        events.shown.push(Shown {
+            group: "migrating",
+            member,
+            epoch: 5,
+            sent: 55,
+            told: 56,
+        });
+        assert_eq!(
+            EpochRestarts::of(&events).times("migrating", 60),
+            0,
+            "the group still has that member"
+        );
     }
 }

@@ -1,21 +1,23 @@
-//! Bugs that the group checks must catch. Each breaks one rule of a coordinator, in what it is asked, loads or commits.
+//! Bugs that the group checks must catch. Each breaks one rule of a coordinator, in what it is
+//! asked, loads or commits.
 
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ottla::coordinator::CoordinatorFaultHook;
-use ottla::ids::PartitionId;
-use ottla::machine::groups::consumer::record::{CurrentValue, MemberValue, decode, record};
-use ottla::machine::groups::record::{GroupValue, Key, GroupPart, Phase, Record, decode_key};
-use ottla::machine::groups::shard::GroupShard;
-use ottla::machine::groups::{GroupResponse, Effects, Ticket};
-use ottla::machine::last_values::LastValues;
-use ottla::protocol::messages::{
-    ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest, SyncGroupRequest,
+use ottla_base::ids::PartitionId;
+use ottla_coordinator::CoordinatorFaultHook;
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest,
+    SyncGroupRequest,
 };
-use ottla::protocol::value::Text;
+use ottla_protocol::value::Text;
+use ottla_state::groups::consumer::record::{CurrentValue, MemberValue, decode, record};
+use ottla_state::groups::record::{GroupPart, GroupValue, Key, Phase, Record, decode_key};
+use ottla_state::groups::shard::GroupShard;
+use ottla_state::groups::{Effects, GroupResponse, Ticket};
+use ottla_state::last_values::LastValues;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
@@ -57,7 +59,8 @@ pub enum Bug {
     AwayForGood,
 }
 
-/// Stands between clients, coordinators and logs: plants a bug, if there is one, and can refuse commits.
+/// Stands between clients, coordinators and logs: plants a bug, if there is one, and can refuse
+/// commits.
 #[derive(Default)]
 pub struct CoordinatorProxy {
     bug: Option<Bug>,
@@ -74,7 +77,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl CoordinatorProxy {
     pub fn new(bug: Option<Bug>) -> Self {
-        Self { bug, ..Self::default() }
+        Self {
+            bug,
+            ..Self::default()
+        }
     }
 
     /// Refuses the coordinators' commits from now on, or accepts them again.
@@ -98,8 +104,9 @@ impl CoordinatorProxy {
             }
             Some(Bug::InstanceIdIgnored) => ignore_instance(request),
             Some(Bug::RevocationNotAwaited) => {
-                if let Some(beat) =
-                    request.downcast_mut::<ConsumerGroupHeartbeatRequest>().filter(|beat| beat.member_epoch > 0)
+                if let Some(beat) = request
+                    .downcast_mut::<ConsumerGroupHeartbeatRequest>()
+                    .filter(|beat| beat.member_epoch > 0)
                 {
                     beat.topic_partitions = Some(Vec::new());
                 }
@@ -163,7 +170,10 @@ impl CoordinatorFaultHook<GroupShard> for CoordinatorProxy {
         match self.bug? {
             Bug::PhaseForgotten => Some(with_groups(committed, |group| group.phase = 0)),
             Bug::InstancesForgotten => Some(with_groups(&without_instances(committed), |group| {
-                group.members.iter_mut().for_each(|member| member.group_instance_id = None);
+                group
+                    .members
+                    .iter_mut()
+                    .for_each(|member| member.group_instance_id = None);
             })),
             Bug::RevocationForgotten => Some(without_revocations(committed)),
             Bug::LoadedFromOldCheckpoint => lock(&self.checkpoints).insert(id, committed.clone()),
@@ -176,17 +186,21 @@ impl CoordinatorFaultHook<GroupShard> for CoordinatorProxy {
             Some(Bug::AnsweredFirst) => return std::mem::take(&mut out.answers),
             Some(Bug::LastRecordLeftOut) if out.records.len() > 1 => drop(out.records.pop()),
             Some(Bug::GenerationStoredLate) => {
-                out.records.retain(|record| phase_of(record) != Some(Phase::Completing));
+                out.records
+                    .retain(|record| phase_of(record) != Some(Phase::Completing));
             }
             Some(Bug::ShareOfAnother) => tell_one_share(&mut out.answers),
             Some(Bug::EpochNotStored) => out.records.retain(|record| !is_later_epoch(record)),
             Some(Bug::TargetNotStored) => {
                 out.records.retain(|record| {
-                    record.value.is_none() || !matches!(part_of(&record.key), Some((_, GroupPart::Target(_))))
+                    record.value.is_none()
+                        || !matches!(part_of(&record.key), Some((_, GroupPart::Target(_))))
                 });
             }
             Some(Bug::EpochNotChecked) => self.note_epochs(&out.answers),
-            Some(Bug::LeaveNotStored) => out.records.retain(|record| phase_of(record) != Some(Phase::Preparing)),
+            Some(Bug::LeaveNotStored) => out
+                .records
+                .retain(|record| phase_of(record) != Some(Phase::Preparing)),
             _ => {}
         }
         Vec::new()
@@ -212,7 +226,9 @@ fn tell_one_share(answers: &mut [(Ticket, GroupResponse)]) {
 fn phase_of(record: &Record) -> Option<Phase> {
     let is_group = matches!(decode_key(&record.key), Ok(Key::Group(_)));
     let value = record.value.as_ref().filter(|_| is_group)?;
-    GroupValue::decode(value).ok().map(|group| Phase::from_number(group.phase))
+    GroupValue::decode(value)
+        .ok()
+        .map(|group| Phase::from_number(group.phase))
 }
 
 /// Returns the same values, with every group changed.
@@ -239,12 +255,19 @@ fn part_of(key: &[u8]) -> Option<(Text, GroupPart)> {
 /// Returns whether this record stores an epoch of a member that had another before.
 fn is_later_epoch(record: &Record) -> bool {
     let is_current = matches!(part_of(&record.key), Some((_, GroupPart::Current(_))));
-    let value = record.value.as_ref().filter(|_| is_current).and_then(|value| decode::<CurrentValue>(value).ok());
+    let value = record
+        .value
+        .as_ref()
+        .filter(|_| is_current)
+        .and_then(|value| decode::<CurrentValue>(value).ok());
     value.is_some_and(|value| value.previous_epoch > 0)
 }
 
 /// Returns the same values, with the records that `change` returns in place of the old ones.
-fn with_parts(values: &LastValues, change: impl Fn(&Text, &GroupPart, &[u8]) -> Option<Record>) -> LastValues {
+fn with_parts(
+    values: &LastValues,
+    change: impl Fn(&Text, &GroupPart, &[u8]) -> Option<Record>,
+) -> LastValues {
     let mut changed = values.clone();
     for (key, value) in values.with_prefix(&[]) {
         if let Some((group, part)) = part_of(key)
@@ -258,7 +281,9 @@ fn with_parts(values: &LastValues, change: impl Fn(&Text, &GroupPart, &[u8]) -> 
 
 fn without_instances(values: &LastValues) -> LastValues {
     with_parts(values, |group, part, value| {
-        let mut says: MemberValue = decode(value).ok().filter(|_| matches!(part, GroupPart::Member(_)))?;
+        let mut says: MemberValue = decode(value)
+            .ok()
+            .filter(|_| matches!(part, GroupPart::Member(_)))?;
         says.instance_id = None;
         Some(record(group, part, &says))
     })
@@ -266,7 +291,9 @@ fn without_instances(values: &LastValues) -> LastValues {
 
 fn without_revocations(values: &LastValues) -> LastValues {
     with_parts(values, |group, part, value| {
-        let mut current: CurrentValue = decode(value).ok().filter(|_| matches!(part, GroupPart::Current(_)))?;
+        let mut current: CurrentValue = decode(value)
+            .ok()
+            .filter(|_| matches!(part, GroupPart::Current(_)))?;
         current.revoking.clear();
         Some(record(group, part, &current))
     })

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponseMember};
-use ottla::protocol::messages::leave_group::MemberIdentity;
-use ottla::protocol::messages::sync_group::SyncGroupRequestAssignment;
-use ottla::protocol::messages::{
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponseMember};
+use ottla_protocol::messages::leave_group::MemberIdentity;
+use ottla_protocol::messages::sync_group::SyncGroupRequestAssignment;
+use ottla_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
 use tokio::time::Instant;
@@ -38,9 +38,9 @@ struct Classic {
     line: CoordinatorClient,
     reader: Reader,
     identity: Identity,
-    /// The identity with which it last got an assignment, and commits. No client commits in a generation whose
-    /// assignment it does not know. A consumer group would accept that for a partition which the member had before,
-    /// though another had it in between.
+    /// The identity with which it last got an assignment, and commits. No client commits in a
+    /// generation whose assignment it does not know. A consumer group would accept that for a
+    /// partition which the member had before, though another had it in between.
     reads_as: Identity,
 }
 
@@ -54,9 +54,21 @@ enum Next {
 pub async fn live(stage: GroupContext, spec: Spec, me: Me, join_version: i16) {
     let line = CoordinatorClient::new(&stage, &spec.name, spec.group);
     let reader = Reader::new(&stage, &spec.name, spec.group);
-    let identity = Identity { instance: spec.instance.clone(), ..Identity::no_member() };
+    let identity = Identity {
+        instance: spec.instance.clone(),
+        ..Identity::no_member()
+    };
     let reads_as = identity.clone();
-    let mut member = Classic { stage, spec, me, join_version, line, reader, identity, reads_as };
+    let mut member = Classic {
+        stage,
+        spec,
+        me,
+        join_version,
+        line,
+        reader,
+        identity,
+        reads_as,
+    };
     while let Next::Join = member.generation().await {
         member.me.status().owned = None;
         member.gives_all_up();
@@ -83,16 +95,20 @@ impl Classic {
         self.reader.own(&share);
         {
             let mut status = self.me.status();
-            (status.member, status.generation) = (self.identity.member.clone(), self.identity.generation);
+            (status.member, status.generation) =
+                (self.identity.member.clone(), self.identity.generation);
             status.owned = Some(share);
         }
         self.work().await
     }
 
-    /// Records that the member has given up everything. What a consumer group then assigns to it again may count as
-    /// kept.
+    /// Records that the member has given up everything. What a consumer group then assigns to it
+    /// again may count as kept.
     fn gives_all_up(&self) {
-        self.stage.log.lock().abandons(self.spec.group, &self.identity.member);
+        self.stage
+            .log
+            .lock()
+            .abandons(self.spec.group, &self.identity.member);
     }
 
     async fn join(&mut self) -> Result<JoinGroupResponse, Next> {
@@ -111,7 +127,11 @@ impl Classic {
             }
             let sent = self.stage.log.now();
             let mut request = self.join_request();
-            let Ok(response) = self.line.call_within(JOIN_PATIENCE, self.join_version, &mut request).await else {
+            let Ok(response) = self
+                .line
+                .call_within(JOIN_PATIENCE, self.join_version, &mut request)
+                .await
+            else {
                 tokio::time::sleep(REST).await;
                 continue;
             };
@@ -122,7 +142,9 @@ impl Classic {
                     self.me.status().member.clone_from(&self.identity.member);
                     let mut events = self.stage.log.lock();
                     if let Some(instance) = self.spec.instance.clone() {
-                        events.instances.insert(response.member_id.to_string(), instance);
+                        events
+                            .instances
+                            .insert(response.member_id.to_string(), instance);
                     }
                     if let Some(number) = forces.take() {
                         events.has_forced(number, true);
@@ -130,7 +152,8 @@ impl Classic {
                     let joined = Joined {
                         group: self.spec.group,
                         generation: response.generation_id,
-                        leader: Some(response.leader.to_string()).filter(|leader| !leader.is_empty()),
+                        leader: Some(response.leader.to_string())
+                            .filter(|leader| !leader.is_empty()),
                         member: response.member_id.to_string(),
                         life: 0,
                         sent,
@@ -139,7 +162,9 @@ impl Classic {
                     events.joined.push(joined);
                     return Ok(response);
                 }
-                ErrorCode::MEMBER_ID_REQUIRED => self.identity.member = response.member_id.to_string(),
+                ErrorCode::MEMBER_ID_REQUIRED => {
+                    self.identity.member = response.member_id.to_string()
+                }
                 code => match self.told(code) {
                     Some(Next::End) => return Err(Next::End),
                     _ => tokio::time::sleep(REST).await,
@@ -149,7 +174,10 @@ impl Classic {
     }
 
     fn join_request(&self) -> JoinGroupRequest {
-        let protocol = JoinGroupRequestProtocol { name: PROTOCOL.into(), metadata: subscription() };
+        let protocol = JoinGroupRequestProtocol {
+            name: PROTOCOL.into(),
+            metadata: subscription(),
+        };
         JoinGroupRequest {
             group_id: self.spec.group.into(),
             session_timeout_ms: millis(SESSION),
@@ -167,7 +195,10 @@ impl Classic {
         let mut assignments = Vec::new();
         if leads {
             tokio::time::sleep(self.spec.thinks).await;
-            assignments = range(&joined.members, self.marks_shares().then_some(joined.generation_id));
+            assignments = range(
+                &joined.members,
+                self.marks_shares().then_some(joined.generation_id),
+            );
         }
         loop {
             let asked = self.stage.log.lock().ask();
@@ -180,7 +211,11 @@ impl Classic {
                 protocol_name: Some(PROTOCOL.into()),
                 assignments: assignments.clone(),
             };
-            let Ok(response) = self.line.call_within(JOIN_PATIENCE, VERSION_SYNC, &mut request).await else {
+            let Ok(response) = self
+                .line
+                .call_within(JOIN_PATIENCE, VERSION_SYNC, &mut request)
+                .await
+            else {
                 tokio::time::sleep(REST).await;
                 continue;
             };
@@ -197,7 +232,9 @@ impl Classic {
                     };
                     events.shares.push(share);
                     if !GroupSet::is_classic(self.spec.group) {
-                        let Identity { member, generation, .. } = &self.identity;
+                        let Identity {
+                            member, generation, ..
+                        } = &self.identity;
                         events.holds(self.spec.group, member, *generation, &partitions, asked);
                     }
                     return Ok(partitions);
@@ -210,7 +247,8 @@ impl Classic {
         }
     }
 
-    /// Returns whether the leader notes the generation in each assignment. With such a note, a group cannot migrate.
+    /// Returns whether the leader notes the generation in each assignment. With such a note, a
+    /// group cannot migrate.
     fn marks_shares(&self) -> bool {
         GroupSet::is_classic(self.spec.group)
     }
@@ -251,7 +289,10 @@ impl Classic {
         let asked = self.stage.log.lock().ask();
         let response = self.line.call(VERSION_HEARTBEAT, request).await.ok()?;
         if !response.error_code.is_error() {
-            self.stage.log.lock().is_alive(self.spec.group, &self.identity.member, asked);
+            self.stage
+                .log
+                .lock()
+                .is_alive(self.spec.group, &self.identity.member, asked);
         }
         if response.error_code == ErrorCode::REBALANCE_IN_PROGRESS {
             // The last chance to commit before the rebalance.
@@ -261,19 +302,26 @@ impl Classic {
     }
 
     async fn commit(&mut self) -> Option<Next> {
-        let code = self.reader.commit(&mut self.line, &self.reads_as).await?.ok()?;
+        let code = self
+            .reader
+            .commit(&mut self.line, &self.reads_as)
+            .await?
+            .ok()?;
         if !code.is_error() {
             self.me.status().acked += 1;
         }
         // A reply to the previous identity says nothing about the current one.
-        let is_told =
-            self.reads_as.member == self.identity.member && self.reads_as.generation == self.identity.generation;
+        let is_told = self.reads_as.member == self.identity.member
+            && self.reads_as.generation == self.identity.generation;
         if is_told { self.told(code) } else { None }
     }
 
     /// Returns what the member does after an error code.
     fn told(&mut self, code: ErrorCode) -> Option<Next> {
-        self.stage.log.lock().refused(self.spec.group, &self.identity, code);
+        self.stage
+            .log
+            .lock()
+            .refused(self.spec.group, &self.identity, code);
         match code {
             ErrorCode::NONE => None,
             ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION => Some(Next::Join),
@@ -288,7 +336,10 @@ impl Classic {
             }
             ErrorCode::FENCED_INSTANCE_ID => Some(Next::End),
             code => {
-                self.stage.log.lock().wrong(format!("{} was told {code:?}", self.spec.name));
+                self.stage
+                    .log
+                    .lock()
+                    .wrong(format!("{} was told {code:?}", self.spec.name));
                 None
             }
         }
@@ -304,7 +355,9 @@ impl Classic {
                 self.leave().await;
                 Some(Next::End)
             }
-            Order::Away | Order::Again => panic!("{order:?} is for members of the consumer protocol"),
+            Order::Away | Order::Again => {
+                panic!("{order:?} is for members of the consumer protocol")
+            }
         };
         self.me.obeyed();
         next
@@ -313,12 +366,22 @@ impl Classic {
     async fn leave(&mut self) {
         self.me.status().gone = true;
         self.gives_all_up();
-        let request = leave_request(self.spec.group, &self.identity.member, self.spec.instance.as_deref());
+        let request = leave_request(
+            self.spec.group,
+            &self.identity.member,
+            self.spec.instance.as_deref(),
+        );
         if let Ok(response) = self.line.call(VERSION_LEAVE, request).await
-            && response.members.iter().all(|member| !member.error_code.is_error())
+            && response
+                .members
+                .iter()
+                .all(|member| !member.error_code.is_error())
             && !response.error_code.is_error()
         {
-            self.stage.log.lock().is_out(self.spec.group, &self.identity.member, 0);
+            self.stage
+                .log
+                .lock()
+                .is_out(self.spec.group, &self.identity.member, 0);
         }
         for _ in 0..GHOST_COMMITS {
             tokio::time::sleep(GHOST_REST).await;
@@ -328,18 +391,35 @@ impl Classic {
 }
 
 /// Removes a static member from its group, as an administrator does.
-pub async fn remove_static_member(stage: &GroupContext, group: &'static str, instance: &str) -> Result<(), Lost> {
+pub async fn remove_static_member(
+    stage: &GroupContext,
+    group: &'static str,
+    instance: &str,
+) -> Result<(), Lost> {
     let mut line = CoordinatorClient::new(stage, "administrator", group);
-    let (sent, number) = (stage.log.now(), stage.log.lock().forces(group, instance, ""));
-    let response = line.call(VERSION_LEAVE, leave_request(group, "", Some(instance))).await?;
+    let (sent, number) = (
+        stage.log.now(),
+        stage.log.lock().forces(group, instance, ""),
+    );
+    let response = line
+        .call(VERSION_LEAVE, leave_request(group, "", Some(instance)))
+        .await?;
     stage.log.lock().has_forced(number, true);
-    let was_there = response.members.iter().all(|member| !member.error_code.is_error());
+    let was_there = response
+        .members
+        .iter()
+        .all(|member| !member.error_code.is_error());
     if was_there && !response.error_code.is_error() {
         let mut events = stage.log.lock();
-        let of_it =
-            |joined: &&Joined| joined.group == group && events.whose(&joined.member) == instance && joined.told < sent;
-        let members: BTreeSet<(String, u32)> =
-            events.joined.iter().filter(of_it).map(|it| (it.member.clone(), it.life)).collect();
+        let of_it = |joined: &&Joined| {
+            joined.group == group && events.whose(&joined.member) == instance && joined.told < sent
+        };
+        let members: BTreeSet<(String, u32)> = events
+            .joined
+            .iter()
+            .filter(of_it)
+            .map(|it| (it.member.clone(), it.life))
+            .collect();
         for (member, life) in members {
             events.is_out(group, &member, life);
         }
@@ -348,9 +428,16 @@ pub async fn remove_static_member(stage: &GroupContext, group: &'static str, ins
 }
 
 fn leave_request(group: &str, member: &str, instance: Option<&str>) -> LeaveGroupRequest {
-    let identity =
-        MemberIdentity { member_id: member.into(), group_instance_id: instance.map(Into::into), ..Default::default() };
-    LeaveGroupRequest { group_id: group.into(), members: vec![identity], ..Default::default() }
+    let identity = MemberIdentity {
+        member_id: member.into(),
+        group_instance_id: instance.map(Into::into),
+        ..Default::default()
+    };
+    LeaveGroupRequest {
+        group_id: group.into(),
+        members: vec![identity],
+        ..Default::default()
+    }
 }
 
 fn millis(time: Duration) -> i32 {
@@ -368,8 +455,12 @@ fn subscription() -> Bytes {
     bytes.into()
 }
 
-/// Assigns consecutive partitions to the members, in the order of their ids. Each assignment may note its generation.
-fn range(members: &[JoinGroupResponseMember], made_for: Option<i32>) -> Vec<SyncGroupRequestAssignment> {
+/// Assigns consecutive partitions to the members, in the order of their ids. Each assignment may
+/// note its generation.
+fn range(
+    members: &[JoinGroupResponseMember],
+    made_for: Option<i32>,
+) -> Vec<SyncGroupRequestAssignment> {
     let mut ids: Vec<&str> = members.iter().map(|member| &*member.member_id).collect();
     ids.sort_unstable();
     let (count, mut next) = (i32::try_from(ids.len()).expect("few"), 0);
@@ -390,13 +481,17 @@ fn range(members: &[JoinGroupResponseMember], made_for: Option<i32>) -> Vec<Sync
             }
             None => bytes.put_i32(-1),
         }
-        shares.push(SyncGroupRequestAssignment { member_id: id.into(), assignment: bytes.into() });
+        shares.push(SyncGroupRequestAssignment {
+            member_id: id.into(),
+            assignment: bytes.into(),
+        });
         next = end;
     }
     shares
 }
 
-/// Returns the partitions and the noted generation of an assignment. That of a member unknown to the leader is empty.
+/// Returns the partitions and the noted generation of an assignment. That of a member unknown to
+/// the leader is empty.
 fn read_assignment(mut bytes: Bytes) -> (BTreeSet<i32>, Option<i32>) {
     const NEVER_MADE: i32 = -1;
     if bytes.is_empty() {
@@ -406,7 +501,11 @@ fn read_assignment(mut bytes: Bytes) -> (BTreeSet<i32>, Option<i32>) {
     let mut partitions = BTreeSet::new();
     for _ in 0..bytes.get_i32() {
         bytes.advance(2 + TOPIC.name.len());
-        partitions.extend((0..bytes.get_i32()).map(|_| bytes.get_i32()).collect::<Vec<i32>>());
+        partitions.extend(
+            (0..bytes.get_i32())
+                .map(|_| bytes.get_i32())
+                .collect::<Vec<i32>>(),
+        );
     }
     let is_marked = bytes.get_i32() > 0;
     (partitions, is_marked.then(|| bytes.get_i32()))

@@ -1,15 +1,15 @@
 //! A member that speaks the consumer protocol (KIP-848): ConsumerGroupHeartbeat.
 //!
-//! The coordinator assigns partitions. A member that has to give one up stops reading it, commits, and reports that.
-//! Only then may another member have it.
+//! The coordinator assigns partitions. A member that has to give one up stops reading it, commits,
+//! and reports that. Only then may another member have it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla::ids::TopicId;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::consumer_group_heartbeat::TopicPartitions;
-use ottla::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_base::ids::TopicId;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::consumer_group_heartbeat::TopicPartitions;
+use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use tokio::time::Instant;
 
 use super::coordinator_client::{CoordinatorClient, REST};
@@ -27,7 +27,8 @@ const AWAY: i32 = -2;
 const REVOCATION_MS: i32 = 3_000;
 /// How long a static member tries to take a place that another still has.
 const UNRELEASED_TIME_MAX: Duration = SESSION.saturating_mul(4);
-/// How long it takes to give partitions up, in multiples of its thinking time: the broker can restart meanwhile.
+/// How long it takes to give partitions up, in multiples of its thinking time: the broker can
+/// restart meanwhile.
 const GIVING_UP: u32 = 5;
 /// How often a member that has left commits all the same, and how long it waits before each time.
 const GHOST_COMMITS: usize = 8;
@@ -99,7 +100,8 @@ pub async fn live(stage: GroupContext, spec: Spec, me: Me) {
 }
 
 impl Consumer {
-    /// Takes part until the membership is over. `before` has the identity and offsets of the previous one.
+    /// Takes part until the membership is over. `before` has the identity and offsets of the
+    /// previous one.
     async fn membership(&mut self, before: Option<(Identity, BTreeMap<i32, i64>)>) -> Next {
         self.reader.own(&BTreeSet::new());
         if let Some(next) = self.join().await {
@@ -107,14 +109,24 @@ impl Consumer {
         }
         // Commits as the previous membership, as a late thread of the client may.
         if let Some((identity, positions)) = before.filter(|(_, positions)| !positions.is_empty()) {
-            let _ = commit(&self.stage, &mut self.line, self.spec.group, &identity, &positions).await;
+            let _ = commit(
+                &self.stage,
+                &mut self.line,
+                self.spec.group,
+                &identity,
+                &positions,
+            )
+            .await;
         }
         self.work().await
     }
 
     /// Records that the member has given up all partitions.
     fn abandon(&mut self) {
-        self.stage.log.lock().abandons(self.spec.group, &self.identity.member);
+        self.stage
+            .log
+            .lock()
+            .abandons(self.spec.group, &self.identity.member);
         self.owned.clear();
         self.before = None;
         self.me.status().owned = None;
@@ -133,7 +145,11 @@ impl Consumer {
             if let Some(instance) = &self.spec.instance
                 && forces.is_none()
             {
-                forces = Some(self.stage.log.lock().forces(self.spec.group, instance, &self.identity.member));
+                forces = Some(self.stage.log.lock().forces(
+                    self.spec.group,
+                    instance,
+                    &self.identity.member,
+                ));
             }
             let asked = self.stage.log.lock().ask();
             let Ok(response) = self.line.call(VERSION_HEARTBEAT, self.request(JOIN)).await else {
@@ -151,10 +167,15 @@ impl Consumer {
                     self.is_told(&response, asked).await;
                     return None;
                 }
-                ErrorCode::UNRELEASED_INSTANCE_ID if began.elapsed() > UNRELEASED_TIME_MAX => return Some(Next::End),
+                ErrorCode::UNRELEASED_INSTANCE_ID if began.elapsed() > UNRELEASED_TIME_MAX => {
+                    return Some(Next::End);
+                }
                 ErrorCode::UNRELEASED_INSTANCE_ID => {}
                 ErrorCode::FENCED_MEMBER_EPOCH => {
-                    let what = format!("stuck-group: {} joins anew, and is told that it has to", self.spec.name);
+                    let what = format!(
+                        "stuck-group: {} joins anew, and is told that it has to",
+                        self.spec.name
+                    );
                     self.stage.log.lock().wrong(what);
                 }
                 code => {
@@ -181,9 +202,15 @@ impl Consumer {
         }
         if epoch >= JOIN && (self.says_all || self.is_due) {
             // From now on the member has only the partitions that it reports.
-            self.stage.log.lock().keeps(self.spec.group, &self.identity.member, &self.owned);
+            self.stage
+                .log
+                .lock()
+                .keeps(self.spec.group, &self.identity.member, &self.owned);
             let partitions: Vec<i32> = self.owned.iter().copied().collect();
-            let owned = (!partitions.is_empty()).then_some(TopicPartitions { topic_id: self.topic, partitions });
+            let owned = (!partitions.is_empty()).then_some(TopicPartitions {
+                topic_id: self.topic,
+                partitions,
+            });
             request.topic_partitions = Some(owned.into_iter().collect());
         }
         request
@@ -242,7 +269,15 @@ impl Consumer {
             events.is_alive(group, &member, asked);
             if before != epoch {
                 let told = events.now();
-                let joined = Joined { group, generation: epoch, leader: None, member, life, sent: asked.at, told };
+                let joined = Joined {
+                    group,
+                    generation: epoch,
+                    leader: None,
+                    member,
+                    life,
+                    sent: asked.at,
+                    told,
+                };
                 events.joined.push(joined);
             }
         }
@@ -259,38 +294,68 @@ impl Consumer {
         status.owned = Some(self.owned.clone());
     }
 
-    /// Takes new partitions and gives up those that are no longer assigned. The next heartbeat reports both at once.
+    /// Takes new partitions and gives up those that are no longer assigned. The next heartbeat
+    /// reports both at once.
     async fn reconcile(&mut self, given: &BTreeSet<i32>, asked: Asked) {
-        self.stage.log.lock().holds(self.spec.group, &self.identity.member, self.identity.generation, given, asked);
+        self.stage.log.lock().holds(
+            self.spec.group,
+            &self.identity.member,
+            self.identity.generation,
+            given,
+            asked,
+        );
         let lost: BTreeSet<i32> = self.owned.difference(given).copied().collect();
         if !lost.is_empty() {
             self.stage.log.lock().revoked += 1;
             // Giving up takes a while, and ends with a commit.
             tokio::time::sleep(self.spec.thinks * GIVING_UP).await;
             let _ = self.reader.commit(&mut self.line, &self.identity).await;
-            let (given_up, kept) = self.reader.positions().into_iter().partition(|(it, _)| lost.contains(it));
-            self.before = Some(Before { identity: self.identity.clone(), kept, given_up });
+            let (given_up, kept) = self
+                .reader
+                .positions()
+                .into_iter()
+                .partition(|(it, _)| lost.contains(it));
+            self.before = Some(Before {
+                identity: self.identity.clone(),
+                kept,
+                given_up,
+            });
         }
         self.reader.change(given);
         self.is_due = *given != self.owned;
         self.owned.clone_from(given);
     }
 
-    /// Commits at the previous epoch, as a late thread of the client may. What the member kept may be accepted
-    /// (KIP-1251), what it gave up must not be.
+    /// Commits at the previous epoch, as a late thread of the client may. What the member kept may
+    /// be accepted (KIP-1251), what it gave up must not be.
     async fn commit_as_before(&mut self) -> Option<Next> {
         let is_over = |before: &mut Before| before.identity.generation < self.identity.generation;
-        let Before { identity, kept, given_up } = self.before.take_if(is_over)?;
+        let Before {
+            identity,
+            kept,
+            given_up,
+        } = self.before.take_if(is_over)?;
         for offsets in [given_up, kept] {
             if !offsets.is_empty() {
-                let _ = commit(&self.stage, &mut self.line, self.spec.group, &identity, &offsets).await;
+                let _ = commit(
+                    &self.stage,
+                    &mut self.line,
+                    self.spec.group,
+                    &identity,
+                    &offsets,
+                )
+                .await;
             }
         }
         None
     }
 
     async fn commit(&mut self) -> Option<Next> {
-        let code = self.reader.commit(&mut self.line, &self.identity).await?.ok()?;
+        let code = self
+            .reader
+            .commit(&mut self.line, &self.identity)
+            .await?
+            .ok()?;
         if !code.is_error() {
             self.me.status().acked += 1;
         }
@@ -310,12 +375,15 @@ impl Consumer {
                 None
             }
             ErrorCode::STALE_MEMBER_EPOCH => {
-                // The member has missed an epoch. The reply to its next heartbeat says what has changed.
+                // The member has missed an epoch. The reply to its next heartbeat says what has
+                // changed.
                 (self.says_all, self.is_due) = (true, true);
                 None
             }
             // When all members of this protocol were out, the group may have become a classic one.
-            ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::GROUP_ID_NOT_FOUND => {
+            ErrorCode::UNKNOWN_MEMBER_ID
+            | ErrorCode::FENCED_MEMBER_EPOCH
+            | ErrorCode::GROUP_ID_NOT_FOUND => {
                 events.fenced += 1;
                 Some(Next::Join)
             }
@@ -353,11 +421,18 @@ impl Consumer {
 
     async fn leave(&mut self) {
         self.me.status().gone = true;
-        self.stage.log.lock().keeps(self.spec.group, &self.identity.member, &BTreeSet::new());
+        self.stage
+            .log
+            .lock()
+            .keeps(self.spec.group, &self.identity.member, &BTreeSet::new());
         if let Ok(response) = self.line.call(VERSION_HEARTBEAT, self.request(LEAVE)).await
             && !response.error_code.is_error()
         {
-            self.stage.log.lock().is_out(self.spec.group, &self.identity.member, self.identity.life);
+            self.stage.log.lock().is_out(
+                self.spec.group,
+                &self.identity.member,
+                self.identity.life,
+            );
         }
         for _ in 0..GHOST_COMMITS {
             tokio::time::sleep(GHOST_REST).await;
@@ -372,10 +447,16 @@ impl Consumer {
             if let Ok(response) = self.line.call(VERSION_HEARTBEAT, self.request(AWAY)).await {
                 match response.error_code {
                     ErrorCode::NONE => {
-                        self.stage.log.lock().is_out(self.spec.group, &self.identity.member, self.identity.life);
+                        self.stage.log.lock().is_out(
+                            self.spec.group,
+                            &self.identity.member,
+                            self.identity.life,
+                        );
                         return;
                     }
-                    ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => self.line.hang_up(),
+                    ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => {
+                        self.line.hang_up()
+                    }
                     // The member was removed or replaced already.
                     _ => return,
                 }

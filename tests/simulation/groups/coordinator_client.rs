@@ -3,9 +3,9 @@
 use std::any::Any;
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::FindCoordinatorRequest;
-use ottla::protocol::wire::Request;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::FindCoordinatorRequest;
+use ottla_protocol::wire::Request;
 
 use super::GroupContext;
 use crate::client::{Client, Lost};
@@ -29,11 +29,21 @@ pub struct CoordinatorClient {
 impl CoordinatorClient {
     /// A connection with `name` as the client id, opened by the first request.
     pub fn new(stage: &GroupContext, name: &str, group: &'static str) -> Self {
-        Self { stage: stage.clone(), name: name.to_owned(), group, client: None, turn: name.len() }
+        Self {
+            stage: stage.clone(),
+            name: name.to_owned(),
+            group,
+            client: None,
+            turn: name.len(),
+        }
     }
 
     /// Sends a request and returns the reply. If none comes, the connection is closed.
-    pub async fn call<R: Request + 'static>(&mut self, version: i16, mut request: R) -> Result<R::Response, Lost> {
+    pub async fn call<R: Request + 'static>(
+        &mut self,
+        version: i16,
+        mut request: R,
+    ) -> Result<R::Response, Lost> {
         self.call_within(PATIENCE, version, &mut request).await
     }
 
@@ -61,19 +71,26 @@ impl CoordinatorClient {
     async fn connect(&mut self) -> Result<Client, Lost> {
         if self.stage.cluster.is_some() {
             self.turn = self.turn.wrapping_add(1);
-            return tokio::time::timeout(PATIENCE, self.connect_among()).await.map_err(|_| Lost)?;
+            return tokio::time::timeout(PATIENCE, self.connect_among())
+                .await
+                .map_err(|_| Lost)?;
         }
         let find = async {
             let mut client = Client::connect_as(&self.stage.wire, &self.name).await;
             loop {
-                let request = FindCoordinatorRequest { key: self.group.into(), ..Default::default() };
+                let request = FindCoordinatorRequest {
+                    key: self.group.into(),
+                    ..Default::default()
+                };
                 if client.call(2, &request).await?.error_code == ErrorCode::NONE {
                     return Ok(client);
                 }
                 tokio::time::sleep(REST).await;
             }
         };
-        tokio::time::timeout(PATIENCE, find).await.map_err(|_| Lost)?
+        tokio::time::timeout(PATIENCE, find)
+            .await
+            .map_err(|_| Lost)?
     }
 
     /// Asks one of several brokers for the coordinator, and connects to it.
@@ -83,7 +100,10 @@ impl CoordinatorClient {
             async move { Client::connect_to_as(wire, &host, PATIENCE, name).await }
         };
         let mut client = connect(host(self.turn % BROKERS)).await?;
-        let request = FindCoordinatorRequest { key: self.group.into(), ..Default::default() };
+        let request = FindCoordinatorRequest {
+            key: self.group.into(),
+            ..Default::default()
+        };
         let found = client.call(2, &request).await?;
         if found.error_code != ErrorCode::NONE {
             tokio::time::sleep(REST).await;

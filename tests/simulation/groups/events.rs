@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_protocol::error_code::ErrorCode;
 
 use super::group_set::GroupSet;
 use super::holds::Holds;
@@ -14,7 +14,8 @@ pub type LogicalTime = u64;
 /// Never, or not known.
 pub const NEVER: LogicalTime = LogicalTime::MAX;
 
-/// An offset that a client asked to commit. It is stored with the commit's number, which tells readers what they see.
+/// An offset that a client asked to commit. It is stored with the commit's number, which tells
+/// readers what they see.
 #[derive(Clone, Debug)]
 pub struct Commit {
     pub group: &'static str,
@@ -26,7 +27,8 @@ pub struct Commit {
     pub life: u32,
     pub generation: i32,
     pub sent: LogicalTime,
-    /// When the reply came, and its code. Without a reply, the offset may be committed now or later.
+    /// When the reply came, and its code. Without a reply, the offset may be committed now or
+    /// later.
     pub told: Option<(LogicalTime, ErrorCode)>,
 }
 
@@ -46,7 +48,8 @@ pub struct Seen {
 pub struct Joined {
     pub group: &'static str,
     pub generation: i32,
-    /// The generation's leader. In the consumer protocol there is none, and `generation` is the member's own epoch.
+    /// The generation's leader. In the consumer protocol there is none, and `generation` is the
+    /// member's own epoch.
     pub leader: Option<String>,
     pub member: String,
     /// How often the member had been out of the group before.
@@ -106,7 +109,8 @@ pub struct Events {
     pub over: Vec<Over>,
     pub shown: Vec<Shown>,
     pub holds: Holds,
-    /// Instance ids by member id, where the latter does not show them, as for classic members of a consumer group.
+    /// Instance ids by member id, where the latter does not show them, as for classic members of a
+    /// consumer group.
     pub instances: BTreeMap<String, String>,
     /// How often a member of the consumer protocol was fenced.
     pub fenced: usize,
@@ -148,7 +152,9 @@ impl Events {
 
     /// Returns the instance id of a static member, or the member id of a dynamic one.
     pub fn whose<'a>(&'a self, member: &'a str) -> &'a str {
-        self.instances.get(member).map_or_else(|| who(member), String::as_str)
+        self.instances
+            .get(member)
+            .map_or_else(|| who(member), String::as_str)
     }
 
     /// Records which broker coordinates a group.
@@ -166,10 +172,16 @@ impl Events {
     pub fn refused(&mut self, group: &'static str, of: &Identity, code: ErrorCode) {
         let told = self.now();
         match code {
-            ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_INSTANCE_ID => self.is_out(group, &of.member, of.life),
+            ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_INSTANCE_ID => {
+                self.is_out(group, &of.member, of.life)
+            }
             // In the consumer protocol, each member has an epoch of its own.
             ErrorCode::ILLEGAL_GENERATION if GroupSet::is_classic(group) => {
-                self.over.push(Over { group, generation: of.generation, told });
+                self.over.push(Over {
+                    group,
+                    generation: of.generation,
+                    told,
+                });
             }
             _ => {}
         }
@@ -179,12 +191,18 @@ impl Events {
     pub fn is_out(&mut self, group: &'static str, member: &str, life: u32) {
         if !member.is_empty() {
             let told = self.now();
-            self.removed.push(Removed { group, member: member.to_owned(), life, told });
+            self.removed.push(Removed {
+                group,
+                member: member.to_owned(),
+                life,
+                told,
+            });
         }
     }
 }
 
-/// Returns the instance id of a static member, which comes back under other member ids, or the id of a dynamic one.
+/// Returns the instance id of a static member, which comes back under other member ids, or the id
+/// of a dynamic one.
 pub fn who(member: &str) -> &str {
     const UUID_BYTES: usize = 36;
     let is_static = member.starts_with(super::INSTANCE);

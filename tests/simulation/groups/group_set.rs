@@ -30,14 +30,34 @@ pub enum GroupSet {
 }
 
 const CLASSIC: [Group; 2] = [
-    Group { name: "dynamic", static_members: 0, speaks: GroupProtocols::Classic },
-    Group { name: "mixed", static_members: 2, speaks: GroupProtocols::Classic },
+    Group {
+        name: "dynamic",
+        static_members: 0,
+        speaks: GroupProtocols::Classic,
+    },
+    Group {
+        name: "mixed",
+        static_members: 2,
+        speaks: GroupProtocols::Classic,
+    },
 ];
 
 const CONSUMER: [Group; 3] = [
-    Group { name: "consumers", static_members: 0, speaks: GroupProtocols::Consumer },
-    Group { name: "mixed-consumers", static_members: 2, speaks: GroupProtocols::Consumer },
-    Group { name: "migrating", static_members: 1, speaks: GroupProtocols::Both },
+    Group {
+        name: "consumers",
+        static_members: 0,
+        speaks: GroupProtocols::Consumer,
+    },
+    Group {
+        name: "mixed-consumers",
+        static_members: 2,
+        speaks: GroupProtocols::Consumer,
+    },
+    Group {
+        name: "migrating",
+        static_members: 1,
+        speaks: GroupProtocols::Both,
+    },
 ];
 
 impl GroupSet {
@@ -51,7 +71,11 @@ impl GroupSet {
 
     /// Returns the protocols of a group.
     pub fn speaks(group: &str) -> Option<GroupProtocols> {
-        CLASSIC.iter().chain(&CONSUMER).find(|it| it.name == group).map(|it| it.speaks)
+        CLASSIC
+            .iter()
+            .chain(&CONSUMER)
+            .find(|it| it.name == group)
+            .map(|it| it.speaks)
     }
 
     /// Returns whether a group has only the classic protocol.
@@ -61,7 +85,8 @@ impl GroupSet {
 }
 
 impl GroupProtocols {
-    /// Returns the kinds of which a group has at least one member each, at the beginning of each phase.
+    /// Returns the kinds of which a group has at least one member each, at the beginning of each
+    /// phase.
     pub const fn kinds(self, classic: Kind) -> (Kind, Option<Kind>) {
         match self {
             Self::Classic => (classic, None),

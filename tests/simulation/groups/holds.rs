@@ -1,8 +1,9 @@
 //! Which member had which partition, and when, as the members saw it.
 //!
-//! A member has a partition from the reply that assigned it until it *sends* that it has given it up, is told that it
-//! is out, or its session has run out. If another member gets the partition earlier, both have it (`dual-owner`). A
-//! member that an administrator or its static successor removes may not know that yet: this is no violation.
+//! A member has a partition from the reply that assigned it until it *sends* that it has given it
+//! up, is told that it is out, or its session has run out. If another member gets the partition
+//! earlier, both have it (`dual-owner`). A member that an administrator or its static successor
+//! removes may not know that yet: this is no violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,13 +63,27 @@ pub struct Holds {
 impl Events {
     /// Returns the time of a request that is sent now.
     pub fn ask(&mut self) -> Asked {
-        Asked { at: self.now(), time: Instant::now() }
+        Asked {
+            at: self.now(),
+            time: Instant::now(),
+        }
     }
 
     /// Records that a member may use these partitions, including those that it already has.
-    pub fn holds(&mut self, group: &'static str, member: &str, epoch: i32, partitions: &BTreeSet<i32>, asked: Asked) {
+    pub fn holds(
+        &mut self,
+        group: &'static str,
+        member: &str,
+        epoch: i32,
+        partitions: &BTreeSet<i32>,
+        asked: Asked,
+    ) {
         let (from, whose) = (self.now(), self.whose(member).to_owned());
-        let open = self.holds.open.entry((group, member.to_owned())).or_default();
+        let open = self
+            .holds
+            .open
+            .entry((group, member.to_owned()))
+            .or_default();
         for partition in partitions {
             open.entry(*partition).or_insert_with(|| {
                 self.holds.all.push(Ownership {
@@ -91,7 +106,13 @@ impl Events {
 
     /// Renews the session of a member.
     pub fn is_alive(&mut self, group: &'static str, member: &str, asked: Asked) {
-        for at in self.holds.open.get(&(group, member.to_owned())).into_iter().flat_map(BTreeMap::values) {
+        for at in self
+            .holds
+            .open
+            .get(&(group, member.to_owned()))
+            .into_iter()
+            .flat_map(BTreeMap::values)
+        {
             self.holds.all[*at].runs_out = asked.time + SESSION;
         }
     }
@@ -99,7 +120,9 @@ impl Events {
     /// Records that a member has only these partitions from now on.
     pub fn keeps(&mut self, group: &'static str, member: &str, partitions: &BTreeSet<i32>) {
         let until = self.now();
-        let Some(open) = self.holds.open.get_mut(&(group, member.to_owned())) else { return };
+        let Some(open) = self.holds.open.get_mut(&(group, member.to_owned())) else {
+            return;
+        };
         for (_, at) in open.extract_if(.., |partition, _| !partitions.contains(partition)) {
             self.holds.all[at].until = until;
         }
@@ -107,7 +130,13 @@ impl Events {
 
     /// Records that a member has given up everything, without reporting it.
     pub fn abandons(&mut self, group: &'static str, member: &str) {
-        for at in self.holds.open.get(&(group, member.to_owned())).into_iter().flat_map(BTreeMap::values) {
+        for at in self
+            .holds
+            .open
+            .get(&(group, member.to_owned()))
+            .into_iter()
+            .flat_map(BTreeMap::values)
+        {
             self.holds.all[*at].is_abandoned = true;
         }
         self.keeps(group, member, &BTreeSet::new());
@@ -117,7 +146,13 @@ impl Events {
     pub fn forces(&mut self, group: &'static str, whom: &str, by: &str) -> usize {
         let sent = self.now();
         let (whom, by) = (whom.to_owned(), by.to_owned());
-        self.holds.forced.push(Forced { group, whom, by, sent, told: NEVER });
+        self.holds.forced.push(Forced {
+            group,
+            whom,
+            by,
+            sent,
+            told: NEVER,
+        });
         self.holds.forced.len() - 1
     }
 
@@ -134,12 +169,25 @@ impl Events {
 }
 
 impl Holds {
-    /// Returns whether a member has a partition at some point, and has had it since `epoch` or before. What it has
-    /// abandoned counts as its own until another member gets it, as for the coordinator.
-    pub fn has_had(&self, group: &str, member: &str, partition: i32, epoch: i32, at: LogicalTime) -> bool {
-        let of_partition = || self.all.iter().filter(|hold| hold.group == group && hold.partition == partition);
-        let is_free =
-            |from: LogicalTime| !of_partition().any(|hold| hold.member != member && (from..at).contains(&hold.from));
+    /// Returns whether a member has a partition at some point, and has had it since `epoch` or
+    /// before. What it has abandoned counts as its own until another member gets it, as for the
+    /// coordinator.
+    pub fn has_had(
+        &self,
+        group: &str,
+        member: &str,
+        partition: i32,
+        epoch: i32,
+        at: LogicalTime,
+    ) -> bool {
+        let of_partition = || {
+            self.all
+                .iter()
+                .filter(|hold| hold.group == group && hold.partition == partition)
+        };
+        let is_free = |from: LogicalTime| {
+            !of_partition().any(|hold| hold.member != member && (from..at).contains(&hold.from))
+        };
         of_partition()
             .filter(|hold| hold.member == member && hold.epoch <= epoch && hold.from < at)
             .any(|hold| at < hold.until || (hold.is_abandoned && is_free(hold.from)))
@@ -149,7 +197,10 @@ impl Holds {
     pub fn violations(&self, found: &mut Vec<String>) {
         let mut of_partition: BTreeMap<(&str, i32), Vec<&Ownership>> = BTreeMap::new();
         for hold in &self.all {
-            of_partition.entry((hold.group, hold.partition)).or_default().push(hold);
+            of_partition
+                .entry((hold.group, hold.partition))
+                .or_default()
+                .push(hold);
         }
         for holds in of_partition.values() {
             for (n, later) in holds.iter().enumerate() {
@@ -165,9 +216,13 @@ impl Holds {
     }
 
     fn is_forced(&self, hold: &Ownership, by: LogicalTime) -> bool {
-        let concerns =
-            |forced: &&Forced| forced.group == hold.group && forced.whom == hold.whose && forced.by != hold.member;
-        self.forced.iter().filter(concerns).any(|forced| hold.asked < forced.told && forced.sent < by)
+        let concerns = |forced: &&Forced| {
+            forced.group == hold.group && forced.whom == hold.whose && forced.by != hold.member
+        };
+        self.forced
+            .iter()
+            .filter(concerns)
+            .any(|forced| hold.asked < forced.told && forced.sent < by)
     }
 
     /// Returns how often a partition passed from one member to another.

@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::fetch::{FetchPartition, FetchTopic};
-use ottla::protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use ottla::protocol::messages::offset_fetch::{
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
-use ottla::protocol::messages::{FetchRequest, OffsetCommitRequest, OffsetFetchRequest};
-use ottla::protocol::value::Text;
+use ottla_protocol::messages::{FetchRequest, OffsetCommitRequest, OffsetFetchRequest};
+use ottla_protocol::value::Text;
 
 use super::coordinator_client::{CoordinatorClient, REST};
 use super::events::{Commit, LogicalTime, Seen};
@@ -122,12 +124,22 @@ impl Me {
 
 impl Member {
     pub fn spawn(stage: &GroupContext, spec: Spec) -> Self {
-        let me = Me { status: Arc::default(), orders: Arc::default() };
+        let me = Me {
+            status: Arc::default(),
+            orders: Arc::default(),
+        };
         let task = match spec.kind {
-            Kind::Classic { join } => tokio::spawn(classic::live(stage.clone(), spec.clone(), me.clone(), join)),
+            Kind::Classic { join } => {
+                tokio::spawn(classic::live(stage.clone(), spec.clone(), me.clone(), join))
+            }
             Kind::Consumer => tokio::spawn(consumer::live(stage.clone(), spec.clone(), me.clone())),
         };
-        Self { spec, stage: stage.clone(), me, task }
+        Self {
+            spec,
+            stage: stage.clone(),
+            me,
+            task,
+        }
     }
 
     pub fn status(&self) -> Status {
@@ -172,7 +184,13 @@ pub struct Identity {
 impl Identity {
     /// Returns the identity of a client that is not a member.
     pub fn no_member() -> Self {
-        Self { member: String::new(), instance: None, generation: -1, life: 0, knows_epochs: false }
+        Self {
+            member: String::new(),
+            instance: None,
+            generation: -1,
+            life: 0,
+            knows_epochs: false,
+        }
     }
 }
 
@@ -192,7 +210,14 @@ pub struct Reader {
 impl Reader {
     pub fn new(stage: &GroupContext, name: &str, group: &'static str) -> Self {
         let line = CoordinatorClient::new(stage, name, group);
-        Self { stage: stage.clone(), group, line, positions: BTreeMap::new(), unknown: BTreeSet::new(), identity: None }
+        Self {
+            stage: stage.clone(),
+            group,
+            line,
+            positions: BTreeMap::new(),
+            unknown: BTreeSet::new(),
+            identity: None,
+        }
     }
 
     /// Replaces its partitions. It starts at the group's committed offsets.
@@ -203,9 +228,13 @@ impl Reader {
 
     /// Replaces its partitions. In those that it already had, it goes on where it is.
     pub fn change(&mut self, partitions: &BTreeSet<i32>) {
-        self.positions.retain(|partition, _| partitions.contains(partition));
-        self.unknown =
-            partitions.iter().filter(|partition| !self.positions.contains_key(*partition)).copied().collect();
+        self.positions
+            .retain(|partition, _| partitions.contains(partition));
+        self.unknown = partitions
+            .iter()
+            .filter(|partition| !self.positions.contains_key(*partition))
+            .copied()
+            .collect();
     }
 
     /// Sets the identity with which it reads committed offsets.
@@ -217,11 +246,18 @@ impl Reader {
     pub async fn read(&mut self, coordinator: &mut CoordinatorClient) -> Result<(), Lost> {
         if !self.unknown.is_empty() {
             let found = match &self.identity {
-                Some(member) => offsets_of_member(&self.stage, coordinator, self.group, member, &self.unknown).await?,
+                Some(member) => {
+                    offsets_of_member(&self.stage, coordinator, self.group, member, &self.unknown)
+                        .await?
+                }
                 None => offsets(&self.stage, coordinator, self.group, &self.unknown).await?,
             };
             self.unknown.clear();
-            self.positions.extend(found.into_iter().map(|(partition, offset)| (partition, offset.unwrap_or(0))));
+            self.positions.extend(
+                found
+                    .into_iter()
+                    .map(|(partition, offset)| (partition, offset.unwrap_or(0))),
+            );
         }
         if self.positions.is_empty() {
             tokio::time::sleep(REST).await;
@@ -233,13 +269,20 @@ impl Reader {
             self.positions.values_mut().for_each(|offset| *offset += 1);
             return Ok(());
         }
-        let wanted = self.positions.iter().map(|(partition, offset)| FetchPartition {
-            partition: *partition,
-            fetch_offset: *offset,
-            partition_max_bytes: 4096,
+        let wanted = self
+            .positions
+            .iter()
+            .map(|(partition, offset)| FetchPartition {
+                partition: *partition,
+                fetch_offset: *offset,
+                partition_max_bytes: 4096,
+                ..Default::default()
+            });
+        let topic = FetchTopic {
+            topic: TOPIC.name.into(),
+            partitions: wanted.collect(),
             ..Default::default()
-        });
-        let topic = FetchTopic { topic: TOPIC.name.into(), partitions: wanted.collect(), ..Default::default() };
+        };
         let request = FetchRequest {
             max_wait_ms: FETCH_WAIT_MS,
             min_bytes: 1,
@@ -249,15 +292,26 @@ impl Reader {
             ..Default::default()
         };
         let response = self.line.call(VERSION_FETCH, request).await?;
-        for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
-            let bytes = partition.records.clone().map(|records| records.into_bytes()).unwrap_or_default();
-            let Some(position) = self.positions.get_mut(&partition.partition_index) else { continue };
+        for partition in response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+        {
+            let bytes = partition
+                .records
+                .clone()
+                .map(|records| records.into_bytes())
+                .unwrap_or_default();
+            let Some(position) = self.positions.get_mut(&partition.partition_index) else {
+                continue;
+            };
             *position = (*position).max(end_of(&bytes));
         }
         Ok(())
     }
 
-    /// Commits its offsets, all partitions in one request. Returns `None` if it has no partitions, or no offsets yet.
+    /// Commits its offsets, all partitions in one request. Returns `None` if it has no partitions,
+    /// or no offsets yet.
     pub async fn commit(
         &mut self,
         coordinator: &mut CoordinatorClient,
@@ -280,8 +334,18 @@ fn end_of(mut bytes: &[u8]) -> i64 {
     const LAST_OFFSET_DELTA: usize = 23;
     let mut end = 0;
     while let Some((base, rest)) = bytes.split_first_chunk::<8>() {
-        let Some(size) = rest.first_chunk::<4>().map(|size| 12 + u32::from_be_bytes(*size) as usize) else { break };
-        let Some(delta) = bytes.get(LAST_OFFSET_DELTA..).and_then(|rest| rest.first_chunk::<4>()) else { break };
+        let Some(size) = rest
+            .first_chunk::<4>()
+            .map(|size| 12 + u32::from_be_bytes(*size) as usize)
+        else {
+            break;
+        };
+        let Some(delta) = bytes
+            .get(LAST_OFFSET_DELTA..)
+            .and_then(|rest| rest.first_chunk::<4>())
+        else {
+            break;
+        };
         if bytes.len() < size {
             break;
         }
@@ -303,24 +367,30 @@ pub async fn commit(
         let mut events = stage.log.lock();
         let sent = events.now();
         let first = events.commits.len();
-        events.commits.extend(offsets.iter().map(|(partition, offset)| Commit {
-            group,
-            partition: *partition,
-            offset: *offset,
-            member: identity.member.clone(),
-            life: identity.life,
-            generation: identity.generation,
-            sent,
-            told: None,
-        }));
+        events
+            .commits
+            .extend(offsets.iter().map(|(partition, offset)| Commit {
+                group,
+                partition: *partition,
+                offset: *offset,
+                member: identity.member.clone(),
+                life: identity.life,
+                generation: identity.generation,
+                sent,
+                told: None,
+            }));
         let numbers = first..events.commits.len();
-        let partitions =
-            offsets.iter().zip(first..).map(|((partition, offset), number)| OffsetCommitRequestPartition {
-                partition_index: *partition,
-                committed_offset: *offset,
-                committed_metadata: Some(number.to_string().into()),
-                ..Default::default()
-            });
+        let partitions = offsets
+            .iter()
+            .zip(first..)
+            .map(
+                |((partition, offset), number)| OffsetCommitRequestPartition {
+                    partition_index: *partition,
+                    committed_offset: *offset,
+                    committed_metadata: Some(number.to_string().into()),
+                    ..Default::default()
+                },
+            );
         let topic = OffsetCommitRequestTopic {
             name: TOPIC.name.into(),
             partitions: partitions.collect(),
@@ -336,9 +406,17 @@ pub async fn commit(
         };
         (numbers, request)
     };
-    let version = if identity.knows_epochs { VERSION_COMMIT_OF_EPOCHS } else { VERSION_COMMIT };
+    let version = if identity.knows_epochs {
+        VERSION_COMMIT_OF_EPOCHS
+    } else {
+        VERSION_COMMIT
+    };
     let response = line.call(version, request).await?;
-    let codes: Vec<ErrorCode> = response.topics[0].partitions.iter().map(|partition| partition.error_code).collect();
+    let codes: Vec<ErrorCode> = response.topics[0]
+        .partitions
+        .iter()
+        .map(|partition| partition.error_code)
+        .collect();
     let mut events = stage.log.lock();
     let told = events.now();
     for (number, code) in numbers.zip(&codes) {
@@ -359,16 +437,30 @@ pub async fn offsets(
     partitions: &BTreeSet<i32>,
 ) -> Result<BTreeMap<i32, Option<i64>>, Lost> {
     let sent = stage.log.now();
-    let topic =
-        OffsetFetchRequestTopic { name: TOPIC.name.into(), partition_indexes: partitions.iter().copied().collect() };
-    let request = OffsetFetchRequest { group_id: group.into(), topics: Some(vec![topic]), ..Default::default() };
+    let topic = OffsetFetchRequestTopic {
+        name: TOPIC.name.into(),
+        partition_indexes: partitions.iter().copied().collect(),
+    };
+    let request = OffsetFetchRequest {
+        group_id: group.into(),
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
     let response = line.call(VERSION_OFFSETS, request).await?;
     if response.error_code.is_error() {
         line.hang_up();
         return Err(Lost);
     }
-    let shown = response.topics.into_iter().flat_map(|topic| topic.partitions);
-    Ok(note_offsets(stage, group, sent, shown.map(|it| (it.partition_index, it.committed_offset, it.metadata))))
+    let shown = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions);
+    Ok(note_offsets(
+        stage,
+        group,
+        sent,
+        shown.map(|it| (it.partition_index, it.committed_offset, it.metadata)),
+    ))
 }
 
 /// Does the same as a member of the consumer protocol, at its epoch.
@@ -381,20 +473,35 @@ async fn offsets_of_member(
 ) -> Result<BTreeMap<i32, Option<i64>>, Lost> {
     let sent = stage.log.now();
     let partition_indexes = partitions.iter().copied().collect();
-    let topic = OffsetFetchRequestTopics { name: TOPIC.name.into(), partition_indexes, ..Default::default() };
+    let topic = OffsetFetchRequestTopics {
+        name: TOPIC.name.into(),
+        partition_indexes,
+        ..Default::default()
+    };
     let of_group = OffsetFetchRequestGroup {
         group_id: group.into(),
         member_id: Some(member.member.as_str().into()),
         member_epoch: member.generation,
         topics: Some(vec![topic]),
     };
-    let request = OffsetFetchRequest { groups: vec![of_group], ..Default::default() };
+    let request = OffsetFetchRequest {
+        groups: vec![of_group],
+        ..Default::default()
+    };
     let response = line.call(VERSION_OFFSETS_OF_EPOCHS, request).await?;
     let of_group = response.groups.into_iter().next().ok_or(Lost)?;
     match of_group.error_code {
         ErrorCode::NONE => {
-            let shown = of_group.topics.into_iter().flat_map(|topic| topic.partitions);
-            Ok(note_offsets(stage, group, sent, shown.map(|it| (it.partition_index, it.committed_offset, it.metadata))))
+            let shown = of_group
+                .topics
+                .into_iter()
+                .flat_map(|topic| topic.partitions);
+            Ok(note_offsets(
+                stage,
+                group,
+                sent,
+                shown.map(|it| (it.partition_index, it.committed_offset, it.metadata)),
+            ))
         }
         // The next heartbeat tells the member what has changed.
         ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID => {
@@ -419,9 +526,16 @@ fn note_offsets(
     let told = events.now();
     let mut offsets = BTreeMap::new();
     for (partition, offset, stored) in shown {
-        let found = (offset >= 0).then(|| (offset, stored.as_deref().unwrap_or_default().to_owned()));
+        let found =
+            (offset >= 0).then(|| (offset, stored.as_deref().unwrap_or_default().to_owned()));
         offsets.insert(partition, found.as_ref().map(|(offset, _)| *offset));
-        events.seen.push(Seen { group, partition, found, sent, told });
+        events.seen.push(Seen {
+            group,
+            partition,
+            found,
+            sent,
+            told,
+        });
     }
     offsets
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::consumer_group_describe::DescribedGroup;
-use ottla::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::consumer_group_describe::DescribedGroup;
+use ottla_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 
 use super::coordinator_client::{CoordinatorClient, REST};
 use super::events::{LogicalTime, Shown};
@@ -26,7 +26,8 @@ pub async fn commit_alone(stage: GroupContext, name: String, seed: u64) {
     let mut next: BTreeMap<i32, i64> = BTreeMap::new();
     loop {
         tokio::time::sleep(rng.between(5, 60)).await;
-        let partition = i32::try_from(rng.below(TOPIC.partitions.unsigned_abs().into())).expect("few");
+        let partition =
+            i32::try_from(rng.below(TOPIC.partitions.unsigned_abs().into())).expect("few");
         for partition in [partition, (partition + 1) % TOPIC.partitions] {
             *next.entry(partition).or_default() += 1;
         }
@@ -71,14 +72,29 @@ pub async fn describe(stage: &GroupContext, group: &'static str) -> Described {
         {
             return described;
         }
-        let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
+        let request = DescribeGroupsRequest {
+            groups: vec![group.into()],
+            ..Default::default()
+        };
         if let Ok(response) = line.call(VERSION_DESCRIBE, request).await
-            && let Some(found) = response.groups.into_iter().find(|group| !group.error_code.is_error())
+            && let Some(found) = response
+                .groups
+                .into_iter()
+                .find(|group| !group.error_code.is_error())
         {
-            let mut members: Vec<String> = found.members.iter().map(|member| member.member_id.to_string()).collect();
+            let mut members: Vec<String> = found
+                .members
+                .iter()
+                .map(|member| member.member_id.to_string())
+                .collect();
             members.sort_unstable();
             let state = found.group_state.to_string();
-            return Described { state, epoch: None, members, shares: BTreeMap::new() };
+            return Described {
+                state,
+                epoch: None,
+                members,
+                shares: BTreeMap::new(),
+            };
         }
         // The coordinator may have changed.
         line.hang_up();
@@ -93,10 +109,16 @@ async fn describe_consumers(
     group: &'static str,
 ) -> Option<Described> {
     let sent = stage.log.now();
-    let request = ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+    let request = ConsumerGroupDescribeRequest {
+        group_ids: vec![group.into()],
+        ..Default::default()
+    };
     let response = line.call(VERSION_DESCRIBE_CONSUMERS, request).await.ok()?;
     let found = response.groups.into_iter().next()?;
-    if matches!(found.error_code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE) {
+    if matches!(
+        found.error_code,
+        ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE
+    ) {
         line.hang_up();
     }
     if found.error_code.is_error() {
@@ -104,22 +126,52 @@ async fn describe_consumers(
     }
     let mut shares = BTreeMap::new();
     for member in &found.members {
-        let partitions = member.assignment.topic_partitions.iter().flat_map(|topic| topic.partitions.iter().copied());
-        shares.insert(member.member_id.to_string(), (member.member_epoch, partitions.collect()));
+        let partitions = member
+            .assignment
+            .topic_partitions
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().copied());
+        shares.insert(
+            member.member_id.to_string(),
+            (member.member_epoch, partitions.collect()),
+        );
     }
     note_epochs(stage, group, &found, sent);
-    let (state, members) = (found.group_state.to_string(), shares.keys().cloned().collect());
-    Some(Described { state, epoch: Some(found.group_epoch), members, shares })
+    let (state, members) = (
+        found.group_state.to_string(),
+        shares.keys().cloned().collect(),
+    );
+    Some(Described {
+        state,
+        epoch: Some(found.group_epoch),
+        members,
+        shares,
+    })
 }
 
-fn note_epochs(stage: &GroupContext, group: &'static str, found: &DescribedGroup, sent: LogicalTime) {
+fn note_epochs(
+    stage: &GroupContext,
+    group: &'static str,
+    found: &DescribedGroup,
+    sent: LogicalTime,
+) {
     let mut events = stage.log.lock();
     let told = events.now();
-    let members = found.members.iter().map(|member| (Some(member.member_id.to_string()), member.member_epoch));
+    let members = found
+        .members
+        .iter()
+        .map(|member| (Some(member.member_id.to_string()), member.member_epoch));
     // The epochs of a group that migrates are interrupted by classic generations.
-    let of_group = (GroupSet::speaks(group) == Some(GroupProtocols::Consumer)).then_some((None, found.group_epoch));
+    let of_group = (GroupSet::speaks(group) == Some(GroupProtocols::Consumer))
+        .then_some((None, found.group_epoch));
     for (member, epoch) in members.chain(of_group) {
-        events.shown.push(Shown { group, member, epoch, sent, told });
+        events.shown.push(Shown {
+            group,
+            member,
+            epoch,
+            sent,
+            told,
+        });
     }
 }
 
@@ -136,10 +188,15 @@ pub async fn watch(stage: GroupContext, group: &'static str) {
 pub async fn intrude(stage: &GroupContext, group: &'static str) -> ErrorCode {
     let mut line = CoordinatorClient::new(stage, "intruder", group);
     let no_member = Identity::no_member();
-    let everything = partitions().into_iter().map(|partition| (partition, i64::from(i32::MAX))).collect();
+    let everything = partitions()
+        .into_iter()
+        .map(|partition| (partition, i64::from(i32::MAX)))
+        .collect();
     loop {
         match commit(stage, &mut line, group, &no_member, &everything).await {
-            Ok(ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR) | Err(_) => line.hang_up(),
+            Ok(ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR) | Err(_) => {
+                line.hang_up()
+            }
             Ok(code) => return code,
         }
         tokio::time::sleep(REST).await;

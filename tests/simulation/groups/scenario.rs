@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_protocol::error_code::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::group_set::{Group, GroupSet};
 use super::member::{Kind, Member, Order, Spec, Status, offsets};
-use super::{GroupContext, INSTANCE, MEMBERLESS, REST_TIME_MAX, Rng, SESSION, TOPIC, classic, others, partitions};
+use super::{
+    GroupContext, INSTANCE, MEMBERLESS, REST_TIME_MAX, Rng, SESSION, TOPIC, classic, others,
+    partitions,
+};
 use crate::sim_broker::FaultAt;
 use crate::workload::{self, IdempotentProducer};
 
@@ -33,9 +36,11 @@ const STRIKE_TIME_MAX: Duration = Duration::from_secs(3);
 enum ChurnEvent {
     Crash,
     Leave,
-    /// The member is silent for longer than its session, so that it is removed, and commits when it wakes up.
+    /// The member is silent for longer than its session, so that it is removed, and commits when it
+    /// wakes up.
     Sleep,
-    /// The member is silent for less than its session, or rejoins under the id that its coordinator still knows.
+    /// The member is silent for less than its session, or rejoins under the id that its coordinator
+    /// still knows.
     Nap,
     /// A static member restarts at once.
     Restart,
@@ -84,7 +89,8 @@ const CALM: [QuietEvent; 7] = [
     QuietEvent::RestartOfBoth,
 ];
 
-/// What a complete run has: faults that struck, events in churn, and how often all groups kept their generations.
+/// What a complete run has: faults that struck, events in churn, and how often all groups kept
+/// their generations.
 pub const STRUCK: usize = CHURN_STRIKES[0] + CHURN_STRIKES[1] + 4;
 pub const HAPPENED: usize = 2 * EVENTS.len();
 pub const KEPT: usize = CALM.len();
@@ -104,10 +110,15 @@ pub struct Rest {
 /// The partitions of each member.
 type Shares = BTreeMap<String, BTreeSet<i32>>;
 
-/// Makes a member id, for protocols in which clients do. A static member's begins with its instance id.
+/// Makes a member id, for protocols in which clients do. A static member's begins with its instance
+/// id.
 fn member_id(instance: Option<&str>, seed: u64, born: usize) -> String {
     let mut rng = Rng(seed ^ (born as u64).rotate_left(32));
-    let mut hex = |digits: usize| (0..digits).map(|_| format!("{:x}", rng.below(16))).collect::<String>();
+    let mut hex = |digits: usize| {
+        (0..digits)
+            .map(|_| format!("{:x}", rng.below(16)))
+            .collect::<String>()
+    };
     let uuid = [8, 4, 4, 4, 12].map(&mut hex).join("-");
     instance.map_or_else(|| uuid.clone(), |instance| format!("{instance}-{uuid}"))
 }
@@ -128,7 +139,14 @@ pub struct Scenario {
 impl Scenario {
     pub fn new(stage: &GroupContext, cast: GroupSet, seed: u64) -> Self {
         let rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x67_726f_7570);
-        Self { stage: stage.clone(), seed, cast, rng, members: Vec::new(), born: 0 }
+        Self {
+            stage: stage.clone(),
+            seed,
+            cast,
+            rng,
+            members: Vec::new(),
+            born: 0,
+        }
     }
 
     /// Runs all phases, and records what went wrong.
@@ -148,14 +166,23 @@ impl Scenario {
             };
             producers.spawn(producer.run(self.stage.wire.clone()));
         }
-        for group in self.groups().iter().map(|group| group.name).chain([MEMBERLESS]) {
+        for group in self
+            .groups()
+            .iter()
+            .map(|group| group.name)
+            .chain([MEMBERLESS])
+        {
             others.spawn(others::observe(self.stage.clone(), group));
             if !GroupSet::is_classic(group) {
                 others.spawn(others::watch(self.stage.clone(), group));
             }
         }
         for n in 0..2 {
-            others.spawn(others::commit_alone(self.stage.clone(), format!("alone-{n}"), self.rng.below(u64::MAX)));
+            others.spawn(others::commit_alone(
+                self.stage.clone(),
+                format!("alone-{n}"),
+                self.rng.below(u64::MAX),
+            ));
         }
         if let Err(Broken(what)) = self.acts(&mut producers).await {
             self.stage.log.lock().wrong(what);
@@ -184,18 +211,29 @@ impl Scenario {
         tokio::time::sleep(self.rng.between(100, 700)).await;
     }
 
-    /// Waits until every group is at rest, and checks that it rests as before: no group had a reason to rebalance.
+    /// Waits until every group is at rest, and checks that it rests as before: no group had a
+    /// reason to rebalance.
     ///
     /// # Errors
     /// If a group does not rest as before, or a member was fenced.
-    pub async fn must_rest_as(&mut self, before: &Resting, fenced_before: usize, what: &str) -> Result<(), Broken> {
+    pub async fn must_rest_as(
+        &mut self,
+        before: &Resting,
+        fenced_before: usize,
+        what: &str,
+    ) -> Result<(), Broken> {
         let after = self.come_to_rest().await?;
         if after != *before {
-            return Err(Broken(format!("needless-rebalance: {what}: {before:?} became {after:?}")));
+            return Err(Broken(format!(
+                "needless-rebalance: {what}: {before:?} became {after:?}"
+            )));
         }
         let fenced = self.stage.log.lock().fenced;
         if fenced != fenced_before {
-            return Err(Broken(format!("needless-rebalance: {what}: {} members were fenced", fenced - fenced_before)));
+            return Err(Broken(format!(
+                "needless-rebalance: {what}: {} members were fenced",
+                fenced - fenced_before
+            )));
         }
         self.stage.log.lock().kept += 1;
         Ok(())
@@ -220,7 +258,8 @@ impl Scenario {
         self.read_to_the_end().await
     }
 
-    // ---- members ----------------------------------------------------------------------------------------------------
+    // ----
+    // members ----------------------------------------------------------------------------------------------------
 
     const fn groups(&self) -> &'static [Group] {
         self.cast.groups()
@@ -229,13 +268,21 @@ impl Scenario {
     /// Starts a member with a protocol that its group has.
     fn spawn(&mut self, group: &'static str, instance: Option<String>) {
         let (one, other) = self.kinds(group, instance.is_some());
-        let kind = if self.born.is_multiple_of(2) { one } else { other.unwrap_or(one) };
+        let kind = if self.born.is_multiple_of(2) {
+            one
+        } else {
+            other.unwrap_or(one)
+        };
         self.spawn_as(group, instance, kind);
     }
 
     fn kinds(&self, group: &'static str, is_static: bool) -> (Kind, Option<Kind>) {
         let join = if is_static { [5, 9] } else { [3, 9] }[(self.born + 1) % 2];
-        let found = self.groups().iter().find(|known| known.name == group).expect("it is in the cast");
+        let found = self
+            .groups()
+            .iter()
+            .find(|known| known.name == group)
+            .expect("it is in the cast");
         found.speaks.kinds(Kind::Classic { join })
     }
 
@@ -254,16 +301,29 @@ impl Scenario {
     }
 
     fn live(&self, group: &'static str) -> impl Iterator<Item = (&Member, Status)> {
-        let of_group = self.members.iter().filter(move |member| member.spec.group == group);
-        of_group.map(|member| (member, member.status())).filter(|(_, status)| !status.gone)
+        let of_group = self
+            .members
+            .iter()
+            .filter(move |member| member.spec.group == group);
+        of_group
+            .map(|member| (member, member.status()))
+            .filter(|(_, status)| !status.gone)
     }
 
     /// Starts members until every group has as many as at the beginning, at least.
     fn fill_up(&mut self) {
-        for Group { name: group, static_members, .. } in self.groups().iter().copied() {
+        for Group {
+            name: group,
+            static_members,
+            ..
+        } in self.groups().iter().copied()
+        {
             for n in 0..static_members {
                 let instance = format!("{INSTANCE}{n}");
-                if !self.live(group).any(|(member, _)| member.spec.instance.as_ref() == Some(&instance)) {
+                if !self
+                    .live(group)
+                    .any(|(member, _)| member.spec.instance.as_ref() == Some(&instance))
+                {
                     self.spawn(group, Some(instance));
                 }
             }
@@ -272,7 +332,10 @@ impl Scenario {
             }
             let (one, other) = self.kinds(group, false);
             for kind in [Some(one), other].into_iter().flatten() {
-                if !self.live(group).any(|(member, _)| member.spec.kind.is_as(kind)) {
+                if !self
+                    .live(group)
+                    .any(|(member, _)| member.spec.kind.is_as(kind))
+                {
                     self.spawn_as(group, None, kind);
                 }
             }
@@ -282,8 +345,12 @@ impl Scenario {
     /// Draws a live member, static or dynamic.
     fn pick(&mut self, is_static: bool) -> usize {
         let fitting = |members: &[Member]| {
-            let fits = |member: &Member| member.spec.instance.is_some() == is_static && !member.status().gone;
-            (0..members.len()).filter(|at| fits(&members[*at])).collect::<Vec<usize>>()
+            let fits = |member: &Member| {
+                member.spec.instance.is_some() == is_static && !member.status().gone
+            };
+            (0..members.len())
+                .filter(|at| fits(&members[*at]))
+                .collect::<Vec<usize>>()
         };
         if fitting(&self.members).is_empty() {
             self.fill_up();
@@ -299,13 +366,20 @@ impl Scenario {
             ChurnEvent::Crash | ChurnEvent::Sleep | ChurnEvent::Nap => self.rng.below(2) == 0,
         };
         let at = self.pick(is_static);
-        let Spec { group, instance, kind, .. } = self.members[at].spec.clone();
+        let Spec {
+            group,
+            instance,
+            kind,
+            ..
+        } = self.members[at].spec.clone();
         let member = &self.members[at];
         match event {
             ChurnEvent::Crash => member.crash(),
             ChurnEvent::Leave => member.order(Order::Leave),
             ChurnEvent::Sleep => member.order(Order::Pause(SESSION + self.rng.between(200, 800))),
-            ChurnEvent::Nap if kind == Kind::Consumer && self.rng.below(2) == 0 => member.order(Order::Again),
+            ChurnEvent::Nap if kind == Kind::Consumer && self.rng.below(2) == 0 => {
+                member.order(Order::Again)
+            }
             ChurnEvent::Nap => member.order(Order::Pause(self.rng.between(50, 400))),
             ChurnEvent::Restart => {
                 if kind != Kind::Consumer || self.rng.below(2) == 0 {
@@ -318,7 +392,12 @@ impl Scenario {
             ChurnEvent::Double => self.spawn(group, instance),
             ChurnEvent::Kick => {
                 // The request may be lost, like any other.
-                let _ = classic::remove_static_member(&self.stage, group, &instance.expect("it is a static one")).await;
+                let _ = classic::remove_static_member(
+                    &self.stage,
+                    group,
+                    &instance.expect("it is a static one"),
+                )
+                .await;
             }
             ChurnEvent::Join => self.spawn(group, None),
             ChurnEvent::Refuse => self.refuse().await,
@@ -333,9 +412,11 @@ impl Scenario {
         self.stage.front.refuse(false);
     }
 
-    // ---- acts -------------------------------------------------------------------------------------------------------
+    // ----
+    // acts -------------------------------------------------------------------------------------------------------
 
-    /// Lets every event happen, in a random order. Faults strike the broker right after some, always after `Leave`.
+    /// Lets every event happen, in a random order. Faults strike the broker right after some,
+    /// always after `Leave`.
     async fn churn(&mut self, strikes: usize) -> Result<(), Broken> {
         let (mut events, mut struck) = (EVENTS, EVENTS);
         self.rng.shuffle(&mut events);
@@ -347,18 +428,22 @@ impl Scenario {
                 let within = self.moment_after(event).await;
                 self.strike(None, within).await?;
             }
-            let rest = if self.rng.below(2) == 0 { (10, 150) } else { (300, 900) };
+            let rest = if self.rng.below(2) == 0 {
+                (10, 150)
+            } else {
+                (300, 900)
+            };
             tokio::time::sleep(self.rng.between(rest.0, rest.1)).await;
         }
         self.fill_up();
         Ok(())
     }
 
-    /// Waits for a moment at which a coordinator that crashes may forget something, or for none. Returns within how
-    /// many disk operations the fault must strike.
+    /// Waits for a moment at which a coordinator that crashes may forget something, or for none.
+    /// Returns within how many disk operations the fault must strike.
     ///
-    /// At such a moment a member was just told that it has left, that there is a generation whose assignments are not
-    /// handed in yet, or what it has to give up.
+    /// At such a moment a member was just told that it has left, that there is a generation whose
+    /// assignments are not handed in yet, or what it has to give up.
     async fn moment_after(&mut self, event: ChurnEvent) -> u64 {
         if event != ChurnEvent::Leave && self.rng.below(2) == 0 {
             return OPERATIONS_MAX;
@@ -383,8 +468,8 @@ impl Scenario {
     async fn strike(&mut self, how: Option<QuietEvent>, within: u64) -> Result<(), Broken> {
         let world = self.stage.broker.clone().expect("there is one broker");
         let at = world.disk().ops() + 1 + self.rng.below(within);
-        let any =
-            [QuietEvent::Power, QuietEvent::Kill, QuietEvent::Stop][usize::try_from(self.rng.below(3)).expect("small")];
+        let any = [QuietEvent::Power, QuietEvent::Kill, QuietEvent::Stop]
+            [usize::try_from(self.rng.below(3)).expect("small")];
         let fault = match how.unwrap_or(any) {
             QuietEvent::Kill => FaultAt::Kill(at),
             QuietEvent::Stop => FaultAt::Stop(at),
@@ -419,7 +504,12 @@ impl Scenario {
                 }
                 QuietEvent::Restart | QuietEvent::RestartOfBoth => {
                     let at = self.pick(true);
-                    let Spec { group, instance, kind, .. } = self.members[at].spec.clone();
+                    let Spec {
+                        group,
+                        instance,
+                        kind,
+                        ..
+                    } = self.members[at].spec.clone();
                     self.go_away(at).await;
                     tokio::time::sleep(self.rng.between(1, 200)).await;
                     let (one, other) = self.kinds(group, true);
@@ -430,7 +520,8 @@ impl Scenario {
                     }
                 }
             }
-            self.must_rest_as(before, fenced, &format!("{calm:?}")).await?;
+            self.must_rest_as(before, fenced, &format!("{calm:?}"))
+                .await?;
         }
         for group in self.groups().iter().map(|group| group.name) {
             let code = others::intrude(&self.stage, group).await;
@@ -443,7 +534,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// Crashes one member of each group. The others must take over its partitions, though no member joins.
+    /// Crashes one member of each group. The others must take over its partitions, though no member
+    /// joins.
     fn vanish(&mut self) {
         for group in self.groups().iter().map(|group| group.name) {
             let drawn = self.rng.below(u64::MAX);
@@ -452,7 +544,8 @@ impl Scenario {
         }
     }
 
-    /// Stops a static member that will be back, so that its place is kept. In the classic protocol it does not say so.
+    /// Stops a static member that will be back, so that its place is kept. In the classic protocol
+    /// it does not say so.
     async fn go_away(&self, at: usize) {
         let member = &self.members[at];
         if member.spec.kind != Kind::Consumer {
@@ -464,10 +557,15 @@ impl Scenario {
         }
     }
 
-    /// Waits until every group is stable, its live members have all partitions, and each has committed since.
+    /// Waits until every group is stable, its live members have all partitions, and each has
+    /// committed since.
     async fn come_to_rest(&mut self) -> Result<Resting, Broken> {
         let began = Instant::now();
-        let acked: Vec<u64> = self.members.iter().map(|member| member.status().acked).collect();
+        let acked: Vec<u64> = self
+            .members
+            .iter()
+            .map(|member| member.status().acked)
+            .collect();
         let mut all = Resting::new();
         for group in self.groups().iter().map(|group| group.name) {
             let rest = loop {
@@ -475,24 +573,38 @@ impl Scenario {
                     Ok((generation, members)) => {
                         let described = others::describe(&self.stage, group).await;
                         let is_told = |(member, share): (&String, &BTreeSet<i32>)| {
-                            described.shares.get(member).is_none_or(|told| *told == (generation, share.clone()))
+                            described
+                                .shares
+                                .get(member)
+                                .is_none_or(|told| *told == (generation, share.clone()))
                         };
-                        let is_same = described.members.iter().eq(members.keys()) && members.iter().all(is_told);
+                        let is_same = described.members.iter().eq(members.keys())
+                            && members.iter().all(is_told);
                         if described.state == "Stable" && is_same {
                             let events = self.stage.log.lock();
                             let whose = |member: &String| events.whose(member).to_owned();
-                            let shares = members.iter().map(|(member, share)| (whose(member), share.clone()));
-                            break Rest { generation, epoch: described.epoch, shares: shares.collect() };
+                            let shares = members
+                                .iter()
+                                .map(|(member, share)| (whose(member), share.clone()));
+                            break Rest {
+                                generation,
+                                epoch: described.epoch,
+                                shares: shares.collect(),
+                            };
                         }
                         format!("described as {described:?}")
                     }
                     Err(why_not) => why_not,
                 };
                 if began.elapsed() > REST_TIME_MAX {
-                    let members: Vec<_> =
-                        self.live(group).map(|(member, status)| (&member.spec.name, status)).collect();
+                    let members: Vec<_> = self
+                        .live(group)
+                        .map(|(member, status)| (&member.spec.name, status))
+                        .collect();
                     let time = REST_TIME_MAX.as_secs();
-                    return Err(Broken(format!("stuck-group: {group} after {time} s: {why_not}: {members:?}")));
+                    return Err(Broken(format!(
+                        "stuck-group: {group} after {time} s: {why_not}: {members:?}"
+                    )));
                 }
                 tokio::time::sleep(LOOK_AGAIN).await;
             };
@@ -501,10 +613,17 @@ impl Scenario {
         Ok(all)
     }
 
-    /// Returns the generation of a group at rest and each member's partitions, or why it is not at rest.
+    /// Returns the generation of a group at rest and each member's partitions, or why it is not at
+    /// rest.
     fn resting(&self, group: &'static str, acked: &[u64]) -> Result<(i32, Shares), String> {
-        let (mut owned, mut generations, mut members) = (Vec::new(), BTreeSet::new(), Shares::new());
-        for (at, member) in self.members.iter().enumerate().filter(|(_, member)| member.spec.group == group) {
+        let (mut owned, mut generations, mut members) =
+            (Vec::new(), BTreeSet::new(), Shares::new());
+        for (at, member) in self
+            .members
+            .iter()
+            .enumerate()
+            .filter(|(_, member)| member.spec.group == group)
+        {
             let status = member.status();
             if status.gone {
                 continue;
@@ -512,7 +631,9 @@ impl Scenario {
             if !member.has_obeyed() {
                 return Err(format!("{} has still something to do", member.spec.name));
             }
-            let Some(share) = &status.owned else { return Err(format!("{} has no share", member.spec.name)) };
+            let Some(share) = &status.owned else {
+                return Err(format!("{} has no share", member.spec.name));
+            };
             if !share.is_empty() && acked.get(at).is_some_and(|before| status.acked <= *before) {
                 return Err(format!("{} does not commit", member.spec.name));
             }
@@ -522,27 +643,36 @@ impl Scenario {
         }
         owned.sort_unstable();
         if !owned.iter().eq(&partitions()) || generations.len() != 1 {
-            return Err(format!("{owned:?} have owners, in generations {generations:?}"));
+            return Err(format!(
+                "{owned:?} have owners, in generations {generations:?}"
+            ));
         }
         Ok((generations.into_iter().next().expect("one"), members))
     }
 
-    /// Waits until the offsets of every group are at the ends of the logs, when everything was produced.
+    /// Waits until the offsets of every group are at the ends of the logs, when everything was
+    /// produced.
     async fn read_to_the_end(&mut self) -> Result<(), Broken> {
         let mut ends = BTreeMap::new();
         for partition in 0..TOPIC.partitions {
-            ends.insert(partition, Some(workload::latest(&self.stage.wire, TOPIC, partition).await));
+            ends.insert(
+                partition,
+                Some(workload::latest(&self.stage.wire, TOPIC, partition).await),
+            );
         }
         let began = Instant::now();
         for group in self.groups().iter().map(|group| group.name) {
-            let mut line = super::coordinator_client::CoordinatorClient::new(&self.stage, "observer", group);
+            let mut line =
+                super::coordinator_client::CoordinatorClient::new(&self.stage, "observer", group);
             loop {
                 let found = offsets(&self.stage, &mut line, group, &partitions()).await;
                 if found.as_ref().is_ok_and(|found| *found == ends) {
                     break;
                 }
                 if began.elapsed() > REST_TIME_MAX {
-                    return Err(Broken(format!("stuck-group: {group} is at {found:?} of {ends:?}")));
+                    return Err(Broken(format!(
+                        "stuck-group: {group} is at {found:?} of {ends:?}"
+                    )));
                 }
                 tokio::time::sleep(LOOK_AGAIN).await;
             }

@@ -34,7 +34,14 @@ const fn least(cast: GroupSet) -> Coverage {
     };
     match cast {
         GroupSet::Classic => classic,
-        GroupSet::Consumer => Coverage { generations: 0, shared: 0, replaced: 0, epochs: 30, passed_on: 20, ..classic },
+        GroupSet::Consumer => Coverage {
+            generations: 0,
+            shared: 0,
+            replaced: 0,
+            epochs: 30,
+            passed_on: 20,
+            ..classic
+        },
     }
 }
 
@@ -42,13 +49,28 @@ const fn least(cast: GroupSet) -> Coverage {
 fn check(seed: u64, cast: GroupSet) -> Outcome {
     let outcome = run(seed, cast, None);
     let first: Vec<_> = outcome.violations.iter().take(5).collect();
-    assert!(first.is_empty(), "seed {seed}: {} violations: {first:#?}", outcome.violations.len());
-    println!("seed {seed}: {:?}, {} events, {:?}", outcome.coverage, outcome.events, outcome.activity);
+    assert!(
+        first.is_empty(),
+        "seed {seed}: {} violations: {first:#?}",
+        outcome.violations.len()
+    );
+    println!(
+        "seed {seed}: {:?}, {} events, {:?}",
+        outcome.coverage, outcome.events, outcome.activity
+    );
     outcome.activity.check_wal(seed);
     outcome.activity.check_rests(seed, 1);
-    assert!(outcome.coverage.has(least(cast)), "seed {seed}: too little was seen: {:?}", outcome.coverage);
+    assert!(
+        outcome.coverage.has(least(cast)),
+        "seed {seed}: too little was seen: {:?}",
+        outcome.coverage
+    );
     let occurred = (outcome.struck, outcome.happened, outcome.kept);
-    assert_eq!(occurred, (STRUCK, HAPPENED, KEPT), "seed {seed}: something that was planned did not occur");
+    assert_eq!(
+        occurred,
+        (STRUCK, HAPPENED, KEPT),
+        "seed {seed}: something that was planned did not occur"
+    );
     outcome
 }
 
@@ -61,12 +83,20 @@ fn groups_survive_what_befalls_their_members_and_their_broker() {
 
 #[test]
 fn groups_of_the_consumer_protocol_survive_it_too() {
-    let outcomes: Vec<Outcome> = seeds(CONSUMER_SEEDS).map(|seed| check(seed, GroupSet::Consumer)).collect();
+    let outcomes: Vec<Outcome> = seeds(CONSUMER_SEEDS)
+        .map(|seed| check(seed, GroupSet::Consumer))
+        .collect();
     // These are rare: one run in some hundred sees none.
-    let (kept, fenced) = outcomes
-        .iter()
-        .fold((0, 0), |(kept, fenced), outcome| (kept + outcome.coverage.kept, fenced + outcome.coverage.fenced));
-    assert!(outcomes.len() < 4 || (kept > 0 && fenced > 0), "too little was seen: {kept} kept, {fenced} fenced");
+    let (kept, fenced) = outcomes.iter().fold((0, 0), |(kept, fenced), outcome| {
+        (
+            kept + outcome.coverage.kept,
+            fenced + outcome.coverage.fenced,
+        )
+    });
+    assert!(
+        outcomes.len() < 4 || (kept > 0 && fenced > 0),
+        "too little was seen: {kept} kept, {fenced} fenced"
+    );
 }
 
 #[test]
@@ -77,7 +107,8 @@ fn the_same_seed_gives_the_same_bytes_with_groups_too() {
     }
 }
 
-/// Runs seeds with a planted bug until a client sees a violation with this id. Other violations do not count.
+/// Runs seeds with a planted bug until a client sees a violation with this id. Other violations do
+/// not count.
 fn caught(bug: Bug, id: &str) {
     caught_in(GroupSet::Classic, bug, id);
 }
@@ -85,8 +116,15 @@ fn caught(bug: Bug, id: &str) {
 fn caught_in(cast: GroupSet, bug: Bug, id: &str) {
     for seed in 0..BUG_SEEDS {
         let violations = run(seed, cast, Some(bug)).violations;
-        if let Some(found) = violations.iter().find(|violation| violation.starts_with(id)) {
-            println!("{bug:?}: after {} seeds, {} violations: {found}", seed + 1, violations.len());
+        if let Some(found) = violations
+            .iter()
+            .find(|violation| violation.starts_with(id))
+        {
+            println!(
+                "{bug:?}: after {} seeds, {} violations: {found}",
+                seed + 1,
+                violations.len()
+            );
             return;
         }
     }
@@ -185,5 +223,9 @@ fn taking_out_a_static_member_that_leaves_for_a_while_is_caught() {
 
 #[test]
 fn loading_static_members_of_the_consumer_protocol_without_their_instance_ids_is_caught() {
-    caught_in(GroupSet::Consumer, Bug::InstancesForgotten, "needless-rebalance");
+    caught_in(
+        GroupSet::Consumer,
+        Bug::InstancesForgotten,
+        "needless-rebalance",
+    );
 }

@@ -1,12 +1,12 @@
 //! Bugs that the checks of transactions must catch, by what clients see.
 //!
-//! Each has a script that leads to the moment in which it does harm, so it is caught on every seed. Without the bug the
-//! same script must be clean, and none of its requests may be refused.
+//! Each has a script that leads to the moment in which it does harm, so it is caught on every seed.
+//! Without the bug the same script must be clean, and none of its requests may be refused.
 
 use std::time::Duration;
 
-use ottla::flaws::Flaw;
-use ottla::protocol::error_code::ErrorCode;
+use ottla_base::flaws::Flaw;
+use ottla_protocol::error_code::ErrorCode;
 
 use super::connections::Target;
 use super::context::{Context, GROUP_COORDINATOR};
@@ -15,7 +15,8 @@ use super::readers::{Reader, settle};
 use super::{Plan, Script, check, run};
 use crate::cluster::schedule::{BROKERS, Fault, LinkFault, Step, between};
 
-/// The brokers: that of the producer's coordinator, one to which its markers are held up, and one that gets them.
+/// The brokers: that of the producer's coordinator, one to which its markers are held up, and one
+/// that gets them.
 const COORDINATOR: usize = 0;
 const FAR: usize = GROUP_COORDINATOR;
 const NEAR: usize = 2;
@@ -29,23 +30,45 @@ where
     let protocol = protocols[usize::try_from(seed).expect("fits") % protocols.len()];
     async move |context: &Context| {
         let id = context.key_on(COORDINATOR, Target::Transaction).await;
-        if let Err(code) = script(context, Producer::start(context, &id, protocol, TIMEOUT).await).await {
-            context.history().violations.push(format!("the script was told {code}"));
+        if let Err(code) = script(
+            context,
+            Producer::start(context, &id, protocol, TIMEOUT).await,
+        )
+        .await
+        {
+            context
+                .history()
+                .violations
+                .push(format!("the script was told {code}"));
         }
     }
 }
 
-/// Runs a script without a bug, and with each of `bugs`. Only the violation that is named with a bug counts.
+/// Runs a script without a bug, and with each of `bugs`. Only the violation that is named with a
+/// bug counts.
 fn caught<S>(bugs: &[(Flaw, &str)], protocols: &[Protocol], schedule: &[Step], script: S)
 where
     S: AsyncFn(&Context, Producer) -> Done + Copy + Send + 'static,
 {
     for seed in crate::seeds(1) {
-        let (plan, script) = (Plan::new(seed, schedule.to_vec()), with_producer(seed, protocols, script));
+        let (plan, script) = (
+            Plan::new(seed, schedule.to_vec()),
+            with_producer(seed, protocols, script),
+        );
         check(&plan, script);
         for (flaw, id) in bugs {
-            let violations = run(&Plan { flaw: Some(*flaw), ..plan.clone() }, script).violations;
-            match violations.iter().find(|violation| violation.starts_with(id)) {
+            let violations = run(
+                &Plan {
+                    flaw: Some(*flaw),
+                    ..plan.clone()
+                },
+                script,
+            )
+            .violations;
+            match violations
+                .iter()
+                .find(|violation| violation.starts_with(id))
+            {
                 Some(found) => println!("{flaw:?}: caught on seed {seed}: {found}"),
                 None => panic!("{flaw:?} is not caught as {id} on seed {seed}: {violations:#?}"),
             }
@@ -53,9 +76,18 @@ where
     }
 }
 
-/// A step that begins when the script says so. It undoes its faults, and all earlier ones, as soon as they have struck.
+/// A step that begins when the script says so. It undoes its faults, and all earlier ones, as soon
+/// as they have struck.
 fn step(faults: impl IntoIterator<Item = Fault>) -> Step {
-    Step::new(faults.into_iter().map(|fault| (Duration::ZERO, fault)).collect(), Duration::ZERO, Duration::ZERO).waits()
+    Step::new(
+        faults
+            .into_iter()
+            .map(|fault| (Duration::ZERO, fault))
+            .collect(),
+        Duration::ZERO,
+        Duration::ZERO,
+    )
+    .waits()
 }
 
 fn hold_markers(how: LinkFault) -> Step {
@@ -63,14 +95,22 @@ fn hold_markers(how: LinkFault) -> Step {
 }
 
 fn cut_coordinator_off() -> Step {
-    let faults = [FAR, NEAR].map(|other| between(COORDINATOR, other, LinkFault::Lost)).concat();
-    Step { faults, ..step([]).goes_on() }
+    let faults = [FAR, NEAR]
+        .map(|other| between(COORDINATOR, other, LinkFault::Lost))
+        .concat();
+    Step {
+        faults,
+        ..step([]).goes_on()
+    }
 }
 
-/// Commits while the first step holds up the marker for [`FAR`]. When the one for [`NEAR`] has arrived, the second step
-/// strikes the coordinator. Returns the partition on [`FAR`].
+/// Commits while the first step holds up the marker for [`FAR`]. When the one for [`NEAR`] has
+/// arrived, the second step strikes the coordinator. Returns the partition on [`FAR`].
 async fn commit_by_half(context: &Context, producer: &mut Producer) -> Result<i32, ErrorCode> {
-    let (near, far) = (context.partition_on(NEAR).await, context.partition_on(FAR).await);
+    let (near, far) = (
+        context.partition_on(NEAR).await,
+        context.partition_on(FAR).await,
+    );
     // The first markers open the connections between the brokers.
     producer.begin(&[near, far]).await?;
     producer.end(true).await?;
@@ -86,43 +126,68 @@ async fn commit_by_half(context: &Context, producer: &mut Producer) -> Result<i3
 #[test]
 fn a_commit_that_is_answered_before_it_is_stored_is_caught() {
     let schedule = [cut_coordinator_off(), step([])];
-    caught(&[(Flaw::EndBeforePrepare, "lost-txn")], BOTH, &schedule, async |context, mut producer| {
-        producer.begin(&[0, 1, 2]).await?;
-        context.next_step().await;
-        producer.end(true).await?;
-        // The next coordinator aborts what it finds open.
-        Producer::start(context, &producer.id, producer.protocol, TIMEOUT).await;
-        Ok(())
-    });
+    caught(
+        &[(Flaw::EndBeforePrepare, "lost-txn")],
+        BOTH,
+        &schedule,
+        async |context, mut producer| {
+            producer.begin(&[0, 1, 2]).await?;
+            context.next_step().await;
+            producer.end(true).await?;
+            // The next coordinator aborts what it finds open.
+            Producer::start(context, &producer.id, producer.protocol, TIMEOUT).await;
+            Ok(())
+        },
+    );
 }
 
 #[test]
 fn markers_that_a_failover_forgets_are_caught() {
-    let schedule = [hold_markers(LinkFault::Lost), step([Fault::Kill(vec![COORDINATOR])])];
-    caught(&[(Flaw::MarkersForgotten, "torn-txn")], BOTH, &schedule, async |context, mut producer| {
-        let far = commit_by_half(context, &mut producer).await?;
-        producer.begin(&[far]).await?;
-        producer.end(false).await
-    });
+    let schedule = [
+        hold_markers(LinkFault::Lost),
+        step([Fault::Kill(vec![COORDINATOR])]),
+    ];
+    caught(
+        &[(Flaw::MarkersForgotten, "torn-txn")],
+        BOTH,
+        &schedule,
+        async |context, mut producer| {
+            let far = commit_by_half(context, &mut producer).await?;
+            producer.begin(&[far]).await?;
+            producer.end(false).await
+        },
+    );
 }
 
 #[test]
 fn an_old_coordinators_marker_that_ends_the_next_transaction_is_caught() {
-    let schedule = [hold_markers(LinkFault::Stalled), cut_coordinator_off(), step([])];
+    let schedule = [
+        hold_markers(LinkFault::Stalled),
+        cut_coordinator_off(),
+        step([]),
+    ];
     let bugs = [(Flaw::MarkerWithoutNumber, "precommitted-read")];
-    caught(&bugs, &[Protocol::V1], &schedule, async |context, mut producer| {
-        let far = commit_by_half(context, &mut producer).await?;
-        producer.begin(&[far]).await?;
-        context.next_step().await;
-        producer.write(far).await?;
-        Reader::new(context).read(far).await;
-        producer.end(false).await
-    });
+    caught(
+        &bugs,
+        &[Protocol::V1],
+        &schedule,
+        async |context, mut producer| {
+            let far = commit_by_half(context, &mut producer).await?;
+            producer.begin(&[far]).await?;
+            context.next_step().await;
+            producer.write(far).await?;
+            Reader::new(context).read(far).await;
+            producer.end(false).await
+        },
+    );
 }
 
 #[test]
 fn records_and_offsets_that_count_before_their_commit_are_caught() {
-    let bugs = [(Flaw::StableOffsetEarly, "precommitted-read"), (Flaw::OffsetsBeforeCommit, "tx-offset-atomicity")];
+    let bugs = [
+        (Flaw::StableOffsetEarly, "precommitted-read"),
+        (Flaw::OffsetsBeforeCommit, "tx-offset-atomicity"),
+    ];
     caught(&bugs, BOTH, &[], async |context, mut producer| {
         producer.begin(&[0]).await?;
         producer.send_offset(0).await?;
@@ -134,52 +199,73 @@ fn records_and_offsets_that_count_before_their_commit_are_caught() {
 #[test]
 fn an_old_offset_that_is_told_as_stable_is_caught() {
     let schedule = [hold_markers(LinkFault::Stalled), step([])];
-    caught(&[(Flaw::UnstableOffsetsFetched, "tx-offset-atomicity")], BOTH, &schedule, async |context, mut producer| {
-        producer.begin(&[0]).await?;
-        producer.send_offset(0).await?;
-        context.next_step().await;
-        producer.end(true).await?;
-        Reader::new(context).offsets(true).await;
-        Ok(())
-    });
+    caught(
+        &[(Flaw::UnstableOffsetsFetched, "tx-offset-atomicity")],
+        BOTH,
+        &schedule,
+        async |context, mut producer| {
+            producer.begin(&[0]).await?;
+            producer.send_offset(0).await?;
+            context.next_step().await;
+            producer.end(true).await?;
+            Reader::new(context).offsets(true).await;
+            Ok(())
+        },
+    );
 }
 
 #[test]
 fn a_zombie_that_commits_is_caught() {
-    caught(&[(Flaw::EpochNotFenced, "zombie-producer-not-fenced")], BOTH, &[], async |context, mut zombie| {
-        zombie.begin(&[0]).await?;
-        let mut successor = Producer::start(context, &zombie.id, zombie.protocol, TIMEOUT).await;
-        successor.begin(&[1]).await?;
-        if let Err(code) = zombie.end(true).await {
-            assert_eq!(code, ErrorCode::PRODUCER_FENCED);
-        }
-        successor.end(false).await
-    });
+    caught(
+        &[(Flaw::EpochNotFenced, "zombie-producer-not-fenced")],
+        BOTH,
+        &[],
+        async |context, mut zombie| {
+            zombie.begin(&[0]).await?;
+            let mut successor =
+                Producer::start(context, &zombie.id, zombie.protocol, TIMEOUT).await;
+            successor.begin(&[1]).await?;
+            if let Err(code) = zombie.end(true).await {
+                assert_eq!(code, ErrorCode::PRODUCER_FENCED);
+            }
+            successor.end(false).await
+        },
+    );
 }
 
 #[test]
 fn a_marker_in_a_topic_that_was_made_again_is_caught() {
-    caught(&[(Flaw::MarkerByName, "stray-marker")], BOTH, &[], async |context, mut producer| {
-        producer.begin(&[0]).await?;
-        producer.write_to_recreated().await?;
-        context.recreate().await;
-        producer.end(true).await?;
-        // A new epoch waits until no marker is owed.
-        producer.next_epoch().await
-    });
+    caught(
+        &[(Flaw::MarkerByName, "stray-marker")],
+        BOTH,
+        &[],
+        async |context, mut producer| {
+            producer.begin(&[0]).await?;
+            producer.write_to_recreated().await?;
+            context.recreate().await;
+            producer.end(true).await?;
+            // A new epoch waits until no marker is owed.
+            producer.next_epoch().await
+        },
+    );
 }
 
 #[test]
 fn aborts_that_a_restart_forgets_are_caught() {
     let schedule = [step((0..BROKERS).map(Fault::Stop))];
-    caught(&[(Flaw::AbortsLostInCheckpoint, "aborted-read")], BOTH, &schedule, async |context, mut producer| {
-        for commits in [true, false, true] {
-            producer.begin(&[0]).await?;
-            producer.end(commits).await?;
-        }
-        context.next_step().await;
-        Ok(())
-    });
+    caught(
+        &[(Flaw::AbortsLostInCheckpoint, "aborted-read")],
+        BOTH,
+        &schedule,
+        async |context, mut producer| {
+            for commits in [true, false, true] {
+                producer.begin(&[0]).await?;
+                producer.end(commits).await?;
+            }
+            context.next_step().await;
+            Ok(())
+        },
+    );
 }
 
 /// The first attempt at a commit arrives during the next transaction, which is to be aborted.
@@ -193,34 +279,54 @@ async fn commit_late(_: &Context, mut producer: Producer) -> Done {
 
 #[test]
 fn a_late_end_of_v1_that_ends_the_next_transaction_is_caught() {
-    caught(&[(Flaw::LateEndTaken, "aborted-read")], &[Protocol::V1], &[], commit_late);
+    caught(
+        &[(Flaw::LateEndTaken, "aborted-read")],
+        &[Protocol::V1],
+        &[],
+        commit_late,
+    );
 }
 
 #[test]
 fn a_late_end_of_v2_that_ends_the_next_transaction_is_caught() {
-    caught(&[(Flaw::RetryEndsNext, "aborted-read")], &[Protocol::V2], &[], commit_late);
+    caught(
+        &[(Flaw::RetryEndsNext, "aborted-read")],
+        &[Protocol::V2],
+        &[],
+        commit_late,
+    );
 }
 
 #[test]
 fn a_batch_that_is_taken_after_its_marker_is_caught() {
-    caught(&[(Flaw::NotVerified, "cross-txn-contamination")], &[Protocol::V1], &[], async |context, mut producer| {
-        producer.begin(&[0]).await?;
-        let late = producer.give_up(0).await?;
-        settle(context).await;
-        late.await;
-        producer.begin(&[0]).await?;
-        producer.end(true).await
-    });
+    caught(
+        &[(Flaw::NotVerified, "cross-txn-contamination")],
+        &[Protocol::V1],
+        &[],
+        async |context, mut producer| {
+            producer.begin(&[0]).await?;
+            let late = producer.give_up(0).await?;
+            settle(context).await;
+            late.await;
+            producer.begin(&[0]).await?;
+            producer.end(true).await
+        },
+    );
 }
 
 #[test]
 fn a_transaction_that_never_times_out_is_caught() {
-    caught(&[(Flaw::NoTransactionTimeout, "lso-stuck")], BOTH, &[], async |_, mut producer| {
-        producer.timeout = SHORT_TIMEOUT;
-        producer.next_epoch().await?;
-        producer.begin(&[0]).await?;
-        producer.send_offset(0).await
-    });
+    caught(
+        &[(Flaw::NoTransactionTimeout, "lso-stuck")],
+        BOTH,
+        &[],
+        async |_, mut producer| {
+            producer.timeout = SHORT_TIMEOUT;
+            producer.next_epoch().await?;
+            producer.begin(&[0]).await?;
+            producer.send_offset(0).await
+        },
+    );
 }
 
 /// No bug is planted here: the topic's durability alone would lose the records.
@@ -237,6 +343,12 @@ fn a_commit_to_a_page_cache_topic_outlasts_a_power_cut_everywhere() {
             context.next_step().await;
             Ok(())
         });
-        check(&Plan { configs: &[("ottla.durability", "page-cache")], ..plan }, script);
+        check(
+            &Plan {
+                configs: &[("ottla.durability", "page-cache")],
+                ..plan
+            },
+            script,
+        );
     }
 }

@@ -1,21 +1,25 @@
-//! A client's connections to leaders and coordinators. It looks them up and retries, as real clients do.
+//! A client's connections to leaders and coordinators. It looks them up and retries, as real
+//! clients do.
 
 use std::collections::BTreeMap;
 
 use futures::future::LocalBoxFuture;
-use ottla::ids::TopicId;
-use ottla::protocol::api::ApiKey;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::metadata::{MetadataRequestTopic, MetadataResponse};
-use ottla::protocol::messages::{FindCoordinatorRequest, MetadataRequest};
-use ottla::protocol::wire::Request;
+use ottla_base::ids::TopicId;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponse};
+use ottla_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
+use ottla_protocol::wire::Request;
 
 use super::context::Context;
 use crate::client::{Client, Lost};
 use crate::cluster::clients::{leader_in, pause};
 
 /// After these codes a client asks the same broker again, over the same connection.
-const RETRY_IN_PLACE: [ErrorCode; 2] = [ErrorCode::CONCURRENT_TRANSACTIONS, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS];
+const RETRY_IN_PLACE: [ErrorCode; 2] = [
+    ErrorCode::CONCURRENT_TRANSACTIONS,
+    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+];
 
 /// The broker for which a request is meant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,22 +31,29 @@ pub enum Target {
     Transaction(String),
 }
 
-/// A request that hangs in a connection which its client has given up. It reaches the broker when this is awaited.
+/// A request that hangs in a connection which its client has given up. It reaches the broker when
+/// this is awaited.
 pub type Late = LocalBoxFuture<'static, ()>;
 
 pub struct Connections {
     context: Context,
     open: BTreeMap<Target, Client>,
-    /// Whether the last [`Self::call`] sent its request more than once. Each attempt may take effect.
+    /// Whether the last [`Self::call`] sent its request more than once. Each attempt may take
+    /// effect.
     pub has_retried: bool,
 }
 
 impl Connections {
     pub fn new(context: &Context) -> Self {
-        Self { context: context.clone(), open: BTreeMap::new(), has_retried: false }
+        Self {
+            context: context.clone(),
+            open: BTreeMap::new(),
+            has_retried: false,
+        }
     }
 
-    /// Sends a request until it succeeds, or fails for good. `code` finds the error code in a reply.
+    /// Sends a request until it succeeds, or fails for good. `code` finds the error code in a
+    /// reply.
     pub async fn call<R: Request>(
         &mut self,
         target: &Target,
@@ -52,7 +63,10 @@ impl Connections {
     ) -> Result<R::Response, ErrorCode> {
         self.has_retried = false;
         loop {
-            let reply = self.once(target, version, request).await.map(|reply| (code(&reply), reply));
+            let reply = self
+                .once(target, version, request)
+                .await
+                .map(|reply| (code(&reply), reply));
             let told = reply.as_ref().map(|(code, _)| *code).ok();
             tracing::debug!(target: "ottla::clients", to = ?target, ?request, ?told);
             match reply {
@@ -61,17 +75,24 @@ impl Connections {
                 Ok((code, _)) if RETRY_IN_PLACE.contains(&code) => {}
                 _ => drop(self.open.remove(target)),
             }
-            if let (ApiKey::InitProducerId, Target::Transaction(id), None) = (R::API, target, told) {
+            if let (ApiKey::InitProducerId, Target::Transaction(id), None) = (R::API, target, told)
+            {
                 self.context.history().unanswered_inits.insert(id.clone());
             }
             self.has_retried = true;
-            self.context.history().waits_for = format!("{} for {target:?} was told {told:?}", R::NAME);
+            self.context.history().waits_for =
+                format!("{} for {target:?} was told {told:?}", R::NAME);
             pause().await;
         }
     }
 
     /// Sends a request once. If no reply comes, the connection is closed.
-    async fn once<R: Request>(&mut self, target: &Target, version: i16, request: &R) -> Result<R::Response, Lost> {
+    async fn once<R: Request>(
+        &mut self,
+        target: &Target,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, Lost> {
         let mut client = self.take(target).await;
         let reply = client.call(version, request).await?;
         self.open.insert(target.clone(), client);
@@ -79,7 +100,12 @@ impl Connections {
     }
 
     /// Has a request hang in the present connection. Later requests take a new one.
-    pub async fn hold<R: Request + 'static>(&mut self, target: &Target, version: i16, request: R) -> Late {
+    pub async fn hold<R: Request + 'static>(
+        &mut self,
+        target: &Target,
+        version: i16,
+        request: R,
+    ) -> Late {
         let (mut client, context) = (self.take(target).await, self.context.clone());
         Box::pin(async move {
             let reply = client.call(version, &request).await;
@@ -94,7 +120,8 @@ impl Connections {
         }
         loop {
             let (host, clients) = (self.find(target).await, &self.context.clients);
-            if let Ok(client) = Client::connect_to(&clients.history, &host, clients.patience).await {
+            if let Ok(client) = Client::connect_to(&clients.history, &host, clients.patience).await
+            {
                 return client;
             }
         }
@@ -104,9 +131,10 @@ impl Connections {
     pub async fn find(&self, target: &Target) -> String {
         loop {
             let found = match target {
-                Target::Leader(topic, partition) => {
-                    self.metadata(topic).await.and_then(|metadata| Some(leader_in(&metadata, *partition)?.0))
-                }
+                Target::Leader(topic, partition) => self
+                    .metadata(topic)
+                    .await
+                    .and_then(|metadata| Some(leader_in(&metadata, *partition)?.0)),
                 Target::Group(key) => self.coordinator(key, 0).await,
                 Target::Transaction(key) => self.coordinator(key, 1).await,
             };
@@ -125,18 +153,43 @@ impl Connections {
     }
 
     async fn metadata(&self, topic: &str) -> Option<MetadataResponse> {
-        let topics = Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]);
-        self.ask_any(12, &MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }).await
+        let topics = Some(vec![MetadataRequestTopic {
+            name: Some(topic.into()),
+            ..Default::default()
+        }]);
+        self.ask_any(
+            12,
+            &MetadataRequest {
+                topics,
+                allow_auto_topic_creation: false,
+                ..Default::default()
+            },
+        )
+        .await
     }
 
     async fn coordinator(&self, key: &str, key_type: i8) -> Option<String> {
-        let found =
-            self.ask_any(2, &FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() }).await?;
+        let found = self
+            .ask_any(
+                2,
+                &FindCoordinatorRequest {
+                    key: key.into(),
+                    key_type,
+                    ..Default::default()
+                },
+            )
+            .await?;
         (found.error_code == ErrorCode::NONE).then(|| found.host.to_string())
     }
 
     /// Sends a request once, to any broker.
     pub async fn ask_any<R: Request>(&self, version: i16, request: &R) -> Option<R::Response> {
-        self.context.clients.any_broker(&mut self.context.draw(u64::MAX)).await.call(version, request).await.ok()
+        self.context
+            .clients
+            .any_broker(&mut self.context.draw(u64::MAX))
+            .await
+            .call(version, request)
+            .await
+            .ok()
     }
 }

@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::DeleteTopicsRequest;
-use ottla::protocol::messages::delete_topics::DeleteTopicState;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::DeleteTopicsRequest;
+use ottla_protocol::messages::delete_topics::DeleteTopicState;
 
 use super::connections::{Connections, Target};
 use super::history::History;
@@ -22,7 +22,8 @@ pub const PARTITIONS: i32 = 3;
 pub const RECREATED: &str = "recreated";
 /// The broker that coordinates the group when a run begins.
 pub const GROUP_COORDINATOR: usize = 1;
-/// How long clients wait for a reply: less than brokers wait for each other, so that retries overtake their requests.
+/// How long clients wait for a reply: less than brokers wait for each other, so that retries
+/// overtake their requests.
 const PATIENCE: Duration = Duration::from_millis(600);
 
 #[derive(Clone)]
@@ -35,7 +36,11 @@ pub struct Context {
 }
 
 impl Context {
-    pub fn new(cluster: &SimCluster, seed: u64, configs: &'static [(&'static str, &'static str)]) -> Self {
+    pub fn new(
+        cluster: &SimCluster,
+        seed: u64,
+        configs: &'static [(&'static str, &'static str)],
+    ) -> Self {
         let clients = ClientContext {
             history: Default::default(),
             evidence: Default::default(),
@@ -46,7 +51,12 @@ impl Context {
             configs,
             may_lose: false,
         };
-        Self { clients, group: String::new(), history: Rc::default(), draws: Rc::new(Cell::new(seed ^ 0x74_786e)) }
+        Self {
+            clients,
+            group: String::new(),
+            history: Rc::default(),
+            draws: Rc::new(Cell::new(seed ^ 0x74_786e)),
+        }
     }
 
     pub fn history(&self) -> RefMut<'_, History> {
@@ -67,8 +77,13 @@ impl Context {
 
     /// Creates the topics, and chooses the group.
     pub async fn set_up(&mut self) {
-        // Each broker is to lead its share from the start. One that is not heard yet would get it only by a rebalance.
-        let hears_all = |broker: &SimBroker| broker.running().is_some_and(|it| it.node.alive().len() == BROKERS - 1);
+        // Each broker is to lead its share from the start. One that is not heard yet would get it
+        // only by a rebalance.
+        let hears_all = |broker: &SimBroker| {
+            broker
+                .running()
+                .is_some_and(|it| it.node.alive().len() == BROKERS - 1)
+        };
         while !self.clients.cluster.brokers.iter().all(hears_all) {
             pause().await;
         }
@@ -78,7 +93,13 @@ impl Context {
     }
 
     async fn create(&self, topic: &'static str, partitions: i32) {
-        ClientContext { topic, partitions, ..self.clients.clone() }.create_topic(&mut self.draw(u64::MAX)).await;
+        ClientContext {
+            topic,
+            partitions,
+            ..self.clients.clone()
+        }
+        .create_topic(&mut self.draw(u64::MAX))
+        .await;
     }
 
     /// Returns a group or a transactional id that this broker coordinates.
@@ -105,7 +126,8 @@ impl Context {
         }
     }
 
-    /// Deletes [`RECREATED`] and makes it again. It is deleted by id, or a late request could delete the new one.
+    /// Deletes [`RECREATED`] and makes it again. It is deleted by id, or a late request could
+    /// delete the new one.
     pub async fn recreate(&self) {
         let connections = Connections::new(self);
         let old = loop {
@@ -114,10 +136,24 @@ impl Context {
             }
             pause().await;
         };
-        let topics = vec![DeleteTopicState { name: None, topic_id: old }];
-        let request = DeleteTopicsRequest { topics, timeout_ms: 500, ..Default::default() };
-        while connections.topic_id(RECREATED).await.is_none_or(|id| id == old) {
-            let code = connections.ask_any(6, &request).await.map(|reply| reply.responses[0].error_code);
+        let topics = vec![DeleteTopicState {
+            name: None,
+            topic_id: old,
+        }];
+        let request = DeleteTopicsRequest {
+            topics,
+            timeout_ms: 500,
+            ..Default::default()
+        };
+        while connections
+            .topic_id(RECREATED)
+            .await
+            .is_none_or(|id| id == old)
+        {
+            let code = connections
+                .ask_any(6, &request)
+                .await
+                .map(|reply| reply.responses[0].error_code);
             if matches!(code, Some(ErrorCode::NONE | ErrorCode::UNKNOWN_TOPIC_ID)) {
                 self.create(RECREATED, 1).await;
             }
@@ -125,7 +161,8 @@ impl Context {
         }
     }
 
-    /// Lets the next step of the fault schedule begin, and waits until it is over. Its faults may go on.
+    /// Lets the next step of the fault schedule begin, and waits until it is over. Its faults may
+    /// go on.
     pub async fn next_step(&self) {
         let cluster = &self.clients.cluster;
         let before = cluster.scenes_over();

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The value of a record: its transaction, and its place among the records of that. Transactions are numbered over the
-/// whole run, and each commits its number as the group's offset.
+/// The value of a record: its transaction, and its place among the records of that. Transactions
+/// are numbered over the whole run, and each commits its number as the group's offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Value {
     pub transaction: usize,
@@ -13,8 +13,14 @@ pub struct Value {
 /// What stands at an offset, as a read_committed reader understands it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
-    Record { producer: i64, value: Value, is_visible: bool },
-    Marker { producer: i64 },
+    Record {
+        producer: i64,
+        value: Value,
+        is_visible: bool,
+    },
+    Marker {
+        producer: i64,
+    },
 }
 
 /// What a producer knows of its transaction's end.
@@ -38,7 +44,8 @@ pub struct Transaction {
     pub owner: String,
     /// The partition of each record, and its offset if it was acknowledged.
     pub records: Vec<(i32, Option<i64>)>,
-    /// The partition for which it has sent the group's offset. No two transactional ids use the same.
+    /// The partition for which it has sent the group's offset. No two transactional ids use the
+    /// same.
     pub consumed: Option<i32>,
     pub end: End,
     /// Whether a reader has got one of its records, or its offset.
@@ -64,7 +71,8 @@ pub struct History {
     pub transactions: Vec<Transaction>,
     /// How many producers of each transactional id have been given an epoch.
     pub instances: BTreeMap<String, usize>,
-    /// Transactional ids with an InitProducerId that got no reply. It may still fence a later producer.
+    /// Transactional ids with an InitProducerId that got no reply. It may still fence a later
+    /// producer.
     pub unanswered_inits: BTreeSet<String>,
     /// What the first reader of each partition and offset got.
     entries: BTreeMap<(i32, i64), Entry>,
@@ -79,23 +87,45 @@ pub struct History {
 impl History {
     /// Records a violation that concerns one transaction.
     pub fn violated(&mut self, id: &str, number: usize, what: &str) {
-        let (now, transaction) = (turmoil::sim_elapsed().unwrap_or_default(), self.transactions.get(number));
-        let known = transaction.map(|it| format!("; of {}, {:?}, sent {:?}", it.owner, it.end, it.records));
-        self.violations.push(format!("{id}: transaction {number}, at {now:?}: {what}{}", known.unwrap_or_default()));
+        let (now, transaction) = (
+            turmoil::sim_elapsed().unwrap_or_default(),
+            self.transactions.get(number),
+        );
+        let known =
+            transaction.map(|it| format!("; of {}, {:?}, sent {:?}", it.owner, it.end, it.records));
+        self.violations.push(format!(
+            "{id}: transaction {number}, at {now:?}: {what}{}",
+            known.unwrap_or_default()
+        ));
     }
 
     /// Returns how many transactions with an acknowledged record in this partition were aborted.
     pub fn aborts(&self, partition: i32) -> usize {
-        let wrote = |it: &&Transaction| it.records.iter().any(|(to, offset)| *to == partition && offset.is_some());
-        self.transactions.iter().filter(|it| it.end == End::Aborted).filter(wrote).count()
+        let wrote = |it: &&Transaction| {
+            it.records
+                .iter()
+                .any(|(to, offset)| *to == partition && offset.is_some())
+        };
+        self.transactions
+            .iter()
+            .filter(|it| it.end == End::Aborted)
+            .filter(wrote)
+            .count()
     }
 
     /// Checks what a reader has just got.
     pub fn polled(&mut self, partition: i32, offset: i64, entry: Entry) {
         let place = format!("offset {offset} of partition {partition}");
-        if let Entry::Record { value, is_visible, .. } = entry {
+        if let Entry::Record {
+            value, is_visible, ..
+        } = entry
+        {
             let sent = self.transactions.get_mut(value.transaction);
-            let Some(sent) = sent.filter(|it| it.records.get(value.nth).is_some_and(|(to, _)| *to == partition)) else {
+            let Some(sent) = sent.filter(|it| {
+                it.records
+                    .get(value.nth)
+                    .is_some_and(|(to, _)| *to == partition)
+            }) else {
                 return self.violated("phantom", value.transaction, &place);
             };
             sent.is_seen |= is_visible;
@@ -111,18 +141,21 @@ impl History {
         }
         let first = *self.entries.entry((partition, offset)).or_insert(entry);
         if first != entry {
-            self.violations.push(format!("successor-disagreement: {place} was {first:?}, and is {entry:?}"));
+            self.violations.push(format!(
+                "successor-disagreement: {place} was {first:?}, and is {entry:?}"
+            ));
         }
     }
 
-    /// Returns the lowest offset that the group may have in the answer to a request that is sent now.
+    /// Returns the lowest offset that the group may have in the answer to a request that is sent
+    /// now.
     pub fn offset_floor(&self, partition: i32, require_stable: bool) -> Option<usize> {
         if !require_stable {
             return self.offsets.get(&partition).copied().flatten();
         }
-        self.transactions
-            .iter()
-            .rposition(|it| it.consumed == Some(partition) && (it.is_seen || it.end == End::Committed))
+        self.transactions.iter().rposition(|it| {
+            it.consumed == Some(partition) && (it.is_seen || it.end == End::Committed)
+        })
     }
 
     /// Checks the group's offset that a reader has just got. `floor` was known when it asked.
@@ -134,15 +167,31 @@ impl History {
         offset: Option<usize>,
     ) {
         if let Some(known) = floor.filter(|_| offset < floor) {
-            let id = if require_stable { "tx-offset-atomicity" } else { "group-offset-regress" };
-            self.violated(id, known, &format!("it is committed, and the group's offset is {offset:?}"));
+            let id = if require_stable {
+                "tx-offset-atomicity"
+            } else {
+                "group-offset-regress"
+            };
+            self.violated(
+                id,
+                known,
+                &format!("it is committed, and the group's offset is {offset:?}"),
+            );
         }
         let highest = self.offsets.entry(partition).or_default();
         *highest = offset.max(*highest);
         let Some(number) = offset else { return };
-        match self.transactions.get_mut(number).filter(|it| it.consumed == Some(partition)) {
+        match self
+            .transactions
+            .get_mut(number)
+            .filter(|it| it.consumed == Some(partition))
+        {
             Some(it) if matches!(it.end, End::Maybe | End::Committed) => it.is_seen = true,
-            _ => self.violated("tx-offset-atomicity", number, "its offset counts without a commit"),
+            _ => self.violated(
+                "tx-offset-atomicity",
+                number,
+                "its offset counts without a commit",
+            ),
         }
     }
 
@@ -150,28 +199,53 @@ impl History {
     pub fn check_logs(&mut self, logs: &BTreeMap<(i32, i64), Entry>) {
         let mut found: BTreeMap<Value, (i64, bool)> = BTreeMap::new();
         for ((_, offset), entry) in logs {
-            if let Entry::Record { value, is_visible, .. } = *entry
+            if let Entry::Record {
+                value, is_visible, ..
+            } = *entry
                 && let Some((first, _)) = found.insert(value, (*offset, is_visible))
             {
-                self.violated("duplicate", value.transaction, &format!("a record is at {first} and at {offset}"));
+                self.violated(
+                    "duplicate",
+                    value.transaction,
+                    &format!("a record is at {first} and at {offset}"),
+                );
             }
         }
         for number in 0..self.transactions.len() {
             let it = &self.transactions[number];
-            let stored: Vec<_> =
-                (0..it.records.len()).map(|nth| found.get(&Value { transaction: number, nth })).collect();
-            let visible = stored.iter().flatten().filter(|(_, is_visible)| *is_visible).count();
-            let mut offsets =
-                it.records.iter().zip(&stored).map(|((_, acked), stored)| (*acked, stored.map(|at| at.0)));
+            let stored: Vec<_> = (0..it.records.len())
+                .map(|nth| {
+                    found.get(&Value {
+                        transaction: number,
+                        nth,
+                    })
+                })
+                .collect();
+            let visible = stored
+                .iter()
+                .flatten()
+                .filter(|(_, is_visible)| *is_visible)
+                .count();
+            let mut offsets = it
+                .records
+                .iter()
+                .zip(&stored)
+                .map(|((_, acked), stored)| (*acked, stored.map(|at| at.0)));
             let id = match visible {
-                _ if offsets.any(|(acked, stored)| acked.is_some() && acked != stored) => "lost-write",
+                _ if offsets.any(|(acked, stored)| acked.is_some() && acked != stored) => {
+                    "lost-write"
+                }
                 _ if visible == stored.len() => continue,
                 1.. => "torn-txn",
                 0 if it.end == End::Committed => "lost-txn",
                 0 if it.is_seen => "tx-offset-atomicity",
                 0 => continue,
             };
-            self.violated(id, number, &format!("{visible} of its records are visible: {stored:?}"));
+            self.violated(
+                id,
+                number,
+                &format!("{visible} of its records are visible: {stored:?}"),
+            );
         }
         self.check_markers(logs);
     }
@@ -181,13 +255,22 @@ impl History {
         let (mut open, mut ended) = (BTreeMap::new(), BTreeSet::new());
         for (&(partition, offset), entry) in logs {
             match *entry {
-                Entry::Marker { producer } => {
-                    ended.extend(open.remove(&(partition, producer)).map(|it| (partition, it)))
-                }
-                Entry::Record { producer, value: Value { transaction, .. }, .. } => {
+                Entry::Marker { producer } => ended.extend(
+                    open.remove(&(partition, producer))
+                        .map(|it| (partition, it)),
+                ),
+                Entry::Record {
+                    producer,
+                    value: Value { transaction, .. },
+                    ..
+                } => {
                     let place = match open.insert((partition, producer), transaction) {
-                        Some(other) if other != transaction => format!("within transaction {other}"),
-                        _ if ended.contains(&(partition, transaction)) => "behind its marker".to_owned(),
+                        Some(other) if other != transaction => {
+                            format!("within transaction {other}")
+                        }
+                        _ if ended.contains(&(partition, transaction)) => {
+                            "behind its marker".to_owned()
+                        }
                         _ => continue,
                     };
                     let what = format!("offset {offset} of partition {partition} is {place}");

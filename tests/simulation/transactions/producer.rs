@@ -4,17 +4,20 @@ use std::cell::RefMut;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla::clock::Clock;
-use ottla::protocol::batch::Attributes;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
-use ottla::protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use ottla::protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use ottla::protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest,
-    TxnOffsetCommitRequest,
+use ottla_base::clock::Clock;
+use ottla_protocol::batch::Attributes;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use ottla::protocol::record::{self, BatchBuilder, NewRecord};
+use ottla_protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
+    ProduceRequest, TxnOffsetCommitRequest,
+};
+use ottla_protocol::record;
+use ottla_protocol::record::{BatchBuilder, NewRecord};
 
 use super::connections::{Connections, Late, Target};
 use super::context::{Context, RECREATED, TOPIC};
@@ -63,8 +66,9 @@ pub struct Producer {
     /// Its present transaction, and the partitions that it has added to that.
     number: usize,
     added: BTreeSet<Target>,
-    /// Whether a request may be on its way that only a new epoch keeps out of the next transaction. V1 cannot tell
-    /// to which one a batch that was given up, or a repeated TxnOffsetCommit, belongs (decision 17).
+    /// Whether a request may be on its way that only a new epoch keeps out of the next transaction.
+    /// V1 cannot tell to which one a batch that was given up, or a repeated TxnOffsetCommit,
+    /// belongs (decision 17).
     needs_epoch: bool,
 }
 
@@ -85,8 +89,15 @@ impl Producer {
             added: BTreeSet::new(),
             needs_epoch: false,
         };
-        this.next_epoch().await.expect("a new producer gets an epoch");
-        this.instance = *context.history().instances.entry(id.to_owned()).and_modify(|count| *count += 1).or_insert(1);
+        this.next_epoch()
+            .await
+            .expect("a new producer gets an epoch");
+        this.instance = *context
+            .history()
+            .instances
+            .entry(id.to_owned())
+            .and_modify(|count| *count += 1)
+            .or_insert(1);
         this
     }
 
@@ -99,9 +110,16 @@ impl Producer {
             producer_epoch: self.epoch,
         };
         let is_zombie = self.epoch >= 0 && self.has_successor();
-        let reply = self.connections.call(&self.coordinator(), 4, &request, |reply| reply.error_code).await?;
+        let reply = self
+            .connections
+            .call(&self.coordinator(), 4, &request, |reply| reply.error_code)
+            .await?;
         if is_zombie {
-            self.context.history().violated("zombie-producer-not-fenced", self.number, "its producer got a new epoch");
+            self.context.history().violated(
+                "zombie-producer-not-fenced",
+                self.number,
+                "its producer got a new epoch",
+            );
         }
         self.take_epoch(reply.producer_id, reply.producer_epoch);
         Ok(())
@@ -116,11 +134,16 @@ impl Producer {
         self.context.history().instances[&self.id] > self.instance
     }
 
-    /// Checks that the brokers had a reason to refuse a transaction of this age, whose producer has no successor.
+    /// Checks that the brokers had a reason to refuse a transaction of this age, whose producer has
+    /// no successor.
     pub fn check_refusal(&self, code: ErrorCode, age: Duration) {
         let mut history = self.context.history();
         if age < self.timeout && !history.unanswered_inits.contains(&self.id) {
-            history.violated("cross-txn-contamination", self.number, &format!("it was told {code} after {age:?}"));
+            history.violated(
+                "cross-txn-contamination",
+                self.number,
+                &format!("it was told {code} after {age:?}"),
+            );
         }
     }
 
@@ -129,7 +152,9 @@ impl Producer {
     }
 
     fn transaction(&self) -> RefMut<'_, Transaction> {
-        RefMut::map(self.context.history(), |history| &mut history.transactions[self.number])
+        RefMut::map(self.context.history(), |history| {
+            &mut history.transactions[self.number]
+        })
     }
 
     /// Begins a transaction, with a record for each of these partitions.
@@ -137,9 +162,15 @@ impl Producer {
         if self.needs_epoch {
             self.next_epoch().await?;
         }
-        let owner = format!("{} ({:?}, producer {}, epoch {})", self.id, self.protocol, self.producer_id, self.epoch);
+        let owner = format!(
+            "{} ({:?}, producer {}, epoch {})",
+            self.id, self.protocol, self.producer_id, self.epoch
+        );
         self.number = self.context.history().transactions.len();
-        self.context.history().transactions.push(Transaction { owner, ..Transaction::default() });
+        self.context.history().transactions.push(Transaction {
+            owner,
+            ..Transaction::default()
+        });
         self.added.clear();
         for partition in partitions {
             self.write(*partition).await?;
@@ -171,7 +202,9 @@ impl Producer {
     /// Writes a record to [`RECREATED`]. No reader expects it, since the topic will be deleted.
     pub async fn write_to_recreated(&mut self) -> Done {
         let request = self.next_batch(RECREATED, 0, "doomed").await?;
-        self.produce(&Target::Leader(RECREATED, 0), &request).await.map(drop)
+        self.produce(&Target::Leader(RECREATED, 0), &request)
+            .await
+            .map(drop)
     }
 
     async fn next_record(&mut self, partition: i32) -> Result<ProduceRequest, ErrorCode> {
@@ -182,36 +215,86 @@ impl Producer {
     }
 
     async fn hold_record(&mut self, partition: i32, request: ProduceRequest) -> Late {
-        self.connections.hold(&Target::Leader(TOPIC, partition), self.protocol.produce_version(), request).await
+        self.connections
+            .hold(
+                &Target::Leader(TOPIC, partition),
+                self.protocol.produce_version(),
+                request,
+            )
+            .await
     }
 
     async fn send_record(&mut self, partition: i32, request: &ProduceRequest) -> Done {
-        let offset = self.produce(&Target::Leader(TOPIC, partition), request).await?;
-        self.transaction().records.last_mut().expect("the record is noted").1 = Some(offset);
+        let offset = self
+            .produce(&Target::Leader(TOPIC, partition), request)
+            .await?;
+        self.transaction()
+            .records
+            .last_mut()
+            .expect("the record is noted")
+            .1 = Some(offset);
         Ok(())
     }
 
-    async fn produce(&mut self, leader: &Target, request: &ProduceRequest) -> Result<i64, ErrorCode> {
+    async fn produce(
+        &mut self,
+        leader: &Target,
+        request: &ProduceRequest,
+    ) -> Result<i64, ErrorCode> {
         let version = self.protocol.produce_version();
-        let call =
-            self.connections.call(leader, version, request, |it| it.responses[0].partition_responses[0].error_code);
+        let call = self.connections.call(leader, version, request, |it| {
+            it.responses[0].partition_responses[0].error_code
+        });
         Ok(call.await?.responses[0].partition_responses[0].base_offset)
     }
 
-    /// Makes the request for a partition's next batch. Under V1 the partition is added to the transaction before.
-    async fn next_batch(&mut self, topic: &'static str, index: i32, value: &str) -> Result<ProduceRequest, ErrorCode> {
+    /// Makes the request for a partition's next batch. Under V1 the partition is added to the
+    /// transaction before.
+    async fn next_batch(
+        &mut self,
+        topic: &'static str,
+        index: i32,
+        value: &str,
+    ) -> Result<ProduceRequest, ErrorCode> {
         if self.protocol == Protocol::V1 && self.added.insert(Target::Leader(topic, index)) {
             self.add_partition(topic, index).await?;
         }
-        let sequence = self.sequences.entry(Target::Leader(topic, index)).or_default();
-        let producer = record::Producer { id: self.producer_id, epoch: self.epoch, base_sequence: *sequence };
+        let sequence = self
+            .sequences
+            .entry(Target::Leader(topic, index))
+            .or_default();
+        let producer = record::Producer {
+            id: self.producer_id,
+            epoch: self.epoch,
+            base_sequence: *sequence,
+        };
         *sequence += 1;
-        let attributes = Attributes { transactional: true, ..Attributes::default() };
+        let attributes = Attributes {
+            transactional: true,
+            ..Attributes::default()
+        };
         let mut batch = BatchBuilder::with_attributes(attributes).producer(producer);
-        batch.push(&NewRecord { timestamp: SimClock.now().0, key: None, value: Some(value.as_bytes()), headers: &[] });
-        let partition_data = vec![PartitionProduceData { index, records: Some(batch.build().into()) }];
-        let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
-        Ok(ProduceRequest { transactional_id: Some(self.id.as_str().into()), acks: -1, timeout_ms: 1_500, topic_data })
+        batch.push(&NewRecord {
+            timestamp: SimClock.now().0,
+            key: None,
+            value: Some(value.as_bytes()),
+            headers: &[],
+        });
+        let partition_data = vec![PartitionProduceData {
+            index,
+            records: Some(batch.build().into()),
+        }];
+        let topic_data = vec![TopicProduceData {
+            name: topic.into(),
+            partition_data,
+            ..Default::default()
+        }];
+        Ok(ProduceRequest {
+            transactional_id: Some(self.id.as_str().into()),
+            acks: -1,
+            timeout_ms: 1_500,
+            topic_data,
+        })
     }
 
     async fn add_partition(&mut self, topic: &str, index: i32) -> Done {
@@ -219,7 +302,10 @@ impl Producer {
             v3_and_below_transactional_id: self.id.as_str().into(),
             v3_and_below_producer_id: self.producer_id,
             v3_and_below_producer_epoch: self.epoch,
-            v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: topic.into(), partitions: vec![index] }],
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                name: topic.into(),
+                partitions: vec![index],
+            }],
             ..Default::default()
         };
         let coordinator = self.coordinator();
@@ -233,36 +319,68 @@ impl Producer {
     pub async fn send_offset(&mut self, partition: i32) -> Done {
         let request = self.offset_request(partition);
         if self.protocol == Protocol::V1 {
-            let TxnOffsetCommitRequest { transactional_id, producer_id, producer_epoch, group_id, .. } =
-                request.clone();
-            let add = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
-            self.connections.call(&self.coordinator(), 3, &add, |reply| reply.error_code).await?;
+            let TxnOffsetCommitRequest {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                group_id,
+                ..
+            } = request.clone();
+            let add = AddOffsetsToTxnRequest {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                group_id,
+            };
+            self.connections
+                .call(&self.coordinator(), 3, &add, |reply| reply.error_code)
+                .await?;
         }
         self.transaction().consumed = Some(partition);
-        let (group, version) = (Target::Group(self.context.group.clone()), self.protocol.txn_version());
-        self.connections.call(&group, version, &request, |reply| reply.topics[0].partitions[0].error_code).await?;
+        let (group, version) = (
+            Target::Group(self.context.group.clone()),
+            self.protocol.txn_version(),
+        );
+        self.connections
+            .call(&group, version, &request, |reply| {
+                reply.topics[0].partitions[0].error_code
+            })
+            .await?;
         self.needs_epoch |= self.connections.has_retried;
         Ok(())
     }
 
     /// As [`Self::send_offset`], at the second attempt. Returns the first.
     pub async fn send_offset_twice(&mut self, partition: i32) -> Result<Late, ErrorCode> {
-        let (group, request) = (Target::Group(self.context.group.clone()), self.offset_request(partition));
-        let late = self.connections.hold(&group, self.protocol.txn_version(), request).await;
+        let (group, request) = (
+            Target::Group(self.context.group.clone()),
+            self.offset_request(partition),
+        );
+        let late = self
+            .connections
+            .hold(&group, self.protocol.txn_version(), request)
+            .await;
         self.needs_epoch = true;
         self.send_offset(partition).await.map(|()| late)
     }
 
     fn offset_request(&self, partition_index: i32) -> TxnOffsetCommitRequest {
         let committed_offset = self.number.try_into().expect("small");
-        let partitions =
-            vec![TxnOffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() }];
+        let partitions = vec![TxnOffsetCommitRequestPartition {
+            partition_index,
+            committed_offset,
+            ..Default::default()
+        }];
         TxnOffsetCommitRequest {
             transactional_id: self.id.as_str().into(),
             group_id: self.context.group.as_str().into(),
             producer_id: self.producer_id,
             producer_epoch: self.epoch,
-            topics: vec![TxnOffsetCommitRequestTopic { name: TOPIC.into(), partitions, ..Default::default() }],
+            topics: vec![TxnOffsetCommitRequestTopic {
+                name: TOPIC.into(),
+                partitions,
+                ..Default::default()
+            }],
             ..Default::default()
         }
     }
@@ -276,7 +394,12 @@ impl Producer {
         };
         self.transaction().end = asked;
         let (version, request) = (self.protocol.txn_version(), self.end_request(commits));
-        let reply = self.connections.call(&self.coordinator(), version, &request, |reply| reply.error_code).await;
+        let reply = self
+            .connections
+            .call(&self.coordinator(), version, &request, |reply| {
+                reply.error_code
+            })
+            .await;
         self.note_end(asked, reply.is_ok());
         let reply = reply?;
         if self.protocol == Protocol::V2 {
@@ -290,12 +413,18 @@ impl Producer {
         history.coverage.zombies += usize::from(asked == End::Fenced);
         history.coverage.retried += usize::from(asked == End::Maybe && has_retried);
         match (asked, is_acked) {
-            (End::Fenced, true) => history.violated("zombie-producer-not-fenced", self.number, "its commit was taken"),
+            (End::Fenced, true) => history.violated(
+                "zombie-producer-not-fenced",
+                self.number,
+                "its commit was taken",
+            ),
             (End::Maybe, true) => {
                 history.transactions[self.number].end = End::Committed;
                 history.coverage.committed += 1;
             }
-            (End::Maybe, false) if !has_retried => history.transactions[self.number].end = End::Aborted,
+            (End::Maybe, false) if !has_retried => {
+                history.transactions[self.number].end = End::Aborted
+            }
             _ => {}
         }
     }
@@ -303,12 +432,20 @@ impl Producer {
     /// As [`Self::end`], at the second attempt. Returns the first.
     pub async fn end_twice(&mut self, commits: bool) -> Result<Late, ErrorCode> {
         let request = self.end_request(commits);
-        let late = self.connections.hold(&self.coordinator(), self.protocol.txn_version(), request).await;
+        let late = self
+            .connections
+            .hold(&self.coordinator(), self.protocol.txn_version(), request)
+            .await;
         self.end(commits).await.map(|()| late)
     }
 
     fn end_request(&self, committed: bool) -> EndTxnRequest {
         let transactional_id = self.id.as_str().into();
-        EndTxnRequest { transactional_id, producer_id: self.producer_id, producer_epoch: self.epoch, committed }
+        EndTxnRequest {
+            transactional_id,
+            producer_id: self.producer_id,
+            producer_epoch: self.epoch,
+            committed,
+        }
     }
 }

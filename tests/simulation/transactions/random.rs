@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_protocol::error_code::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -23,7 +23,8 @@ const KINDS: [FaultKind; 8] = [
     FaultKind::AllDark,
     FaultKind::DarkAndKill,
 ];
-/// A run goes on until partition 0 has so many aborts: its machine keeps 16, and only the log knows the others.
+/// A run goes on until partition 0 has so many aborts: its machine keeps 16, and only the log knows
+/// the others.
 const ABORTS_MIN: usize = 18;
 /// How a producer learns that it was fenced, or that its transaction has timed out.
 const ENDED: [ErrorCode; 4] = [
@@ -47,12 +48,22 @@ impl Application {
     async fn run(context: Context, consumes: i32, protocol: Protocol) {
         let id = format!("application-{consumes}-{}", context.draw(16));
         let producer = Producer::start(&context, &id, protocol, TIMEOUT).await;
-        let mut this = Self { context: context.clone(), producer, consumes, late: Vec::new() };
+        let mut this = Self {
+            context: context.clone(),
+            producer,
+            consumes,
+            late: Vec::new(),
+        };
         let (mut reader, mut has_ended_one) = (Reader::new(&context), false);
-        while !has_ended_one || !context.clients.cluster.is_over() || context.history().aborts(0) < ABORTS_MIN {
+        while !has_ended_one
+            || !context.clients.cluster.is_over()
+            || context.history().aborts(0) < ABORTS_MIN
+        {
             let began = Instant::now();
             let done = this.transact().await;
-            has_ended_one = succeeded(done.inspect_err(|code| this.producer.check_refusal(*code, began.elapsed())));
+            has_ended_one = succeeded(
+                done.inspect_err(|code| this.producer.check_refusal(*code, began.elapsed())),
+            );
             if !has_ended_one && !succeeded(this.producer.next_epoch().await) {
                 this.restart().await;
             }
@@ -72,12 +83,16 @@ impl Application {
         for _ in 0..=context.draw(2) {
             self.deliver_some().await;
             match context.draw(8) {
-                0 => self.late.push(self.producer.write_twice(any_partition(&context)).await?),
+                0 => self
+                    .late
+                    .push(self.producer.write_twice(any_partition(&context)).await?),
                 _ => self.producer.write(any_partition(&context)).await?,
             }
         }
         match context.draw(12) {
-            0 => self.late.push(self.producer.send_offset_twice(self.consumes).await?),
+            0 => self
+                .late
+                .push(self.producer.send_offset_twice(self.consumes).await?),
             1..=5 => self.producer.send_offset(self.consumes).await?,
             _ => {}
         }
@@ -90,15 +105,20 @@ impl Application {
         match context.draw(16) {
             0 => {
                 let zombie = self.restart().await;
-                self.late.push(Box::pin(go_on_as_zombie(context, zombie, self.consumes)));
+                self.late
+                    .push(Box::pin(go_on_as_zombie(context, zombie, self.consumes)));
             }
             1 => {
                 // The process ends while it waits for its commit, unless the answer is quick.
                 let patience = Duration::from_millis(context.draw(10));
-                tokio::time::timeout(patience, self.producer.end(true)).await.unwrap_or(Ok(()))?;
+                tokio::time::timeout(patience, self.producer.end(true))
+                    .await
+                    .unwrap_or(Ok(()))?;
                 self.restart().await;
             }
-            2 | 3 => self.late.push(self.producer.give_up(any_partition(&context)).await?),
+            2 | 3 => self
+                .late
+                .push(self.producer.give_up(any_partition(&context)).await?),
             4..=7 => self.late.push(self.producer.end_twice(commits).await?),
             _ => self.producer.end(commits).await?,
         }
@@ -106,15 +126,26 @@ impl Application {
     }
 
     async fn deliver_some(&mut self) {
-        let due: Vec<_> = self.late.extract_if(.., |_| self.context.one_in(3)).collect();
+        let due: Vec<_> = self
+            .late
+            .extract_if(.., |_| self.context.one_in(3))
+            .collect();
         futures::future::join_all(due).await;
     }
 
     /// Starts the next producer, and returns the last.
     async fn restart(&mut self) -> Producer {
         let context = &self.context;
-        let protocol = if context.one_in(3) { any_protocol(context) } else { self.producer.protocol };
-        let timeout = if context.one_in(3) { SHORT_TIMEOUT } else { TIMEOUT };
+        let protocol = if context.one_in(3) {
+            any_protocol(context)
+        } else {
+            self.producer.protocol
+        };
+        let timeout = if context.one_in(3) {
+            SHORT_TIMEOUT
+        } else {
+            TIMEOUT
+        };
         let next = Producer::start(context, &self.producer.id, protocol, timeout).await;
         std::mem::replace(&mut self.producer, next)
     }
@@ -122,15 +153,28 @@ impl Application {
 
 /// Returns whether requests have succeeded. They may fail only because their transaction has ended.
 fn succeeded(done: Done) -> bool {
-    done.inspect_err(|code| assert!(ENDED.contains(code), "producer-forgotten: a producer was told {code}")).is_ok()
+    done.inspect_err(|code| {
+        assert!(
+            ENDED.contains(code),
+            "producer-forgotten: a producer was told {code}"
+        )
+    })
+    .is_ok()
 }
 
 fn any_partition(context: &Context) -> i32 {
-    context.draw(PARTITIONS.unsigned_abs().into()).try_into().expect("small")
+    context
+        .draw(PARTITIONS.unsigned_abs().into())
+        .try_into()
+        .expect("small")
 }
 
 fn any_protocol(context: &Context) -> Protocol {
-    if context.one_in(2) { Protocol::V1 } else { Protocol::V2 }
+    if context.one_in(2) {
+        Protocol::V1
+    } else {
+        Protocol::V2
+    }
 }
 
 /// Tries all that a producer can, whatever it is told.
@@ -144,7 +188,8 @@ async fn go_on_as_zombie(context: Context, mut zombie: Producer, consumes: i32) 
 /// Opens a transaction and leaves for good.
 async fn abandon(context: Context) {
     sleep(Duration::from_millis(context.draw(3_000))).await;
-    let mut producer = Producer::start(&context, "leaves", any_protocol(&context), SHORT_TIMEOUT).await;
+    let mut producer =
+        Producer::start(&context, "leaves", any_protocol(&context), SHORT_TIMEOUT).await;
     succeeded(producer.begin(&[0, any_partition(&context)]).await);
 }
 
@@ -152,7 +197,8 @@ async fn abandon(context: Context) {
 async fn outlive_a_topic(context: Context) {
     sleep(Duration::from_millis(context.draw(2_000))).await;
     let mut producer = Producer::start(&context, "outlives", any_protocol(&context), TIMEOUT).await;
-    let has_written = succeeded(producer.begin(&[1, 2]).await) && succeeded(producer.write_to_recreated().await);
+    let has_written =
+        succeeded(producer.begin(&[1, 2]).await) && succeeded(producer.write_to_recreated().await);
     context.recreate().await;
     succeeded(producer.end(has_written).await);
 }
@@ -167,13 +213,24 @@ async fn all_producers(context: &Context) {
     producers.join_all().await;
 }
 
-/// Two steps of faults, whose kinds come in every pair over the seeds. Each lasts just long enough for a failover.
+/// Two steps of faults, whose kinds come in every pair over the seeds. Each lasts just long enough
+/// for a failover.
 fn plan(seed: u64) -> Plan {
     let kinds = KINDS.len() as u64;
-    let steps = (0..).zip([seed, seed + 1 + seed / kinds]).flat_map(|(nth, kind)| {
-        fault_schedule(2 * seed + nth, KINDS[usize::try_from(kind % kinds).expect("small")], 1)
-    });
-    let shorten = |step: Step| Step { lasts: step.lasts.min(Duration::from_secs(2)), rest: step.rest / 4, ..step };
+    let steps = (0..)
+        .zip([seed, seed + 1 + seed / kinds])
+        .flat_map(|(nth, kind)| {
+            fault_schedule(
+                2 * seed + nth,
+                KINDS[usize::try_from(kind % kinds).expect("small")],
+                1,
+            )
+        });
+    let shorten = |step: Step| Step {
+        lasts: step.lasts.min(Duration::from_secs(2)),
+        rest: step.rest / 4,
+        ..step
+    };
     Plan::new(seed, steps.map(shorten).collect())
 }
 
@@ -182,15 +239,24 @@ fn transactions_stay_whole_under_faults() {
     for seed in crate::seeds(3) {
         let outcome = check(&plan(seed), all_producers);
         let coverage = outcome.coverage;
-        println!("seed {seed}: {:?}, {coverage:?}, {:?}", outcome.took, outcome.activity);
+        println!(
+            "seed {seed}: {:?}, {coverage:?}, {:?}",
+            outcome.took, outcome.activity
+        );
         outcome.activity.check_wal(seed);
         outcome.activity.check_rests(seed, BROKERS);
-        assert!(coverage.committed > 0 && coverage.late > 0, "seed {seed}: too little was seen");
+        assert!(
+            coverage.committed > 0 && coverage.late > 0,
+            "seed {seed}: too little was seen"
+        );
     }
 }
 
 #[test]
 fn transactions_do_the_same_for_the_same_seed() {
-    let (one, two) = (check(&plan(4), all_producers), check(&plan(4), all_producers));
+    let (one, two) = (
+        check(&plan(4), all_producers),
+        check(&plan(4), all_producers),
+    );
     assert_eq!(one.hash, two.hash);
 }

@@ -1,16 +1,17 @@
-//! Readers of committed records and of the group's offsets: some all the time, one from the start when all is over.
+//! Readers of committed records and of the group's offsets: some all the time, one from the start
+//! when all is over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::protocol::batch::{BatchHeader, crc_matches};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
-use ottla::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::offset_fetch::OffsetFetchRequestTopic;
-use ottla::protocol::messages::{FetchRequest, ListOffsetsRequest, OffsetFetchRequest};
-use ottla::protocol::record::{Record, read_records};
+use ottla_protocol::batch::{BatchHeader, crc_matches};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::offset_fetch::OffsetFetchRequestTopic;
+use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest, OffsetFetchRequest};
+use ottla_protocol::record::{Record, read_records};
 use tokio::time::Instant;
 
 use super::connections::{Connections, Target};
@@ -23,7 +24,8 @@ const READ_UNCOMMITTED: i8 = 0;
 pub const READ_COMMITTED: i8 = 1;
 /// The key of a marker that aborts: its version and its type.
 const ABORT: [u8; 4] = [0; 4];
-/// How much longer than its timeout a transaction may stay open: brokers need that to find a connection dead.
+/// How much longer than its timeout a transaction may stay open: brokers need that to find a
+/// connection dead.
 const SLACK: Duration = Duration::from_secs(3);
 
 pub struct Reader {
@@ -33,29 +35,48 @@ pub struct Reader {
 
 impl Reader {
     pub fn new(context: &Context) -> Self {
-        Self { context: context.clone(), connections: Connections::new(context) }
+        Self {
+            context: context.clone(),
+            connections: Connections::new(context),
+        }
     }
 
     /// Fetches once, checks what it gets, and moves `position` behind that.
     async fn poll(&mut self, partition: i32, position: &mut i64) -> Vec<(i64, Entry)> {
         // Few batches at a time, so that fetches begin and end within transactions.
         let partition_max_bytes = 100 + i32::try_from(self.context.draw(1_500)).expect("small");
-        let wanted = FetchPartition { partition, fetch_offset: *position, partition_max_bytes, ..Default::default() };
+        let wanted = FetchPartition {
+            partition,
+            fetch_offset: *position,
+            partition_max_bytes,
+            ..Default::default()
+        };
         let request = FetchRequest {
             max_wait_ms: 300,
             min_bytes: 1,
             isolation_level: READ_COMMITTED,
-            topics: vec![FetchTopic { topic: TOPIC.into(), partitions: vec![wanted], ..Default::default() }],
+            topics: vec![FetchTopic {
+                topic: TOPIC.into(),
+                partitions: vec![wanted],
+                ..Default::default()
+            }],
             ..Default::default()
         };
         let leader = Target::Leader(TOPIC, partition);
-        let call = self.connections.call(&leader, 11, &request, |reply| reply.responses[0].partitions[0].error_code);
-        let reply = call.await.expect("read-past-hw: a reader's position stays within the log");
+        let call = self.connections.call(&leader, 11, &request, |reply| {
+            reply.responses[0].partitions[0].error_code
+        });
+        let reply = call
+            .await
+            .expect("read-past-hw: a reader's position stays within the log");
         let data = &reply.responses[0].partitions[0];
         let (entries, mut history) = (entries(data), self.context.history());
         for (offset, entry) in &entries {
             assert_eq!(offset, position, "poll-skip: in partition {partition}");
-            assert!(*offset < data.last_stable_offset, "precommitted-read: {offset} is not stable in {partition}");
+            assert!(
+                *offset < data.last_stable_offset,
+                "precommitted-read: {offset} is not stable in {partition}"
+            );
             history.polled(partition, *offset, *entry);
             *position += 1;
         }
@@ -64,22 +85,41 @@ impl Reader {
 
     /// Returns where a partition ends for readers of this isolation level.
     async fn end(&mut self, topic: &'static str, partition_index: i32, isolation_level: i8) -> i64 {
-        let partitions = vec![ListOffsetsPartition { partition_index, timestamp: -1, ..Default::default() }];
-        let topics = vec![ListOffsetsTopic { name: topic.into(), partitions }];
-        let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() };
+        let partitions = vec![ListOffsetsPartition {
+            partition_index,
+            timestamp: -1,
+            ..Default::default()
+        }];
+        let topics = vec![ListOffsetsTopic {
+            name: topic.into(),
+            partitions,
+        }];
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level,
+            topics,
+            ..Default::default()
+        };
         let leader = Target::Leader(topic, partition_index);
-        let call = self.connections.call(&leader, 4, &request, |reply| reply.topics[0].partitions[0].error_code);
+        let call = self.connections.call(&leader, 4, &request, |reply| {
+            reply.topics[0].partitions[0].error_code
+        });
         call.await.expect("a partition has an end").topics[0].partitions[0].offset
     }
 
     /// Returns whether a partition's last stable offset has reached its high watermark.
     pub async fn is_stable(&mut self, partition: i32) -> bool {
-        self.end(TOPIC, partition, READ_UNCOMMITTED).await <= self.end(TOPIC, partition, READ_COMMITTED).await
+        self.end(TOPIC, partition, READ_UNCOMMITTED).await
+            <= self.end(TOPIC, partition, READ_COMMITTED).await
     }
 
     /// Reads and checks a partition from its start to its last stable offset.
     pub async fn read(&mut self, partition: i32) -> Vec<(i64, Entry)> {
-        let (mut position, mut read, end) = (0, Vec::new(), self.end(TOPIC, partition, READ_COMMITTED).await);
+        let (mut position, mut read, end) = (
+            0,
+            Vec::new(),
+            self.end(TOPIC, partition, READ_COMMITTED).await,
+        );
         while position < end {
             read.extend(self.poll(partition, &mut position).await);
         }
@@ -88,23 +128,51 @@ impl Reader {
 
     /// Fetches and checks the group's offsets. Returns whether it was told all.
     pub async fn offsets(&mut self, require_stable: bool) -> bool {
-        let floor = |partition| (partition, self.context.history().offset_floor(partition, require_stable));
+        let floor = |partition| {
+            (
+                partition,
+                self.context
+                    .history()
+                    .offset_floor(partition, require_stable),
+            )
+        };
         let floors: BTreeMap<_, _> = (0..PARTITIONS).map(floor).collect();
-        let topic = OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: (0..PARTITIONS).collect() };
+        let topic = OffsetFetchRequestTopic {
+            name: TOPIC.into(),
+            partition_indexes: (0..PARTITIONS).collect(),
+        };
         let (group_id, topics) = (self.context.group.as_str().into(), Some(vec![topic]));
-        let request = OffsetFetchRequest { group_id, topics, require_stable, ..Default::default() };
+        let request = OffsetFetchRequest {
+            group_id,
+            topics,
+            require_stable,
+            ..Default::default()
+        };
         let group = Target::Group(self.context.group.clone());
-        let reply =
-            self.connections.call(&group, 7, &request, |reply| reply.error_code).await.expect("a group's offsets");
+        let reply = self
+            .connections
+            .call(&group, 7, &request, |reply| reply.error_code)
+            .await
+            .expect("a group's offsets");
         let (mut history, mut told) = (self.context.history(), 0);
         for it in &reply.topics[0].partitions {
             if require_stable && it.error_code == ErrorCode::UNSTABLE_OFFSET_COMMIT {
                 history.coverage.unstable += 1;
                 continue;
             }
-            assert_eq!(it.error_code, ErrorCode::NONE, "the group's offset of partition {}", it.partition_index);
+            assert_eq!(
+                it.error_code,
+                ErrorCode::NONE,
+                "the group's offset of partition {}",
+                it.partition_index
+            );
             let offset = it.committed_offset.try_into().ok();
-            history.fetched_offset(it.partition_index, require_stable, floors[&it.partition_index], offset);
+            history.fetched_offset(
+                it.partition_index,
+                require_stable,
+                floors[&it.partition_index],
+                offset,
+            );
             told += 1;
         }
         told == PARTITIONS
@@ -121,22 +189,42 @@ impl Reader {
     }
 }
 
-/// Reads a reply as Kafka's consumers do: a producer's records are dropped from the first offset of an aborted
-/// transaction up to its next marker that aborts. Returns each record, and whether an application gets it.
+/// Reads a reply as Kafka's consumers do: a producer's records are dropped from the first offset of
+/// an aborted transaction up to its next marker that aborts. Returns each record, and whether an
+/// application gets it.
 pub fn records(data: &PartitionData) -> Vec<(BatchHeader, Record, bool)> {
     let mut ahead: Vec<_> = data.aborted_transactions.iter().flatten().collect();
     let (mut aborting, mut records) = (BTreeSet::new(), Vec::new());
-    let mut rest = data.records.clone().map(|records| records.into_bytes()).unwrap_or_default();
-    while let Some(header) = BatchHeader::parse(&rest).ok().filter(|header| header.size_bytes() <= rest.len()) {
+    let mut rest = data
+        .records
+        .clone()
+        .map(|records| records.into_bytes())
+        .unwrap_or_default();
+    while let Some(header) = BatchHeader::parse(&rest)
+        .ok()
+        .filter(|header| header.size_bytes() <= rest.len())
+    {
         let (batch, producer) = (rest.split_to(header.size_bytes()), header.producer_id);
-        assert!(crc_matches(&batch), "corrupt-served: the batch at {}", header.base_offset);
-        aborting.extend(ahead.extract_if(.., |it| it.first_offset <= header.last_offset()).map(|it| it.producer_id));
+        assert!(
+            crc_matches(&batch),
+            "corrupt-served: the batch at {}",
+            header.base_offset
+        );
+        aborting.extend(
+            ahead
+                .extract_if(.., |it| it.first_offset <= header.last_offset())
+                .map(|it| it.producer_id),
+        );
         for record in read_records(&batch, 1 << 20).expect("a served batch can be read") {
             let record = record.expect("a served record can be read");
             if header.is_control() && record.key.as_deref() == Some(&ABORT) {
                 aborting.remove(&producer);
             }
-            records.push((header, record, !header.is_control() && !aborting.contains(&producer)));
+            records.push((
+                header,
+                record,
+                !header.is_control() && !aborting.contains(&producer),
+            ));
         }
     }
     records
@@ -148,24 +236,42 @@ fn entries(data: &PartitionData) -> Vec<(i64, Entry)> {
         if header.is_control() {
             return (record.offset, Entry::Marker { producer });
         }
-        let value = record.value.as_ref().and_then(value).expect("phantom: a value that no producer writes");
-        (record.offset, Entry::Record { producer, value, is_visible })
+        let value = record
+            .value
+            .as_ref()
+            .and_then(value)
+            .expect("phantom: a value that no producer writes");
+        (
+            record.offset,
+            Entry::Record {
+                producer,
+                value,
+                is_visible,
+            },
+        )
     };
     records(data).into_iter().map(entry).collect()
 }
 
 fn value(bytes: &Bytes) -> Option<Value> {
     let (transaction, nth) = std::str::from_utf8(bytes).ok()?.split_once(' ')?;
-    Some(Value { transaction: transaction.parse().ok()?, nth: nth.parse().ok()? })
+    Some(Value {
+        transaction: transaction.parse().ok()?,
+        nth: nth.parse().ok()?,
+    })
 }
 
-/// Reads a partition, forever. Now and then it seeks back, so that older aborts are looked up during faults too.
+/// Reads a partition, forever. Now and then it seeks back, so that older aborts are looked up
+/// during faults too.
 pub async fn follow(context: Context, partition: i32) {
     let (mut reader, mut position) = (Reader::new(&context), 0);
     loop {
         reader.poll(partition, &mut position).await;
         if context.one_in(5) {
-            let mut earlier = context.draw(position.unsigned_abs()).try_into().expect("small");
+            let mut earlier = context
+                .draw(position.unsigned_abs())
+                .try_into()
+                .expect("small");
             reader.poll(partition, &mut earlier).await;
         }
     }
@@ -180,14 +286,19 @@ pub async fn watch_offsets(context: Context) {
     }
 }
 
-/// Waits until no transaction is open, while no producer writes and no fault lasts. Returns whether that came in time.
+/// Waits until no transaction is open, while no producer writes and no fault lasts. Returns whether
+/// that came in time.
 pub async fn settle(context: &Context) -> bool {
     let (mut reader, began) = (Reader::new(context), Instant::now());
     loop {
         let waited = began.elapsed();
-        let Some(what) = reader.unsettled().await else { return true };
+        let Some(what) = reader.unsettled().await else {
+            return true;
+        };
         if waited > TIMEOUT + SLACK {
-            context.history().violations.push(format!("lso-stuck: {what} has an open transaction after {waited:?}"));
+            context.history().violations.push(format!(
+                "lso-stuck: {what} has an open transaction after {waited:?}"
+            ));
             return false;
         }
         pause().await;
@@ -198,13 +309,24 @@ pub async fn settle(context: &Context) -> bool {
 pub async fn check_all(context: &Context) {
     let (mut reader, mut logs) = (Reader::new(context), BTreeMap::new());
     for partition in 0..PARTITIONS {
-        logs.extend(reader.read(partition).await.into_iter().map(|(offset, entry)| ((partition, offset), entry)));
+        logs.extend(
+            reader
+                .read(partition)
+                .await
+                .into_iter()
+                .map(|(offset, entry)| ((partition, offset), entry)),
+        );
     }
-    assert!(reader.offsets(true).await, "lso-stuck: the group's offsets pend again");
+    assert!(
+        reader.offsets(true).await,
+        "lso-stuck: the group's offsets pend again"
+    );
     let strays = reader.end(RECREATED, 0, READ_UNCOMMITTED).await;
     let mut history = context.history();
     history.check_logs(&logs);
     if strays > 0 {
-        history.violations.push(format!("stray-marker: a topic to which no producer has written ends at {strays}"));
+        history.violations.push(format!(
+            "stray-marker: a topic to which no producer has written ends at {strays}"
+        ));
     }
 }

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use crc_fast::{CrcAlgorithm, Digest};
 use serde::{Deserialize, Serialize};
 
-/// The export format version. Increment it for any change that an older reader would reject or misread.
+/// The export format version. Increment it for any change that an older reader would reject or
+/// misread.
 pub(super) const VERSION: u32 = 1;
 /// The prefix of every metadata (non-record) line.
 pub(super) const MARK: &[u8] = br#"{"ottla":"#;
 /// The maximum line length. JSON escaping can expand each byte of a record to six bytes.
 pub(super) const LINE_MAX_BYTES: usize = 1 << 30;
 
-pub(in crate::cli::topic) type Configs = BTreeMap<String, String>;
+pub(in crate::topic) type Configs = BTreeMap<String, String>;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "ottla", rename_all = "lowercase", deny_unknown_fields)]
@@ -41,41 +42,42 @@ pub(super) enum Line {
 
 /// The header of an export: the topics and group offsets that precede the records.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::cli::topic) struct ExportHeader {
-    pub(in crate::cli::topic) topics: Vec<Topic>,
-    pub(in crate::cli::topic) groups: Vec<Group>,
+pub(in crate::topic) struct ExportHeader {
+    pub(in crate::topic) topics: Vec<Topic>,
+    pub(in crate::topic) groups: Vec<Group>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::cli::topic) struct Topic {
-    pub(in crate::cli::topic) name: String,
-    pub(in crate::cli::topic) partitions: i32,
-    pub(in crate::cli::topic) replication_factor: i16,
+pub(in crate::topic) struct Topic {
+    pub(in crate::topic) name: String,
+    pub(in crate::topic) partitions: i32,
+    pub(in crate::topic) replication_factor: i16,
     /// The config overrides that were set on the topic.
-    pub(in crate::cli::topic) configs: Configs,
+    pub(in crate::topic) configs: Configs,
     /// The source cluster's defaults for the configs that determine which records the topic keeps.
-    pub(in crate::cli::topic) inherited: Configs,
+    pub(in crate::topic) inherited: Configs,
 }
 
 /// A group's offsets in one topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::cli::topic) struct Group {
-    pub(in crate::cli::topic) name: String,
-    pub(in crate::cli::topic) topic: String,
-    pub(in crate::cli::topic) offsets: Vec<GroupOffset>,
+pub(in crate::topic) struct Group {
+    pub(in crate::topic) name: String,
+    pub(in crate::topic) topic: String,
+    pub(in crate::topic) offsets: Vec<GroupOffset>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::cli::topic) struct GroupOffset {
-    pub(in crate::cli::topic) partition: i32,
-    pub(in crate::cli::topic) offset: i64,
-    pub(in crate::cli::topic) metadata: String,
+pub(in crate::topic) struct GroupOffset {
+    pub(in crate::topic) partition: i32,
+    pub(in crate::topic) offset: i64,
+    pub(in crate::topic) metadata: String,
 }
 
-/// A CRC-64/NVME checksum over lines. Line endings are normalized to LF, so that a copy with converted line endings stays valid.
+/// A CRC-64/NVME checksum over lines. Line endings are normalized to LF, so that a copy with
+/// converted line endings stays valid.
 pub(super) struct Checksum(Box<Digest>);
 
 impl Checksum {

@@ -1,4 +1,5 @@
-//! The destination of an export. A file is renamed into place only when it is complete and synced, so a failure preserves the previous export.
+//! The destination of an export. A file is renamed into place only when it is complete and synced,
+//! so a failure preserves the previous export.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -8,8 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use flate2::write::GzEncoder;
-
-use crate::cli::connect::Failure;
+use ottla_command::connect::Failure;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -46,7 +46,7 @@ impl Drop for PartialFile {
     }
 }
 
-pub(in crate::cli::topic) struct Output {
+pub(in crate::topic) struct Output {
     /// The file name, or `None` for standard output.
     name: Option<String>,
     sink: BufWriter<Sink>,
@@ -55,52 +55,87 @@ pub(in crate::cli::topic) struct Output {
 
 impl Output {
     /// Opens standard output or a file, which is compressed if its name ends in `.gz` or `.zst`.
-    pub(in crate::cli::topic) fn open(path: Option<&Path>) -> Result<Self, Failure> {
+    pub(in crate::topic) fn open(path: Option<&Path>) -> Result<Self, Failure> {
         let name = path.map(|path| path.display().to_string());
         let (sink, partial) = open(path).map_err(|error| failure(name.as_deref(), error))?;
-        Ok(Self { name, sink: BufWriter::with_capacity(BUFFER_BYTES, sink), partial })
+        Ok(Self {
+            name,
+            sink: BufWriter::with_capacity(BUFFER_BYTES, sink),
+            partial,
+        })
     }
 
     /// Returns whether a temporary file would be left behind if the process exited now.
-    pub(in crate::cli::topic) fn needs_cleanup(&self) -> bool {
+    pub(in crate::topic) fn needs_cleanup(&self) -> bool {
         self.partial.is_some()
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.sink.write_all(bytes).map_err(|error| failure(self.name.as_deref(), error))
+        self.sink
+            .write_all(bytes)
+            .map_err(|error| failure(self.name.as_deref(), error))
     }
 
     pub(super) fn finish(self) -> Result<(), Failure> {
-        let Self { name, sink, partial } = self;
+        let Self {
+            name,
+            sink,
+            partial,
+        } = self;
         let finish = || {
             let file = match sink.into_inner()? {
                 Sink::Plain(file) => file,
                 Sink::Gzip(encoder) => encoder.finish()?,
                 Sink::Zstd(encoder) => encoder.finish()?,
             };
-            let Some(partial) = &partial else { return Ok(()) };
+            let Some(partial) = &partial else {
+                return Ok(());
+            };
             file.sync_all()?;
             fs::rename(&partial.path, &partial.destination)?;
-            partial.destination.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+            partial
+                .destination
+                .parent()
+                .map_or(Ok(()), |directory| File::open(directory)?.sync_all())
         };
         finish().map_err(|error| failure(name.as_deref(), error))
     }
 }
 
 fn open(path: Option<&Path>) -> io::Result<(Sink, Option<PartialFile>)> {
-    let Some(path) = path else { return Ok((Sink::Plain(io::stdout().as_fd().try_clone_to_owned()?.into()), None)) };
+    let Some(path) = path else {
+        return Ok((
+            Sink::Plain(io::stdout().as_fd().try_clone_to_owned()?.into()),
+            None,
+        ));
+    };
     // Write directly to a device or named pipe, because a rename would replace it.
     let (file, partial) = if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
         (File::options().write(true).open(path)?, None)
     } else {
         let destination = path.canonicalize().or_else(|_| std::path::absolute(path))?;
-        let beside = destination.with_added_extension(format!("{:08x}.partial", rand::random::<u32>()));
-        // Make the file private, because the broker serves these records only to authorized clients.
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&beside)?;
-        (file, Some(PartialFile { path: beside, destination }))
+        let beside =
+            destination.with_added_extension(format!("{:08x}.partial", rand::random::<u32>()));
+        // Make the file private, because the broker serves these records only to authorized
+        // clients.
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&beside)?;
+        (
+            file,
+            Some(PartialFile {
+                path: beside,
+                destination,
+            }),
+        )
     };
     let sink = match path.extension().and_then(OsStr::to_str) {
-        Some("gz") => Sink::Gzip(Box::new(GzEncoder::new(file, flate2::Compression::default()))),
+        Some("gz") => Sink::Gzip(Box::new(GzEncoder::new(
+            file,
+            flate2::Compression::default(),
+        ))),
         Some("zst") => Sink::Zstd(zstd::Encoder::new(file, zstd::DEFAULT_COMPRESSION_LEVEL)?),
         _ => Sink::Plain(file),
     };
@@ -109,7 +144,10 @@ fn open(path: Option<&Path>) -> io::Result<(Sink, Option<PartialFile>)> {
 
 fn failure(name: Option<&str>, error: io::Error) -> Failure {
     match name {
-        Some(name) => Failure::Data { what: name.to_owned(), problem: error.to_string() },
+        Some(name) => Failure::Data {
+            what: name.to_owned(),
+            problem: error.to_string(),
+        },
         None => Failure::stdout(error),
     }
 }

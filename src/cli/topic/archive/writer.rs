@@ -1,16 +1,18 @@
 //! Writes an export: the header, the records with periodic checksums, and the end line.
 
+use ottla_command::connect::Failure;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::Record;
+
 use super::lines::{Checksum, ExportHeader, LINE_MAX_BYTES, Line, VERSION};
 use super::output::Output;
-use crate::cli::connect::Failure;
-use crate::cli::record_json::{self, RecordOrigin};
-use crate::protocol::compression::Compression;
-use crate::protocol::record::Record;
+use crate::record_json;
+use crate::record_json::RecordOrigin;
 
 /// The number of records between checksums. Periodic checksums let a reader locate corruption.
 const RECORDS_PER_CHECKSUM: u64 = 1000;
 
-pub(in crate::cli::topic) struct Writer {
+pub(in crate::topic) struct Writer {
     output: Output,
     checksum: Checksum,
     line: Vec<u8>,
@@ -19,41 +21,72 @@ pub(in crate::cli::topic) struct Writer {
 }
 
 impl Writer {
-    pub(in crate::cli::topic) fn begin(output: Output, head: &ExportHeader, timestamp: i64) -> Result<Self, Failure> {
-        let mut writer =
-            Self { output, checksum: Checksum::new(), line: Vec::new(), codec: Compression::None, records: 0 };
-        writer.write_metadata_line(&Line::Export { version: VERSION, timestamp })?;
-        head.topics.iter().try_for_each(|topic| writer.write_metadata_line(&Line::Topic(topic.clone())))?;
-        head.groups.iter().try_for_each(|group| writer.write_metadata_line(&Line::Group(group.clone())))?;
-        writer.write_metadata_line(&Line::Check { crc: writer.checksum.text() })?;
+    pub(in crate::topic) fn begin(
+        output: Output,
+        head: &ExportHeader,
+        timestamp: i64,
+    ) -> Result<Self, Failure> {
+        let mut writer = Self {
+            output,
+            checksum: Checksum::new(),
+            line: Vec::new(),
+            codec: Compression::None,
+            records: 0,
+        };
+        writer.write_metadata_line(&Line::Export {
+            version: VERSION,
+            timestamp,
+        })?;
+        head.topics
+            .iter()
+            .try_for_each(|topic| writer.write_metadata_line(&Line::Topic(topic.clone())))?;
+        head.groups
+            .iter()
+            .try_for_each(|group| writer.write_metadata_line(&Line::Group(group.clone())))?;
+        writer.write_metadata_line(&Line::Check {
+            crc: writer.checksum.text(),
+        })?;
         Ok(writer)
     }
 
-    pub(in crate::cli::topic) fn record(
+    pub(in crate::topic) fn record(
         &mut self,
         place: RecordOrigin<'_>,
         codec: Compression,
         record: &Record,
     ) -> Result<(), Failure> {
         if std::mem::replace(&mut self.codec, codec) != codec {
-            self.write_metadata_line(&Line::Codec { name: codec.name().to_owned() })?;
+            self.write_metadata_line(&Line::Codec {
+                name: codec.name().to_owned(),
+            })?;
         }
         record_json::print(&mut self.line, place, record).expect("writing to a Vec cannot fail");
         if self.line.len() >= LINE_MAX_BYTES {
-            let what = format!("offset {} in partition {} of topic {}", record.offset, place.partition, place.topic);
-            return Err(Failure::Data { what, problem: format!("the record exceeds {LINE_MAX_BYTES} bytes as JSON") });
+            let what = format!(
+                "offset {} in partition {} of topic {}",
+                record.offset, place.partition, place.topic
+            );
+            return Err(Failure::Data {
+                what,
+                problem: format!("the record exceeds {LINE_MAX_BYTES} bytes as JSON"),
+            });
         }
         self.write_line()?;
         self.records += 1;
         match self.records.is_multiple_of(RECORDS_PER_CHECKSUM) {
-            true => self.write_metadata_line(&Line::Check { crc: self.checksum.text() }),
+            true => self.write_metadata_line(&Line::Check {
+                crc: self.checksum.text(),
+            }),
             false => Ok(()),
         }
     }
 
     /// Writes the end line, finishes the output, and returns the number of records written.
-    pub(in crate::cli::topic) fn finish(mut self) -> Result<u64, Failure> {
-        self.write_metadata_line(&Line::End { records: self.records, crc: self.checksum.text() })?;
+    pub(in crate::topic) fn finish(mut self) -> Result<u64, Failure> {
+        self.write_metadata_line(&Line::End {
+            records: self.records,
+            crc: self.checksum.text(),
+        })?;
         self.output.finish()?;
         Ok(self.records)
     }

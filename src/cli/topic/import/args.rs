@@ -2,16 +2,22 @@
 
 use std::path::PathBuf;
 
-use crate::cli::connect::{Connect, Format, config};
-use crate::cli::value;
+use ottla_command::connect::{Connect, Format, config};
+use ottla_command::value;
 
 /// Import topics with their records, configs and group offsets from an export.
 ///
-/// Reads a file written by `ottla topic export`. The whole file is validated before anything is written, and the topics are read back and verified afterwards. Each target topic must either not exist or never have contained a record. Offsets start at 0, and group offsets are translated accordingly.
+/// Reads a file written by `ottla topic export`. The whole file is validated before anything is
+/// written, and the topics are read back and verified afterwards. Each target topic must either not
+/// exist or never have contained a record. Offsets start at 0, and group offsets are translated
+/// accordingly.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla topic import orders.jsonl\n  \
-ottla topic import backup.jsonl.zst --topic orders --as orders-restored --no-groups\n  \
-ottla topic import orders.jsonl --config retention.ms=-1\n  ottla topic import backup.jsonl.zst --check")]
+#[command(
+    after_help = "Examples:\n  ottla topic import orders.jsonl\n  ottla topic import \
+                  backup.jsonl.zst --topic orders --as orders-restored --no-groups\n  ottla topic \
+                  import orders.jsonl --config retention.ms=-1\n  ottla topic import \
+                  backup.jsonl.zst --check"
+)]
 pub struct Args {
     /// The export file, uncompressed or compressed with gzip or zstd. Use - for standard input.
     pub(super) file: PathBuf,
@@ -21,7 +27,8 @@ pub struct Args {
     /// Import under a different name. Requires that exactly one topic is imported.
     #[arg(long = "as", value_name = "TOPIC", value_parser = value::topic)]
     pub(super) new_name: Option<String>,
-    /// The number of replicas per partition (default: the exported replication factor, capped at the number of brokers).
+    /// The number of replicas per partition (default: the exported replication factor, capped at
+    /// the number of brokers).
     #[arg(short, long, value_parser = value::number(1, i16::MAX))]
     pub(super) replication_factor: Option<i16>,
     /// Set a topic config, overriding any exported value; may be repeated.
@@ -33,7 +40,8 @@ pub struct Args {
     /// Do not import group offsets.
     #[arg(long)]
     pub(super) no_groups: bool,
-    /// Import records that are older than the topic's retention.ms, even though the broker may delete them immediately.
+    /// Import records that are older than the topic's retention.ms, even though the broker may
+    /// delete them immediately.
     #[arg(long)]
     pub(super) allow_expiry: bool,
     /// Resume an interrupted import. The existing records must be a prefix of the export.

@@ -1,9 +1,14 @@
-//! Runs an import: all validation comes first, then each topic is written, verified and given its final configs.
+//! Runs an import: all validation comes first, then each topic is written, verified and given its
+//! final configs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use indicatif::HumanDuration;
+use ottla_client::Client;
+use ottla_client::sender::Sender;
+use ottla_command::connect::{Failure, Format, print_json, print_table};
+use ottla_command::host::units::now_ms;
 use serde_json::{Value, json};
 
 use super::args::Args;
@@ -12,21 +17,19 @@ use super::contents::{self, SelectedTopics, TopicContents, records};
 use super::fingerprint::{self, first_difference};
 use super::groups;
 use super::target::{Target, import_error};
-use crate::cli::client::Client;
-use crate::cli::connect::{Failure, Format, print_json, print_table};
-use crate::cli::host::now_ms;
-use crate::cli::produce::{Batcher, Sender};
-use crate::cli::progress::Progress;
-use crate::cli::stop::StopSignals;
-use crate::cli::topic::archive::{Entry, Group, GroupOffset, ExportHeader, Reader, Source};
+use crate::produce::Batcher;
+use crate::progress::Progress;
+use crate::stop::StopSignals;
+use crate::topic::archive::{Entry, ExportHeader, Group, GroupOffset, Reader, Source};
 
-/// The number of records between yields to the runtime, so that signals are handled while records are being skipped.
+/// The number of records between yields to the runtime, so that signals are handled while records
+/// are being skipped.
 const RECORDS_PER_YIELD: u64 = 4096;
 
 /// The target and config plan of each selected topic, in export order.
 type Plans = Vec<(Target, Plan)>;
 
-pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
+pub(in crate::topic) async fn run(args: &Args) -> Result<(), Failure> {
     let source = Source::open(&args.file)?;
     let head = source.read(&Progress::hidden())?.head;
     let mut chosen = choose(args, &head)?;
@@ -46,8 +49,9 @@ pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
         };
         if imported.is_err() {
             eprintln!(
-                "ottla: the import is not complete: run the same command with --resume, or delete the imported topics. Until \
-                 then, they may keep their temporary import configs, with retention disabled"
+                "ottla: the import is not complete: run the same command with --resume, or delete \
+                 the imported topics. Until then, they may keep their temporary import configs, \
+                 with retention disabled"
             );
         }
         imported?;
@@ -56,9 +60,19 @@ pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
 }
 
 fn choose(args: &Args, head: &ExportHeader) -> Result<SelectedTopics, Failure> {
-    let names: Vec<&str> = head.topics.iter().map(|topic| topic.name.as_str()).collect();
-    if let Some(missing) = args.topics.iter().find(|name| !names.contains(&name.as_str())) {
-        return Err(Failure::NotFound(format!("the export has no topic {missing}; use --check to list its topics")));
+    let names: Vec<&str> = head
+        .topics
+        .iter()
+        .map(|topic| topic.name.as_str())
+        .collect();
+    if let Some(missing) = args
+        .topics
+        .iter()
+        .find(|name| !names.contains(&name.as_str()))
+    {
+        return Err(Failure::NotFound(format!(
+            "the export has no topic {missing}; use --check to list its topics"
+        )));
     }
 
     let mut groups: BTreeMap<&str, Vec<Group>> = BTreeMap::new();
@@ -74,12 +88,16 @@ fn choose(args: &Args, head: &ExportHeader) -> Result<SelectedTopics, Failure> {
         }
     }
     if args.new_name.is_some() && chosen.len() != 1 {
-        return Err(Failure::Usage(format!("--as requires one topic, not {}: select it with --topic", chosen.len())));
+        return Err(Failure::Usage(format!(
+            "--as requires one topic, not {}: select it with --topic",
+            chosen.len()
+        )));
     }
     Ok(chosen)
 }
 
-/// Validates the target cluster and the whole export without changing anything. The cheap checks run first.
+/// Validates the target cluster and the whole export without changing anything. The cheap checks
+/// run first.
 async fn prepare(
     client: &mut Client,
     args: &Args,
@@ -95,7 +113,11 @@ async fn prepare(
     }
     groups::check(client, chosen).await?;
 
-    for (contents, _) in chosen.values_mut().zip(&targets).filter(|(_, target)| args.resume && target.exists) {
+    for (contents, _) in chosen
+        .values_mut()
+        .zip(&targets)
+        .filter(|(_, target)| args.resume && target.exists)
+    {
         contents.present = fingerprint::of_topic(client, &contents.name).await?;
     }
     contents::read(source, head, chosen)?;
@@ -104,30 +126,37 @@ async fn prepare(
     for (contents, target) in chosen.values().zip(targets) {
         if let Some(partition) = first_difference(&contents.present, &contents.beginning) {
             let problem = format!(
-                "the records in partition {partition} are not a prefix of the export: delete the topic and import it \
-                 again, or exclude it with --topic"
+                "the records in partition {partition} are not a prefix of the export: delete the \
+                 topic and import it again, or exclude it with --topic"
             );
             return Err(import_error(&contents.name, problem));
         }
         let plan = target.plan(client, args, contents).await?;
         check_expiry(args, contents, &plan)?;
-        plan.notes.iter().for_each(|note| eprintln!("ottla: topic {} {note}", contents.name));
+        plan.notes
+            .iter()
+            .for_each(|note| eprintln!("ottla: topic {} {note}", contents.name));
         plans.push((target, plan));
     }
     Ok(plans)
 }
 
-/// Fails if the export contains records older than the topic's retention. Records keep their timestamps, so retention would delete them within minutes.
+/// Fails if the export contains records older than the topic's retention. Records keep their
+/// timestamps, so retention would delete them within minutes.
 fn check_expiry(args: &Args, contents: &TopicContents, plan: &Plan) -> Result<(), Failure> {
-    let (Some(oldest), Some(retention)) = (contents.oldest_timestamp, plan.retention_ms) else { return Ok(()) };
+    let (Some(oldest), Some(retention)) = (contents.oldest_timestamp, plan.retention_ms) else {
+        return Ok(());
+    };
     let age = now_ms().saturating_sub(oldest);
     if age <= retention || args.allow_expiry {
         return Ok(());
     }
-    let [age, kept] = [age, retention].map(|ms| HumanDuration(Duration::from_millis(ms.unsigned_abs())));
+    let [age, kept] =
+        [age, retention].map(|ms| HumanDuration(Duration::from_millis(ms.unsigned_abs())));
     let problem = format!(
         "its oldest record is {age} old, and retention.ms={retention} keeps records for {kept}: \
-         pass --config retention.ms=-1 to keep all records, or --allow-expiry to let the broker delete the old ones"
+         pass --config retention.ms=-1 to keep all records, or --allow-expiry to let the broker \
+         delete the old ones"
     );
     Err(import_error(&contents.name, problem))
 }
@@ -152,35 +181,46 @@ async fn import(
     }
     drop((reader, progress));
 
-    // An import commits group offsets only after it has written all records. If the earlier run did not get that far, an existing offset comes from a consumer that started too early, possibly at the log end, and must be overwritten.
-    let keeps_later = args.resume && chosen.values().all(|it| records(&it.present) == records(&it.whole));
+    // An import commits group offsets only after it has written all records. If the earlier run did
+    // not get that far, an existing offset comes from a consumer that started too early, possibly
+    // at the log end, and must be overwritten.
+    let keeps_later = args.resume
+        && chosen
+            .values()
+            .all(|it| records(&it.present) == records(&it.whole));
     for contents in chosen.values() {
         let written = fingerprint::of_topic(&mut client, &contents.name).await?;
         if let Some(partition) = first_difference(&written, &contents.whole) {
             let problem = format!(
-                "partition {partition} differs from the export, possibly because another producer is writing to it: stop that producer, \
-                 delete the topic and import it again"
+                "partition {partition} differs from the export, possibly because another producer \
+                 is writing to it: stop that producer, delete the topic and import it again"
             );
             return Err(import_error(&contents.name, problem));
         }
         groups::commit(&mut client, contents, keeps_later).await?;
     }
 
-    // Enable retention and compaction last: once they have removed records, an interrupted import cannot be resumed.
+    // Enable retention and compaction last: once they have removed records, an interrupted import
+    // cannot be resumed.
     for (target, plan) in plans {
         target.close(&mut client, plan).await?;
     }
     Ok(())
 }
 
-/// Writes the records of one topic that are not in the cluster yet. `next` holds the record that was read ahead.
+/// Writes the records of one topic that are not in the cluster yet. `next` holds the record that
+/// was read ahead.
 async fn write(
     batcher: &mut Batcher,
     (reader, next): (&mut Reader, &mut Option<Entry>),
     topic: usize,
     contents: &TopicContents,
 ) -> Result<(), Failure> {
-    let mut present: BTreeMap<i32, i64> = contents.present.iter().map(|(index, it)| (*index, it.records)).collect();
+    let mut present: BTreeMap<i32, i64> = contents
+        .present
+        .iter()
+        .map(|(index, it)| (*index, it.records))
+        .collect();
     let mut turn = 0_u64;
     while let Some(entry) = next.take_if(|entry| entry.topic <= topic) {
         *next = reader.next()?;
@@ -188,7 +228,12 @@ async fn write(
         if turn.is_multiple_of(RECORDS_PER_YIELD) {
             tokio::task::yield_now().await;
         }
-        let Entry { partition, codec, record, .. } = &entry;
+        let Entry {
+            partition,
+            codec,
+            record,
+            ..
+        } = &entry;
         if entry.topic < topic {
             continue;
         }
@@ -208,20 +253,41 @@ async fn write(
 
 fn report(args: &Args, chosen: &SelectedTopics) -> Result<(), Failure> {
     let is_done = !args.check && !args.dry_run;
-    let written = |it: &TopicContents| if is_done { records(&it.whole) - records(&it.present) } else { 0 };
+    let written = |it: &TopicContents| {
+        if is_done {
+            records(&it.whole) - records(&it.present)
+        } else {
+            0
+        }
+    };
     if args.format == Format::Json {
         let topic = |it: &TopicContents| {
             json!({"topic": it.name, "partitions": it.exported.partitions, "records": records(&it.whole),
                    "written": written(it), "groups": it.groups.iter().map(|group| offsets(it, group)).collect::<Vec<_>>()})
         };
-        return print_json(&json!({"imported": is_done, "topics": chosen.values().map(topic).collect::<Vec<_>>()}));
+        return print_json(
+            &json!({"imported": is_done, "topics": chosen.values().map(topic).collect::<Vec<_>>()}),
+        );
     }
     let row = |it: &TopicContents| {
-        let [partitions, records, written] =
-            [it.exported.partitions.into(), records(&it.whole), written(it)].map(|number| number.to_string());
-        [it.name.clone(), partitions, records, written, it.groups.len().to_string()]
+        let [partitions, records, written] = [
+            it.exported.partitions.into(),
+            records(&it.whole),
+            written(it),
+        ]
+        .map(|number| number.to_string());
+        [
+            it.name.clone(),
+            partitions,
+            records,
+            written,
+            it.groups.len().to_string(),
+        ]
     };
-    print_table(["TOPIC", "PARTITIONS", "RECORDS", "WRITTEN", "GROUPS"], &chosen.values().map(row).collect::<Vec<_>>())
+    print_table(
+        ["TOPIC", "PARTITIONS", "RECORDS", "WRITTEN", "GROUPS"],
+        &chosen.values().map(row).collect::<Vec<_>>(),
+    )
 }
 
 fn offsets(contents: &TopicContents, group: &Group) -> Value {

@@ -1,13 +1,15 @@
 //! Plans a topic's configs during and after an import.
 //!
-//! Configs that would modify, reject or delete exported records are overridden until the records have been verified.
+//! Configs that would modify, reject or delete exported records are overridden until the records
+//! have been verified.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_protocol::batch::BATCH_BYTES_MAX;
+
 use super::args::Args;
 use super::contents::TopicContents;
-use crate::cli::topic::archive::Configs;
-use crate::protocol::batch::BATCH_BYTES_MAX;
+use crate::topic::archive::Configs;
 
 const BATCH_BYTES: usize = 256 << 10;
 const NO_LIMIT: &str = "9223372036854775807";
@@ -58,41 +60,87 @@ pub(super) fn exported_overrides(args: &Args, contents: &TopicContents) -> Confi
 
 pub(super) fn plan(args: &Args, contents: &TopicContents, known: &EffectiveConfigs) -> Plan {
     let is_known = |name: &str| known.is_empty() || known.contains_key(name);
-    let default = |name: &str| known.get(name).filter(|it| !it.is_own).map(|it| it.value.as_str());
+    let default = |name: &str| {
+        known
+            .get(name)
+            .filter(|it| !it.is_own)
+            .map(|it| it.value.as_str())
+    };
     let (mut after, mut notes) = (exported_overrides(args, contents), Vec::new());
     for (name, value) in &contents.exported.inherited {
         let is_decided = after.contains_key(name) || args.skip_config.contains(name);
         if !is_decided && is_known(name) && default(name) != Some(value) {
-            notes
-                .extend(default(name).map(|here| format!("keeps {name}={value} from the source cluster; the default here is {here}")));
+            notes.extend(default(name).map(|here| {
+                format!("keeps {name}={value} from the source cluster; the default here is {here}")
+            }));
             after.insert(name.clone(), value.clone());
         }
     }
 
-    let in_force = |name: &str| after.get(name).map(String::as_str).or_else(|| default(name));
+    let in_force = |name: &str| {
+        after
+            .get(name)
+            .map(String::as_str)
+            .or_else(|| default(name))
+    };
     let size = |name: &str| in_force(name).and_then(|value| value.trim().parse::<usize>().ok());
-    // A batch can grow to twice `batch_bytes`, and compression can enlarge some records, so use a third of the limit.
-    let batch_bytes = SIZES.into_iter().filter_map(size).map(|limit| limit / 3).fold(BATCH_BYTES, usize::min);
+    // A batch can grow to twice `batch_bytes`, and compression can enlarge some records, so use a
+    // third of the limit.
+    let batch_bytes = SIZES
+        .into_iter()
+        .filter_map(size)
+        .map(|limit| limit / 3)
+        .fold(BATCH_BYTES, usize::min);
     let largest = contents.largest_record_bytes.max(2 * batch_bytes);
     let needed = (largest + largest / 4 + 1024).min(BATCH_BYTES_MAX as usize);
 
     let mut during = after.clone();
-    let open = IMPORT_OVERRIDES.into_iter().filter(|(name, value)| is_known(name) && in_force(name) != Some(value));
+    let open = IMPORT_OVERRIDES
+        .into_iter()
+        .filter(|(name, value)| is_known(name) && in_force(name) != Some(value));
     during.extend(open.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let small = SIZES.into_iter().filter(|name| size(name).is_some_and(|limit| limit < needed));
+    let small = SIZES
+        .into_iter()
+        .filter(|name| size(name).is_some_and(|limit| limit < needed));
     during.extend(small.map(|name| (name.to_owned(), needed.to_string())));
 
     // Also reset the temporary overrides that an interrupted import may have left on the topic.
-    let replaced = IMPORT_OVERRIDES.into_iter().map(|(name, _)| name).chain(SIZES);
-    let is_set = |name: &&str| during.contains_key(*name) || known.get(*name).is_some_and(|it| it.is_own);
-    let unset: BTreeSet<_> = replaced.filter(is_set).filter(|it| !after.contains_key(*it)).map(str::to_owned).collect();
+    let replaced = IMPORT_OVERRIDES
+        .into_iter()
+        .map(|(name, _)| name)
+        .chain(SIZES);
+    let is_set =
+        |name: &&str| during.contains_key(*name) || known.get(*name).is_some_and(|it| it.is_own);
+    let unset: BTreeSet<_> = replaced
+        .filter(is_set)
+        .filter(|it| !after.contains_key(*it))
+        .map(str::to_owned)
+        .collect();
     if !args.resume {
-        let is_lost = |name: &String, value| unset.contains(name) || after.get(name).is_some_and(|new| new != value);
-        let lost = known.iter().filter(|(name, it)| it.is_own && is_lost(name, &it.value));
-        notes.extend(lost.map(|(name, it)| format!("loses its override {name}={}; pass it with --config to keep it", it.value)));
+        let is_lost = |name: &String, value| {
+            unset.contains(name) || after.get(name).is_some_and(|new| new != value)
+        };
+        let lost = known
+            .iter()
+            .filter(|(name, it)| it.is_own && is_lost(name, &it.value));
+        notes.extend(lost.map(|(name, it)| {
+            format!(
+                "loses its override {name}={}; pass it with --config to keep it",
+                it.value
+            )
+        }));
     }
 
     let expires = in_force("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
-    let retention_ms = in_force("retention.ms").and_then(|ms| ms.trim().parse().ok()).filter(|ms| expires && *ms >= 0);
-    Plan { during, after, unset, batch_bytes, retention_ms, notes }
+    let retention_ms = in_force("retention.ms")
+        .and_then(|ms| ms.trim().parse().ok())
+        .filter(|ms| expires && *ms >= 0);
+    Plan {
+        during,
+        after,
+        unset,
+        batch_bytes,
+        retention_ms,
+        notes,
+    }
 }

@@ -1,17 +1,21 @@
-//! Compares the records of a partition with those of an export by hash, without holding either in memory.
+//! Compares the records of a partition with those of an export by hash, without holding either in
+//! memory.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::cli::client::Client;
-use crate::cli::connect::Failure;
-use crate::cli::progress::Progress;
-use crate::cli::topic::patiently::retry_step;
-use crate::cli::topic::scan::{self, Scan};
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::record::Record;
+use ottla_client::Client;
+use ottla_command::connect::Failure;
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::record::Record;
 
-/// A record count and a hash of the records' order, timestamps, keys, values and headers. The hash is comparable only within one process.
+use crate::progress::Progress;
+use crate::topic::retry::retry_step;
+use crate::topic::scan;
+use crate::topic::scan::Scan;
+
+/// A record count and a hash of the records' order, timestamps, keys, values and headers. The hash
+/// is comparable only within one process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fingerprint {
     pub(super) records: i64,
@@ -25,9 +29,22 @@ impl Fingerprint {
     /// Adds a record, using `offset` as its offset in the target topic.
     pub(super) fn add(&mut self, offset: i64, record: &Record) {
         let mut hasher = DefaultHasher::new();
-        (self.hash, offset, record.timestamp, &record.key, &record.value).hash(&mut hasher);
-        record.headers.iter().for_each(|header| (&header.key, &header.value).hash(&mut hasher));
-        *self = Self { records: self.records + 1, hash: hasher.finish() };
+        (
+            self.hash,
+            offset,
+            record.timestamp,
+            &record.key,
+            &record.value,
+        )
+            .hash(&mut hasher);
+        record
+            .headers
+            .iter()
+            .for_each(|header| (&header.key, &header.value).hash(&mut hasher));
+        *self = Self {
+            records: self.records + 1,
+            hash: hasher.finish(),
+        };
     }
 }
 
@@ -38,14 +55,23 @@ pub(super) async fn of_topic(client: &mut Client, name: &str) -> Result<Fingerpr
     let progress = Progress::count(&format!("comparing {name}"), scan::offsets(&ranges));
     let mut found = Fingerprints::new();
     let mut add = |partition: i32, _: &BatchHeader, record: Record| {
-        found.entry(partition).or_default().add(record.offset, &record);
+        found
+            .entry(partition)
+            .or_default()
+            .add(record.offset, &record);
         Ok(())
     };
-    Scan::new(topic, &progress).read(client, ranges, &mut add).await?;
+    Scan::new(topic, &progress)
+        .read(client, ranges, &mut add)
+        .await?;
     Ok(found)
 }
 
 /// Returns the lowest partition whose fingerprints differ.
 pub(super) fn first_difference(one: &Fingerprints, other: &Fingerprints) -> Option<i32> {
-    one.keys().chain(other.keys()).copied().filter(|partition| one.get(partition) != other.get(partition)).min()
+    one.keys()
+        .chain(other.keys())
+        .copied()
+        .filter(|partition| one.get(partition) != other.get(partition))
+        .min()
 }

@@ -1,8 +1,11 @@
-//! A file of a [`MemDisk`](crate::log::disk::mem_disk::MemDisk). It has two images: the contents that readers currently see, and the contents stored on the device.
+//! A file of a [`MemDisk`](crate::disk::mem_disk::MemDisk). It has two images: the contents that
+//! readers currently see, and the contents stored on the device.
 //!
 //! # Invariants
-//! - A sector that differs between the two images is either in `dirty` (the next sync will write it) or in `lost` (a failed sync marked it clean), never in both.
-//! - The bytes of `now` beyond its length are zero. The device image may hold data beyond its length, if the new length was not synced.
+//! - A sector that differs between the two images is either in `dirty` (the next sync will write
+//!   it) or in `lost` (a failed sync marked it clean), never in both.
+//! - The bytes of `now` beyond its length are zero. The device image may hold data beyond its
+//!   length, if the new length was not synced.
 //! - Every length that the file has had since its length was last synced is within `low..=high`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +14,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::log::disk::args::to_file_len;
-use crate::log::disk::mem_disk::chance::{Rng, Survival};
+use crate::disk::args::to_file_len;
+use crate::disk::mem_disk::random::{Rng, Survival};
 
 /// The size of an atomic device write.
 pub(super) const SECTOR_BYTES: u64 = 512;
@@ -46,7 +49,11 @@ impl Image {
     /// Truncates the image to `len` bytes and returns the sectors that changed.
     fn cut(&mut self, len: u64) -> BTreeSet<u64> {
         self.len = len;
-        let mut changed: BTreeSet<u64> = self.sectors.split_off(&len.div_ceil(SECTOR_BYTES)).into_keys().collect();
+        let mut changed: BTreeSet<u64> = self
+            .sectors
+            .split_off(&len.div_ceil(SECTOR_BYTES))
+            .into_keys()
+            .collect();
         let tail = to_buffer_index(len % SECTOR_BYTES);
         if tail > 0
             && let Some(sector) = self.sectors.get_mut(&(len / SECTOR_BYTES))
@@ -74,7 +81,10 @@ struct Blocks(BTreeMap<u64, u64>);
 
 impl Blocks {
     fn contains(&self, block: u64) -> bool {
-        self.0.range(..=block).next_back().is_some_and(|(_, &end)| block < end)
+        self.0
+            .range(..=block)
+            .next_back()
+            .is_some_and(|(_, &end)| block < end)
     }
 
     fn insert(&mut self, blocks: Range<u64>) {
@@ -82,7 +92,12 @@ impl Blocks {
         if start >= end {
             return;
         }
-        while let Some((&s, &e)) = self.0.range(..=end).next_back().filter(|&(_, &e)| e >= start) {
+        while let Some((&s, &e)) = self
+            .0
+            .range(..=end)
+            .next_back()
+            .filter(|&(_, &e)| e >= start)
+        {
             self.0.remove(&s);
             start = start.min(s);
             end = end.max(e);
@@ -103,7 +118,10 @@ impl Blocks {
     }
 
     fn count_in(&self, blocks: &Range<u64>) -> u64 {
-        self.0.iter().map(|(&start, &end)| end.min(blocks.end).saturating_sub(start.max(blocks.start))).sum()
+        self.0
+            .iter()
+            .map(|(&start, &end)| end.min(blocks.end).saturating_sub(start.max(blocks.start)))
+            .sum()
     }
 }
 
@@ -132,7 +150,7 @@ fn blocks_of(bytes: Range<u64>) -> Range<u64> {
 }
 
 impl FileNode {
-    pub(in crate::log) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.now.len
     }
 
@@ -147,7 +165,8 @@ impl FileNode {
         ((blocks.end - blocks.start) - self.blocks.count_in(&blocks)) * BLOCK_BYTES
     }
 
-    /// Returns how many of the `len` bytes starting at `pos` can be written if the filesystem has `free` bytes left.
+    /// Returns how many of the `len` bytes starting at `pos` can be written if the filesystem has
+    /// `free` bytes left.
     pub(super) fn bytes_that_fit(&self, pos: u64, len: usize, free: u64) -> usize {
         let mut left = free / BLOCK_BYTES;
         for block in blocks_of(pos..pos + to_file_len(len)) {
@@ -165,8 +184,15 @@ impl FileNode {
         self.blocks.insert(blocks_of(bytes));
     }
 
-    /// Writes the sectors of `data` for which `keep` returns `true`. The file is extended to cover the last sector written.
-    pub(super) fn write(&mut self, pos: u64, data: &[u8], rng: &mut Rng, mut keep: impl FnMut() -> bool) {
+    /// Writes the sectors of `data` for which `keep` returns `true`. The file is extended to cover
+    /// the last sector written.
+    pub(super) fn write(
+        &mut self,
+        pos: u64,
+        data: &[u8],
+        rng: &mut Rng,
+        mut keep: impl FnMut() -> bool,
+    ) {
         let mut at = 0;
         while at < data.len() {
             let start = pos + to_file_len(at);
@@ -174,11 +200,16 @@ impl FileNode {
             let part = (SECTOR - offset).min(data.len() - at);
             if keep() {
                 self.mark_dirty(n, rng);
-                let mut sector = if part == SECTOR { [0; SECTOR] } else { self.now.sector(n) };
+                let mut sector = if part == SECTOR {
+                    [0; SECTOR]
+                } else {
+                    self.now.sector(n)
+                };
                 sector[offset..offset + part].copy_from_slice(&data[at..at + part]);
                 self.now.sectors.insert(n, Arc::new(sector));
                 self.now.len = self.now.len.max(start + to_file_len(part));
-                self.blocks.insert(blocks_of(start..start + to_file_len(part)));
+                self.blocks
+                    .insert(blocks_of(start..start + to_file_len(part)));
                 self.cold.remove(&(n / SECTORS_PER_BLOCK));
             }
             at += part;
@@ -186,7 +217,8 @@ impl FileNode {
         self.bound_len();
     }
 
-    /// Marks a sector dirty. If it was already dirty, this may first write back its previous contents, as the kernel could have done.
+    /// Marks a sector dirty. If it was already dirty, this may first write back its previous
+    /// contents, as the kernel could have done.
     fn mark_dirty(&mut self, n: u64, rng: &mut Rng) {
         self.lost.remove(&n);
         if !self.dirty.insert(n) && rng.coin() {
@@ -211,7 +243,8 @@ impl FileNode {
         len
     }
 
-    /// Reads from the device image without marking any page as cached. Dirty sectors are read as if they had been written back.
+    /// Reads from the device image without marking any page as cached. Dirty sectors are read as if
+    /// they had been written back.
     pub(super) fn read_device(&self, pos: u64, buf: &mut [u8]) -> usize {
         let len = to_buffer_index(self.now.len.saturating_sub(pos).min(to_file_len(buf.len())));
         let mut at = 0;
@@ -219,7 +252,11 @@ impl FileNode {
             let start = pos + to_file_len(at);
             let (n, offset) = (start / SECTOR_BYTES, to_buffer_index(start % SECTOR_BYTES));
             let part = (SECTOR - offset).min(len - at);
-            let image = if self.dirty.contains(&n) { &self.now } else { &self.device };
+            let image = if self.dirty.contains(&n) {
+                &self.now
+            } else {
+                &self.device
+            };
             buf[at..at + part].copy_from_slice(&image.sector(n)[offset..offset + part]);
             at += part;
         }
@@ -249,9 +286,15 @@ impl FileNode {
 
     pub(super) fn set_len(&mut self, len: u64, rng: &mut Rng) {
         if len <= self.now.len {
-            // If the file is extended later, this range reads as zeros. The zeros reach the device sector by sector, like any other write.
+            // If the file is extended later, this range reads as zeros. The zeros reach the device
+            // sector by sector, like any other write.
             let mut gone = self.now.clone().cut(len);
-            gone.extend(self.device.sectors.range(len.div_ceil(SECTOR_BYTES)..).map(|(&n, _)| n));
+            gone.extend(
+                self.device
+                    .sectors
+                    .range(len.div_ceil(SECTOR_BYTES)..)
+                    .map(|(&n, _)| n),
+            );
             for n in gone {
                 self.mark_dirty(n, rng);
             }
@@ -296,7 +339,8 @@ impl FileNode {
         self.device_blocks = self.blocks.clone();
     }
 
-    /// Simulates a failed sync on Linux: only some dirty sectors are written, but all of them are marked clean.
+    /// Simulates a failed sync on Linux: only some dirty sectors are written, but all of them are
+    /// marked clean.
     pub(super) fn fail_sync(&mut self, rng: &mut Rng) {
         let written = Survival::Some.survivors(rng, self.dirty.len());
         for (n, written) in std::mem::take(&mut self.dirty).into_iter().zip(written) {
@@ -308,7 +352,8 @@ impl FileNode {
         }
     }
 
-    /// Returns a possible state of the file after a power failure, with no cached pages and no unsynced data.
+    /// Returns a possible state of the file after a power failure, with no cached pages and no
+    /// unsynced data.
     pub(super) fn after_power_cut(&self, mercy: Survival, rng: &mut Rng) -> Self {
         let mut image = self.device.clone();
         let kept = mercy.survivors(rng, self.dirty.len());
@@ -324,7 +369,11 @@ impl FileNode {
         };
         image.cut(len);
 
-        let mut blocks = if mercy.keeps(rng) { self.blocks.clone() } else { self.device_blocks.clone() };
+        let mut blocks = if mercy.keeps(rng) {
+            self.blocks.clone()
+        } else {
+            self.device_blocks.clone()
+        };
         for &n in image.sectors.keys() {
             blocks.insert(n / SECTORS_PER_BLOCK..n / SECTORS_PER_BLOCK + 1);
         }

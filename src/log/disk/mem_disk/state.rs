@@ -1,16 +1,19 @@
-//! The state of a [`MemDisk`](crate::log::disk::mem_disk::MemDisk): its files and directory entries, and which of them survive a power failure.
+//! The state of a [`MemDisk`](crate::disk::mem_disk::MemDisk): its files and directory entries, and
+//! which of them survive a power failure.
 //!
 //! # Invariants
 //! - The durable entries of a directory change only when a `sync_dir` completes a [`NameChange`].
-//! - A rename is atomic: after a power failure, the file has either its old or its new name, never both or neither.
+//! - A rename is atomic: after a power failure, the file has either its old or its new name, never
+//!   both or neither.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 
-use crate::ids::Timestamp;
-use crate::log::disk::args::split;
-use crate::log::disk::mem_disk::chance::{Rng, Survival, Trace};
-use crate::log::disk::mem_disk::file::FileNode;
+use ottla_base::ids::Timestamp;
+
+use crate::disk::args::split;
+use crate::disk::mem_disk::file::FileNode;
+use crate::disk::mem_disk::random::{Rng, Survival, Trace};
 
 /// The ID of a file or directory, like an inode number.
 pub(super) type NodeId = u64;
@@ -32,7 +35,8 @@ pub(super) enum Node {
     Dir(DirNode),
 }
 
-/// A directory entry change that is not durable yet: a creation (no `from`), a removal (no `to`) or a rename.
+/// A directory entry change that is not durable yet: a creation (no `from`), a removal (no `to`) or
+/// a rename.
 #[derive(Clone, Debug)]
 struct NameChange {
     node: NodeId,
@@ -46,11 +50,16 @@ struct NameChange {
 
 impl NameChange {
     fn is_complete(&self) -> bool {
-        !self.forgotten && (self.from.is_none() || self.from_synced) && (self.to.is_none() || self.to_synced)
+        !self.forgotten
+            && (self.from.is_none() || self.from_synced)
+            && (self.to.is_none() || self.to_synced)
     }
 
     fn touches(&self, dir: NodeId) -> bool {
-        [&self.from, &self.to].into_iter().flatten().any(|slot| slot.0 == dir)
+        [&self.from, &self.to]
+            .into_iter()
+            .flatten()
+            .any(|slot| slot.0 == dir)
     }
 }
 
@@ -145,12 +154,17 @@ impl State {
         }
     }
 
-    // ---- names ------------------------------------------------------------------------------------------------------
+    // ----
+    // names ------------------------------------------------------------------------------------------------------
 
     pub(super) fn dir(&self, path: &str) -> io::Result<NodeId> {
         let mut at = ROOT;
         for part in path.split('/').filter(|part| !part.is_empty()) {
-            at = *self.dir_node(at)?.now.get(part).ok_or(ErrorKind::NotFound)?;
+            at = *self
+                .dir_node(at)?
+                .now
+                .get(part)
+                .ok_or(ErrorKind::NotFound)?;
         }
         self.dir_node(at).map(|_| at)
     }
@@ -180,14 +194,15 @@ impl State {
 
     /// Returns the ID of the file or directory at `path`.
     pub(super) fn find(&self, path: &str) -> io::Result<NodeId> {
-        self.at(&self.slot(path)?).ok_or_else(|| ErrorKind::NotFound.into())
+        self.at(&self.slot(path)?)
+            .ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     pub(super) fn is_dir(&self, id: NodeId) -> bool {
         matches!(self.nodes.get(&id), Some(Node::Dir(_)))
     }
 
-    pub(in crate::log) fn file(&self, id: NodeId) -> io::Result<&FileNode> {
+    pub(crate) fn file(&self, id: NodeId) -> io::Result<&FileNode> {
         match self.nodes.get(&id) {
             Some(Node::File(file)) => Ok(file),
             Some(Node::Dir(_)) => Err(ErrorKind::IsADirectory.into()),
@@ -234,7 +249,9 @@ impl State {
         let slot = self.slot(path)?;
         let id = self.at(&slot).ok_or(ErrorKind::NotFound)?;
         match self.nodes.get(&id) {
-            Some(Node::Dir(dir)) if want_dir && !dir.now.is_empty() => return Err(ErrorKind::DirectoryNotEmpty.into()),
+            Some(Node::Dir(dir)) if want_dir && !dir.now.is_empty() => {
+                return Err(ErrorKind::DirectoryNotEmpty.into());
+            }
             Some(Node::Dir(_)) if !want_dir => return Err(ErrorKind::IsADirectory.into()),
             Some(Node::File(_)) if want_dir => return Err(ErrorKind::NotADirectory.into()),
             _ => {}
@@ -250,13 +267,23 @@ impl State {
         if let Some((dir, name)) = &to {
             self.dir_mut(*dir).now.insert(name.clone(), node);
         }
-        let change = NameChange { node, from, to, from_synced: false, to_synced: false, forgotten: false };
+        let change = NameChange {
+            node,
+            from,
+            to,
+            from_synced: false,
+            to_synced: false,
+            forgotten: false,
+        };
         self.unsynced.push(change);
     }
 
-    // ---- durability -------------------------------------------------------------------------------------------------
+    // ----
+    // durability -------------------------------------------------------------------------------------------------
 
-    /// Makes the entries of `dir` durable. A rename between two directories becomes durable only when both are synced. When a change becomes durable, so do all earlier changes to the same name, because a name refers to only one file.
+    /// Makes the entries of `dir` durable. A rename between two directories becomes durable only
+    /// when both are synced. When a change becomes durable, so do all earlier changes to the same
+    /// name, because a name refers to only one file.
     pub(super) fn sync_dir(&mut self, dir: NodeId) {
         let mut done = vec![false; self.unsynced.len()];
         let mut taken: BTreeSet<Slot> = BTreeSet::new();
@@ -281,9 +308,14 @@ impl State {
         self.drop_unreachable();
     }
 
-    /// Simulates a failed directory sync: the pending changes are marked clean without becoming durable.
+    /// Simulates a failed directory sync: the pending changes are marked clean without becoming
+    /// durable.
     pub(super) fn fail_sync_dir(&mut self, dir: NodeId) {
-        for change in self.unsynced.iter_mut().filter(|change| change.touches(dir)) {
+        for change in self
+            .unsynced
+            .iter_mut()
+            .filter(|change| change.touches(dir))
+        {
             change.forgotten = true;
         }
     }
@@ -306,20 +338,33 @@ impl State {
         let mut queue = vec![ROOT];
         for change in &self.unsynced {
             queue.push(change.node);
-            queue.extend([&change.from, &change.to].into_iter().flatten().map(|slot| slot.0));
+            queue.extend(
+                [&change.from, &change.to]
+                    .into_iter()
+                    .flatten()
+                    .map(|slot| slot.0),
+            );
         }
         while let Some(id) = queue.pop() {
             if let (true, Some(Node::Dir(dir))) = (seen.insert(id), self.nodes.get(&id)) {
                 queue.extend(dir.now.values().chain(dir.durable.values()));
             }
         }
-        self.nodes.retain(|id, node| seen.contains(id) || matches!(node, Node::File(file) if file.opens > 0));
+        self.nodes.retain(|id, node| {
+            seen.contains(id) || matches!(node, Node::File(file) if file.opens > 0)
+        });
     }
 
-    /// Returns a possible state after a power failure: all synced data and an arbitrary subset of the unsynced data. This advances the random number generator, so each call may return a different state.
+    /// Returns a possible state after a power failure: all synced data and an arbitrary subset of
+    /// the unsynced data. This advances the random number generator, so each call may return a
+    /// different state.
     pub(super) fn after_power_cut(&mut self) -> Self {
         let drawn = Survival::draw(&mut self.rng);
-        let mercy = if self.merciless { Survival::Nothing } else { drawn };
+        let mercy = if self.merciless {
+            Survival::Nothing
+        } else {
+            drawn
+        };
         let mut next = self.clone_for_restart();
         let kept = mercy.survivors(&mut next.rng, self.unsynced.len());
         for (change, _) in self.unsynced.iter().zip(kept).filter(|(_, kept)| *kept) {
@@ -342,7 +387,12 @@ impl State {
     /// Moves the whole state to the next process's disk. Unsynced data remains unsynced.
     pub(super) fn after_kill(&mut self) -> Self {
         let next = self.clone_for_restart();
-        *self = Self { power: Power::Gone, trace: self.trace, counters: self.counters, ..Self::new(0) };
+        *self = Self {
+            power: Power::Gone,
+            trace: self.trace,
+            counters: self.counters,
+            ..Self::new(0)
+        };
         next
     }
 
@@ -368,7 +418,8 @@ impl State {
         next
     }
 
-    // ---- space ------------------------------------------------------------------------------------------------------
+    // ----
+    // space ------------------------------------------------------------------------------------------------------
 
     /// Returns the space used by files that are still linked or open.
     pub(super) fn used_bytes(&self) -> u64 {
@@ -389,6 +440,8 @@ impl State {
 
     /// Returns the number of bytes that can still be allocated.
     pub(super) fn free_bytes(&self) -> u64 {
-        self.capacity_bytes.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used_bytes()))
+        self.capacity_bytes.map_or(u64::MAX, |capacity| {
+            capacity.saturating_sub(self.used_bytes())
+        })
     }
 }

@@ -5,8 +5,8 @@ use std::io::{ErrorKind, IoSlice};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::log::disk::mem_disk::MemDisk;
-use crate::log::disk::{Disk, DiskFile, Job, Lane, Open};
+use crate::disk::mem_disk::MemDisk;
+use crate::disk::{Disk, DiskFile, Job, Lane, Open};
 
 const SEEDS: u64 = 300;
 
@@ -57,8 +57,17 @@ fn any_subset_of_unsynced_sectors_survives_and_no_sector_is_mixed() {
         let bytes = content(&disk.after_power_cut(), "a").unwrap();
         assert_eq!(bytes.len(), 4096);
         let sectors: Vec<u8> = bytes.chunks(512).map(|sector| sector[0]).collect();
-        assert!(bytes.chunks(512).zip(&sectors).all(|(sector, first)| sector.iter().all(|byte| byte == first)));
-        assert_eq!((sectors[0], &sectors[4..]), (1, &[1; 4][..]), "unwritten sectors must not change");
+        assert!(
+            bytes
+                .chunks(512)
+                .zip(&sectors)
+                .all(|(sector, first)| sector.iter().all(|byte| byte == first))
+        );
+        assert_eq!(
+            (sectors[0], &sectors[4..]),
+            (1, &[1; 4][..]),
+            "unwritten sectors must not change"
+        );
         sectors[1..4].to_vec()
     });
     assert_eq!(seen.len(), 8, "{seen:?}");
@@ -83,9 +92,18 @@ fn an_unsynced_length_survives_or_not_and_missing_sectors_are_zeros() {
         let bytes = content(&disk.after_power_cut(), "a").unwrap();
         assert!((4096..=5096).contains(&bytes.len()));
         assert!(bytes[4096..].iter().all(|&byte| byte == 0 || byte == 2));
-        (bytes.len() == 4096, bytes.len() == 5096, bytes.len() > 4096 && bytes[4096] == 0)
+        (
+            bytes.len() == 4096,
+            bytes.len() == 5096,
+            bytes.len() > 4096 && bytes[4096] == 0,
+        )
     });
-    for expected in [(true, false, false), (false, true, false), (false, true, true), (false, false, false)] {
+    for expected in [
+        (true, false, false),
+        (false, true, false),
+        (false, true, true),
+        (false, false, false),
+    ] {
         assert!(seen.contains(&expected), "{expected:?} in {seen:?}");
     }
 }
@@ -148,7 +166,10 @@ fn a_renamed_file_is_at_its_old_or_its_new_name() {
             disk.sync_dir(if seed % 4 == 0 { "" } else { "d" }).unwrap();
         }
         let disk = disk.after_power_cut();
-        (content(&disk, "a").is_some(), content(&disk, "d/b").is_some())
+        (
+            content(&disk, "a").is_some(),
+            content(&disk, "d/b").is_some(),
+        )
     });
     assert_eq!(seen, BTreeSet::from([(true, false), (false, true)]));
 }
@@ -165,10 +186,19 @@ fn a_replacing_rename_leaves_the_old_or_the_new_file_and_both_syncs_settle_it() 
             disk.sync_dir("").unwrap();
         }
         let disk = disk.after_power_cut();
-        (content(&disk, "a").unwrap() == b"new", content(&disk, "a.new").is_some())
+        (
+            content(&disk, "a").unwrap() == b"new",
+            content(&disk, "a.new").is_some(),
+        )
     };
-    assert_eq!(outcomes(|seed| run(seed, true)), BTreeSet::from([(true, false)]));
-    assert_eq!(outcomes(|seed| run(seed, false)), BTreeSet::from([(false, false), (false, true), (true, false)]));
+    assert_eq!(
+        outcomes(|seed| run(seed, true)),
+        BTreeSet::from([(true, false)])
+    );
+    assert_eq!(
+        outcomes(|seed| run(seed, false)),
+        BTreeSet::from([(false, false), (false, true), (true, false)])
+    );
 }
 
 #[test]
@@ -178,7 +208,12 @@ fn unsynced_names_survive_in_any_order() {
         for name in ["a", "b", "c"] {
             new(&disk, name);
         }
-        disk.after_power_cut().list("").unwrap().into_iter().map(|entry| entry.name).collect::<String>()
+        disk.after_power_cut()
+            .list("")
+            .unwrap()
+            .into_iter()
+            .map(|entry| entry.name)
+            .collect::<String>()
     });
     assert_eq!(seen.len(), 8, "{seen:?}");
 }
@@ -193,11 +228,20 @@ fn a_kill_keeps_everything_and_makes_nothing_durable() {
         assert_eq!(content(&next, "a").unwrap()[0], 2);
         assert!(content(&next, "b").is_some());
         assert!(disk.is_cut() && !next.is_cut());
-        assert!(file.sync().is_err() && disk.sync_dir("").is_err(), "syncs by the killed process must fail");
+        assert!(
+            file.sync().is_err() && disk.sync_dir("").is_err(),
+            "syncs by the killed process must fail"
+        );
         let last = next.after_power_cut();
-        (content(&last, "a").unwrap()[0], content(&last, "b").is_some())
+        (
+            content(&last, "a").unwrap()[0],
+            content(&last, "b").is_some(),
+        )
     });
-    assert_eq!(seen, BTreeSet::from([(1, false), (1, true), (2, false), (2, true)]));
+    assert_eq!(
+        seen,
+        BTreeSet::from([(1, false), (1, true), (2, false), (2, true)])
+    );
 }
 
 #[test]
@@ -240,15 +284,26 @@ fn a_failed_sync_is_forgotten_and_the_bytes_go_with_the_cache() {
         disk.fail_sync_at(disk.counters().syncs);
         put(&*file, 0, &[2; 512]);
         assert!(file.sync().is_err());
-        assert!(file.sync().is_err(), "a retried sync must fail, even though the kernel would accept it");
-        assert_eq!(content(&disk, "a").unwrap()[0], 2, "the data is still in the page cache");
+        assert!(
+            file.sync().is_err(),
+            "a retried sync must fail, even though the kernel would accept it"
+        );
+        assert_eq!(
+            content(&disk, "a").unwrap()[0],
+            2,
+            "the data is still in the page cache"
+        );
         let restarted = disk.crash_process();
         assert_eq!(content(&restarted, "a").unwrap()[0], 2);
         let file = restarted.open("a", Open::Existing).unwrap();
-        file.sync().expect("a new process does not see the earlier sync error");
+        file.sync()
+            .expect("a new process does not see the earlier sync error");
         file.evict().unwrap();
         let evicted = content(&restarted, "a").unwrap()[0];
-        assert_eq!(content(&restarted.after_power_cut(), "a").unwrap()[0], evicted);
+        assert_eq!(
+            content(&restarted.after_power_cut(), "a").unwrap()[0],
+            evicted
+        );
         evicted
     });
     assert_eq!(seen, BTreeSet::from([1, 2]));
@@ -263,7 +318,8 @@ fn a_failed_directory_sync_is_forgotten() {
         assert!(disk.sync_dir("").is_err());
         assert!(disk.sync_dir("").is_err());
         let disk = disk.crash_process();
-        disk.sync_dir("").expect("a new process does not see the earlier sync error");
+        disk.sync_dir("")
+            .expect("a new process does not see the earlier sync error");
         content(&disk.after_power_cut(), "b").is_some()
     });
     assert_eq!(seen, BTreeSet::from([false, true]));
@@ -295,7 +351,9 @@ fn power_fails_at_the_named_operation_and_stays_off() {
         script(&disk).unwrap_err();
         assert!(disk.is_cut());
         assert_eq!(disk.ops(), op + 1);
-        assert!(disk.list("").is_err() && disk.space().is_err() && disk.create_dir_all("x").is_err());
+        assert!(
+            disk.list("").is_err() && disk.space().is_err() && disk.create_dir_all("x").is_err()
+        );
         disk.cut_power_now();
         assert_eq!(calls.load(Ordering::SeqCst), 1, "the hook runs once");
         let next = disk.after_power_cut();
@@ -310,7 +368,11 @@ fn the_write_at_the_cut_is_torn_anywhere() {
         disk.cut_power_at(disk.ops());
         assert!(file.write_at(256, &[IoSlice::new(&[2; 1024])]).is_err());
         let bytes = content(&disk.after_power_cut(), "a").unwrap();
-        assert_eq!((bytes[255], bytes[1280]), (1, 1), "bytes outside the write must not change");
+        assert_eq!(
+            (bytes[255], bytes[1280]),
+            (1, 1),
+            "bytes outside the write must not change"
+        );
         (bytes[256], bytes[512], bytes[1024])
     });
     assert_eq!(seen.len(), 8, "{seen:?}");
@@ -331,17 +393,35 @@ fn a_full_disk_says_so_and_allocated_space_is_kept() {
     let (a, b) = (new(&disk, "a"), new(&disk, "b"));
     a.allocate(0, 32 << 10).unwrap();
     assert_eq!(disk.space().unwrap().free_bytes, 32 << 10);
-    assert_eq!(b.allocate(0, (32 << 10) + 1).unwrap_err().kind(), ErrorKind::StorageFull);
-    let error = b.write_at(0, &[IoSlice::new(&vec![1; 40 << 10])]).unwrap_err();
+    assert_eq!(
+        b.allocate(0, (32 << 10) + 1).unwrap_err().kind(),
+        ErrorKind::StorageFull
+    );
+    let error = b
+        .write_at(0, &[IoSlice::new(&vec![1; 40 << 10])])
+        .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::StorageFull);
     assert!(b.len().unwrap() <= 32 << 10);
     assert_eq!(disk.space().unwrap().free_bytes, 0);
     put(&*a, 0, &vec![1; 32 << 10]);
-    assert_eq!(a.write_at(32 << 10, &[IoSlice::new(b"x")]).unwrap_err().kind(), ErrorKind::StorageFull);
+    assert_eq!(
+        a.write_at(32 << 10, &[IoSlice::new(b"x")])
+            .unwrap_err()
+            .kind(),
+        ErrorKind::StorageFull
+    );
     a.set_len(4096).unwrap();
-    assert_eq!(disk.space().unwrap().free_bytes, 28 << 10, "truncation frees space");
+    assert_eq!(
+        disk.space().unwrap().free_bytes,
+        28 << 10,
+        "truncation frees space"
+    );
     disk.remove_file("b").unwrap();
-    assert_eq!(disk.space().unwrap().free_bytes, 28 << 10, "an open file keeps its space");
+    assert_eq!(
+        disk.space().unwrap().free_bytes,
+        28 << 10,
+        "an open file keeps its space"
+    );
     drop(b);
     assert_eq!(disk.space().unwrap().free_bytes, 60 << 10);
 }
@@ -368,9 +448,18 @@ fn cold_pages_get_warm_when_they_are_read() {
     put(&*file, 4100, b"x");
     file.evict().unwrap();
     assert!(!file.resident(0, 4096).unwrap());
-    assert!(file.resident(4096, 4096).unwrap(), "unsynced pages cannot be dropped");
+    assert!(
+        file.resident(4096, 4096).unwrap(),
+        "unsynced pages cannot be dropped"
+    );
     let restarted = disk.after_power_cut();
-    assert!(!restarted.open("a", Open::ReadOnly).unwrap().resident(0, 1).unwrap());
+    assert!(
+        !restarted
+            .open("a", Open::ReadOnly)
+            .unwrap()
+            .resident(0, 1)
+            .unwrap()
+    );
 }
 
 #[test]
@@ -390,7 +479,10 @@ fn queued_jobs_wait_and_die_with_the_process() {
     assert!(disk.run_next());
     assert_eq!(ran.load(Ordering::SeqCst), 1);
     let next = disk.crash_process();
-    assert_eq!((disk.run_all(), next.run_all(), ran.load(Ordering::SeqCst)), (0, 0, 1));
+    assert_eq!(
+        (disk.run_all(), next.run_all(), ran.load(Ordering::SeqCst)),
+        (0, 0, 1)
+    );
 }
 
 #[test]
@@ -444,7 +536,10 @@ fn the_same_seed_gives_the_same_hash_and_anything_else_another() {
         assert_ne!(run(seed, b"abc"), run(seed, b"abd"));
         run(seed, b"abc")
     });
-    assert!(hashes.len() > 1, "the hash must depend on the outcome of the power failure");
+    assert!(
+        hashes.len() > 1,
+        "the hash must depend on the outcome of the power failure"
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The [`DiskFile`] implementation of [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
+//! The [`DiskFile`] implementation of [`MmapDisk`](crate::disk::mmap::MmapDisk).
 
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
@@ -11,14 +11,14 @@ use bytes::Bytes;
 use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::Errno;
 
-use crate::log::disk::DiskFile;
-use crate::log::disk::args::{end_of, to_file_len};
-use crate::log::disk::mmap::open_files::{SharedFile, FileAccess, map_quota_error};
+use crate::disk::DiskFile;
+use crate::disk::args::{end_of, to_file_len};
+use crate::disk::mmap::open_files::{FileAccess, SharedFile, map_quota_error};
 
 /// The maximum number of buffers that the kernel accepts in one vectored write.
 const BUFFERS_PER_WRITE_MAX: usize = 1024;
 
-/// An open file of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
+/// An open file of a [`MmapDisk`](crate::disk::mmap::MmapDisk).
 #[derive(Debug)]
 pub(super) struct MmapFile {
     entry: Arc<SharedFile>,
@@ -31,7 +31,11 @@ impl MmapFile {
     }
 
     fn change<T>(&self, act: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
-        if self.writable { self.entry.change(act) } else { Err(ErrorKind::PermissionDenied.into()) }
+        if self.writable {
+            self.entry.change(act)
+        } else {
+            Err(ErrorKind::PermissionDenied.into())
+        }
     }
 }
 
@@ -106,11 +110,22 @@ impl DiskFile for MmapFile {
 
     fn read_direct(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
         match self.entry.read_direct(pos, buf) {
-            // The filesystem does not support direct I/O. Read through the page cache, then evict the pages.
-            Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {
+            // The filesystem does not support direct I/O. Read through the page cache, then evict
+            // the pages.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::InvalidInput | ErrorKind::Unsupported
+                ) =>
+            {
                 let read = self.read_at(pos, buf)?;
                 let file = self.entry.reader()?;
-                rustix::fs::fadvise(&*file, pos, NonZeroU64::new(to_file_len(read)), Advice::DontNeed)?;
+                rustix::fs::fadvise(
+                    &*file,
+                    pos,
+                    NonZeroU64::new(to_file_len(read)),
+                    Advice::DontNeed,
+                )?;
                 Ok(read)
             }
             other => other,
@@ -147,7 +162,11 @@ impl DiskFile for MmapFile {
 
     fn resident(&self, pos: u64, len: u64) -> io::Result<bool> {
         let (start, end) = map_range(pos, len)?;
-        if len == 0 { Ok(true) } else { self.entry.map(end)?.resident(start, end) }
+        if len == 0 {
+            Ok(true)
+        } else {
+            self.entry.map(end)?.resident(start, end)
+        }
     }
 
     fn evict(&self) -> io::Result<()> {

@@ -1,21 +1,23 @@
 //! The disk's I/O threads: one queue and one thread pool for each [`Lane`].
 //!
-//! A pool starts with one thread and adds another, up to its limit, whenever a job arrives and no thread is idle. It never shrinks. Each job wakes exactly one idle thread. A panic aborts the job but not its thread, except in the flush lane, where it stops the broker.
+//! A pool starts with one thread and adds another, up to its limit, whenever a job arrives and no
+//! thread is idle. It never shrinks. Each job wakes exactly one idle thread. A panic aborts the job
+//! but not its thread, except in the flush lane, where it stops the broker.
 
 use std::collections::VecDeque;
-use std::fmt;
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::{fmt, io};
 
-use crate::log::disk::mmap::options::MmapOptions;
-use crate::log::disk::{Job, Lane};
+use crate::disk::mmap::options::MmapOptions;
+use crate::disk::{Job, Lane};
 
 /// The maximum number of threads that create files and allocate space.
 const WRITE_THREADS: usize = 4;
 
-/// Locks a mutex, ignoring poisoning. This module uses `std` mutexes because [`Condvar`] requires them. No other lock is acquired while one of them is held.
+/// Locks a mutex, ignoring poisoning. This module uses `std` mutexes because [`Condvar`] requires
+/// them. No other lock is acquired while one of them is held.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -47,7 +49,8 @@ struct PoolShared {
 #[derive(Default)]
 struct Queue {
     jobs: VecDeque<Job>,
-    /// The number of threads waiting for a job, including those that have been woken but have not taken a job yet.
+    /// The number of threads waiting for a job, including those that have been woken but have not
+    /// taken a job yet.
     idle: usize,
     threads: usize,
     stop: bool,
@@ -63,7 +66,7 @@ impl Lanes {
         })
     }
 
-    pub(in crate::log) fn push(&self, lane: Lane, job: Job) {
+    pub(crate) fn push(&self, lane: Lane, job: Job) {
         match lane {
             Lane::Flush => self.flush.push(job),
             Lane::Read => self.read.push(job),
@@ -78,7 +81,10 @@ impl Pool {
         let pool = Self {
             name,
             limit,
-            shared: Arc::new(PoolShared { is_vital, ..PoolShared::default() }),
+            shared: Arc::new(PoolShared {
+                is_vital,
+                ..PoolShared::default()
+            }),
             threads: Mutex::default(),
         };
         lock(&pool.shared.queue).threads = 1;
@@ -88,7 +94,9 @@ impl Pool {
 
     fn spawn(&self, number: usize) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
-        let thread = thread::Builder::new().name(format!("{}-{number}", self.name)).spawn(move || shared.work())?;
+        let thread = thread::Builder::new()
+            .name(format!("{}-{number}", self.name))
+            .spawn(move || shared.work())?;
         lock(&self.threads).push(thread);
         Ok(())
     }
@@ -117,16 +125,20 @@ impl PoolShared {
         loop {
             if let Some(job) = queue.jobs.pop_front() {
                 drop(queue);
-                // If a read panics, its caller sees that the job was dropped. A panicked flush is fatal, because nothing else would sync its data.
+                // If a read panics, its caller sees that the job was dropped. A panicked flush is
+                // fatal, because nothing else would sync its data.
                 if catch_unwind(AssertUnwindSafe(job)).is_err() && self.is_vital {
-                    crate::sync::broken("a flush");
+                    ottla_base::sync::broken("a flush");
                 }
                 queue = lock(&self.queue);
             } else if queue.stop {
                 return;
             } else {
                 queue.idle += 1;
-                queue = self.wake.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                queue = self
+                    .wake
+                    .wait(queue)
+                    .unwrap_or_else(PoisonError::into_inner);
                 queue.idle -= 1;
             }
         }
@@ -139,8 +151,12 @@ impl Drop for Pool {
         self.shared.wake.notify_all();
         let threads = std::mem::take(&mut *lock(&self.threads));
         let own = thread::current().id();
-        // A job may drop the last reference to the pool. Its thread cannot join itself, and exits when the job is done.
-        for thread in threads.into_iter().filter(|thread| thread.thread().id() != own) {
+        // A job may drop the last reference to the pool. Its thread cannot join itself, and exits
+        // when the job is done.
+        for thread in threads
+            .into_iter()
+            .filter(|thread| thread.thread().id() != own)
+        {
             drop(thread.join());
         }
     }

@@ -1,4 +1,5 @@
-//! The open files of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk). Each file's descriptor and memory map are opened on demand and closed when their cache is over its limit.
+//! The open files of a [`MmapDisk`](crate::disk::mmap::MmapDisk). Each file's descriptor and memory
+//! map are opened on demand and closed when their cache is over its limit.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
@@ -8,19 +9,21 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Weak};
 
+use ottla_base::sync::{Mutex, order};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 
-use crate::log::disk::args::to_file_len;
-use crate::log::disk::mmap::map::{Map, map_len};
-use crate::log::disk::mmap::options::files_max;
-use crate::sync::{Mutex, order};
+use crate::disk::args::to_file_len;
+use crate::disk::mmap::map::{Map, map_len};
+use crate::disk::mmap::options::files_max;
 
 /// The alignment of direct I/O reads, which must be at least the block size of any device.
 const DIRECT_ALIGN: usize = 4096;
-/// The maximum number of eviction candidates examined per [`Cache`] insertion. This keeps insertions fast when thousands of files must stay open.
+/// The maximum number of eviction candidates examined per [`Cache`] insertion. This keeps
+/// insertions fast when thousands of files must stay open.
 const EVICTION_CANDIDATES_MAX: usize = 64;
-/// The number of open files that is always allowed. When the count exceeds both this and [`files_max`], the oldest files are synced and closed.
+/// The number of open files that is always allowed. When the count exceeds both this and
+/// [`files_max`], the oldest files are synced and closed.
 const UNSYNCED_FILES: usize = 64;
 
 /// The state shared between the disk and its open files.
@@ -36,7 +39,8 @@ pub(super) struct Shared {
     pub(super) sync_failed: AtomicBool,
 }
 
-/// The open files, indexed by path. Lock order: acquire this lock before a file's `place` lock, and never while holding a file's `open` lock.
+/// The open files, indexed by path. Lock order: acquire this lock before a file's `place` lock, and
+/// never while holding a file's `open` lock.
 #[derive(Debug, Default)]
 pub(super) struct PathIndex {
     entries: BTreeMap<String, Weak<SharedFile>>,
@@ -57,7 +61,8 @@ pub(super) struct SharedFile {
     pub(super) is_sealed: AtomicBool,
     file_used: AtomicBool,
     map_used: AtomicBool,
-    /// A counter that is incremented at the start and at the end of each modification. The descriptor stays open while this differs from `synced`.
+    /// A counter that is incremented at the start and at the end of each modification. The
+    /// descriptor stays open while this differs from `synced`.
     written: AtomicU64,
     synced: AtomicU64,
     /// Ensures that only one thread syncs the file at a time.
@@ -70,7 +75,8 @@ struct FileName {
     removed: bool,
 }
 
-/// The current descriptor and map of a file. To keep views fast, a thread that holds this lock never waits for a path lock or makes a blocking system call.
+/// The current descriptor and map of a file. To keep views fast, a thread that holds this lock
+/// never waits for a path lock or makes a blocking system call.
 #[derive(Debug)]
 pub(super) struct OpenState {
     file: Option<Descriptor>,
@@ -79,7 +85,9 @@ pub(super) struct OpenState {
 
 impl OpenState {
     fn is_in_use(&self) -> bool {
-        self.file.as_ref().is_some_and(|descriptor| Arc::strong_count(&descriptor.file) > 1)
+        self.file
+            .as_ref()
+            .is_some_and(|descriptor| Arc::strong_count(&descriptor.file) > 1)
     }
 }
 
@@ -98,7 +106,8 @@ struct Descriptor {
     writable: bool,
 }
 
-/// A second-chance cache of the files that hold a descriptor (or a map), oldest first. A file that was used since it was last examined is requeued instead of evicted.
+/// A second-chance cache of the files that hold a descriptor (or a map), oldest first. A file that
+/// was used since it was last examined is requeued instead of evicted.
 #[derive(Debug)]
 pub(super) struct Cache {
     limit: usize,
@@ -107,10 +116,14 @@ pub(super) struct Cache {
 
 impl Cache {
     pub(super) fn new(limit: usize) -> Self {
-        Self { limit, queue: Mutex::default() }
+        Self {
+            limit,
+            queue: Mutex::default(),
+        }
     }
 
-    /// Adds an entry and evicts old entries while the cache is over its limit. `close` returns whether it was able to close an entry.
+    /// Adds an entry and evicts old entries while the cache is over its limit. `close` returns
+    /// whether it was able to close an entry.
     pub(super) fn admit(&self, entry: &Arc<SharedFile>, close: fn(&SharedFile) -> bool) {
         let mut queue = self.queue.lock();
         queue.push_back(Arc::downgrade(entry));
@@ -118,21 +131,29 @@ impl Cache {
             if queue.len() <= self.limit {
                 return;
             }
-            let Some(oldest) = queue.pop_front() else { return };
+            let Some(oldest) = queue.pop_front() else {
+                return;
+            };
             if oldest.upgrade().is_some_and(|entry| !close(&entry)) {
                 queue.push_back(oldest);
             }
         }
     }
 
-    /// Removes and returns the oldest entries that exceed the hard limit, including entries that cannot be closed yet.
+    /// Removes and returns the oldest entries that exceed the hard limit, including entries that
+    /// cannot be closed yet.
     fn surplus(&self) -> Vec<Weak<SharedFile>> {
         let mut queue = self.queue.lock();
-        let surplus = queue.len().saturating_sub(files_max(self.limit).max(UNSYNCED_FILES));
-        queue.drain(..surplus.min(EVICTION_CANDIDATES_MAX)).collect()
+        let surplus = queue
+            .len()
+            .saturating_sub(files_max(self.limit).max(UNSYNCED_FILES));
+        queue
+            .drain(..surplus.min(EVICTION_CANDIDATES_MAX))
+            .collect()
     }
 
-    /// Closes every descriptor that can be closed safely, even if it was used recently. Returns whether any entry was removed.
+    /// Closes every descriptor that can be closed safely, even if it was used recently. Returns
+    /// whether any entry was removed.
     pub(super) fn close_synced(&self) -> bool {
         let mut queue = self.queue.lock();
         let before = queue.len();
@@ -142,8 +163,12 @@ impl Cache {
 
     /// Closes the descriptors of sealed files that have not been used since the previous check.
     pub(super) fn close_sealed(&self) {
-        let stays = |entry: Arc<SharedFile>| !(entry.is_sealed.load(Ordering::Relaxed) && entry.close_idle_file());
-        self.queue.lock().retain(|entry| entry.upgrade().is_some_and(stays));
+        let stays = |entry: Arc<SharedFile>| {
+            !(entry.is_sealed.load(Ordering::Relaxed) && entry.close_idle_file())
+        };
+        self.queue
+            .lock()
+            .retain(|entry| entry.upgrade().is_some_and(stays));
     }
 
     fn put_back(&self, entry: Weak<SharedFile>) {
@@ -154,7 +179,11 @@ impl Cache {
 /// Maps a quota error to `StorageFull`, because callers handle both the same way.
 pub(super) fn map_quota_error(error: impl Into<io::Error>) -> io::Error {
     let error = error.into();
-    if error.kind() == ErrorKind::QuotaExceeded { io::Error::new(ErrorKind::StorageFull, error) } else { error }
+    if error.kind() == ErrorKind::QuotaExceeded {
+        io::Error::new(ErrorKind::StorageFull, error)
+    } else {
+        error
+    }
 }
 
 impl Shared {
@@ -166,13 +195,21 @@ impl Shared {
     pub(super) fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.check_none_failed()?;
         sync().inspect_err(|_| self.sync_failed.store(true, Ordering::Release))?;
-        // Check again, because several threads may sync the same directory through different descriptors. Once the kernel has reported an error to one descriptor, it does not report it to descriptors opened later.
+        // Check again, because several threads may sync the same directory through different
+        // descriptors. Once the kernel has reported an error to one descriptor, it does not report
+        // it to descriptors opened later.
         self.check_none_failed()
     }
 
-    /// Runs `open`. If the process is out of file descriptors, closes the descriptors of synced files and retries.
+    /// Runs `open`. If the process is out of file descriptors, closes the descriptors of synced
+    /// files and retries.
     pub(super) fn with_descriptors<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        let has_none = |error: &io::Error| matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE));
+        let has_none = |error: &io::Error| {
+            matches!(
+                Errno::from_io_error(error),
+                Some(Errno::MFILE | Errno::NFILE)
+            )
+        };
         loop {
             match open() {
                 Err(error) if has_none(&error) && self.files.close_synced() => {}
@@ -187,7 +224,11 @@ impl Shared {
 
     fn check_none_failed(&self) -> io::Result<()> {
         let has_failed = self.sync_failed.load(Ordering::Acquire);
-        if has_failed { Err(io::Error::other("an earlier sync of this disk has failed")) } else { Ok(()) }
+        if has_failed {
+            Err(io::Error::other("an earlier sync of this disk has failed"))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -204,16 +245,26 @@ impl PathIndex {
         }
     }
 
-    /// Removes and returns the file at `path`, or all files under the directory at `path`. Each file is returned with the part of its path that follows `path`.
+    /// Removes and returns the file at `path`, or all files under the directory at `path`. Each
+    /// file is returned with the part of its path that follows `path`.
     pub(super) fn take(&mut self, path: &str) -> Vec<(String, Weak<SharedFile>)> {
         let inside = format!("{path}/");
-        let below = self.entries.range(inside.clone()..).map(|(key, _)| key).take_while(|key| key.starts_with(&inside));
+        let below = self
+            .entries
+            .range(inside.clone()..)
+            .map(|(key, _)| key)
+            .take_while(|key| key.starts_with(&inside));
         let keys: Vec<String> = below.cloned().chain([path.to_owned()]).collect();
-        let entries = keys.into_iter().filter_map(|key| self.entries.remove_entry(&key));
-        entries.map(|(key, entry)| (key[path.len()..].to_owned(), entry)).collect()
+        let entries = keys
+            .into_iter()
+            .filter_map(|key| self.entries.remove_entry(&key));
+        entries
+            .map(|(key, entry)| (key[path.len()..].to_owned(), entry))
+            .collect()
     }
 
-    /// Like [`Self::take`], but also marks the files as deleted, because a new file may reuse the same inode immediately.
+    /// Like [`Self::take`], but also marks the files as deleted, because a new file may reuse the
+    /// same inode immediately.
     pub(super) fn mark_removed(&mut self, path: &str) -> Vec<(String, Weak<SharedFile>)> {
         let taken = self.take(path);
         for entry in taken.iter().filter_map(|(_, entry)| entry.upgrade()) {
@@ -222,7 +273,7 @@ impl PathIndex {
         taken
     }
 
-    /// Undoes [`Self::forget`] after a failed removal.
+    /// Undoes [`Self::mark_removed`] after a failed removal.
     pub(super) fn restore(&mut self, path: &str, taken: Vec<(String, Weak<SharedFile>)>) {
         for (rest, weak) in taken {
             if let Some(entry) = weak.upgrade() {
@@ -234,16 +285,27 @@ impl PathIndex {
 }
 
 impl SharedFile {
-    pub(super) fn new(shared: Arc<Shared>, path: &str, file: File, writable: bool) -> io::Result<Arc<Self>> {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        path: &str,
+        file: File,
+        writable: bool,
+    ) -> io::Result<Arc<Self>> {
         let stat = file.metadata()?;
         if !stat.is_file() {
             return Err(ErrorKind::IsADirectory.into());
         }
-        let file = Some(Descriptor { file: Arc::new(file), writable });
+        let file = Some(Descriptor {
+            file: Arc::new(file),
+            writable,
+        });
         Ok(Arc::new(Self {
             shared,
             identity: (stat.dev(), stat.ino()),
-            place: Mutex::new(FileName { path: path.to_owned(), removed: false }),
+            place: Mutex::new(FileName {
+                path: path.to_owned(),
+                removed: false,
+            }),
             open: Mutex::new(OpenState { file, map: None }),
             is_kept: AtomicBool::new(false),
             is_sealed: AtomicBool::new(false),
@@ -263,15 +325,20 @@ impl SharedFile {
         path.clone_into(&mut self.place.lock().path);
     }
 
-    /// Adds this file's descriptor to the cache, evicting others as needed. If too many files have unsynced data, for example after thousands of partitions were created, the calling thread blocks while it syncs the oldest ones.
+    /// Adds this file's descriptor to the cache, evicting others as needed. If too many files have
+    /// unsynced data, for example after thousands of partitions were created, the calling thread
+    /// blocks while it syncs the oldest ones.
     pub(super) fn admit_file(self: &Arc<Self>) {
         let files = &self.shared.files;
         files.admit(self, Self::close_idle_file);
         for oldest in files.surplus() {
-            // Skip files that another thread is writing or syncing, rather than wait for them. A sync error can be ignored here, because the disk records it and fails all later syncs.
+            // Skip files that another thread is writing or syncing, rather than wait for them. A
+            // sync error can be ignored here, because the disk records it and fails all later
+            // syncs.
             let must_stay = |entry: Arc<Self>| {
                 let is_busy = || entry.is_kept.load(Ordering::Relaxed) || entry.is_in_use();
-                !entry.close_synced() && (is_busy() || entry.sync().is_err() || !entry.close_synced())
+                !entry.close_synced()
+                    && (is_busy() || entry.sync().is_err() || !entry.close_synced())
             };
             if oldest.upgrade().is_some_and(must_stay) {
                 files.put_back(oldest);
@@ -288,12 +355,15 @@ impl SharedFile {
         is_synced
     }
 
-    /// Returns whether the descriptor can be closed. An in-progress modification holds a reference to the descriptor and increments `written` again before releasing it, so a concurrent sync is not considered to cover that modification.
+    /// Returns whether the descriptor can be closed. An in-progress modification holds a reference
+    /// to the descriptor and increments `written` again before releasing it, so a concurrent sync
+    /// is not considered to cover that modification.
     fn is_synced(&self, open: &OpenState) -> bool {
         if self.is_kept.load(Ordering::Relaxed) || open.is_in_use() {
             return false;
         }
-        // A writer increments `written` before it releases the descriptor. The fence makes that increment visible here.
+        // A writer increments `written` before it releases the descriptor. The fence makes that
+        // increment visible here.
         fence(Ordering::Acquire);
         self.written.load(Ordering::Acquire) == self.synced.load(Ordering::Acquire)
     }
@@ -306,8 +376,13 @@ impl SharedFile {
         self.sync_by(File::sync_data)
     }
 
-    /// Syncs the file using `sync`. Syncs are serialized, and a failure is recorded before the next sync starts. Otherwise, if several threads synced the same descriptor, the kernel would report a writeback error to only one of them and return `Ok` to the others.
-    pub(super) fn sync_by(self: &Arc<Self>, sync: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
+    /// Syncs the file using `sync`. Syncs are serialized, and a failure is recorded before the next
+    /// sync starts. Otherwise, if several threads synced the same descriptor, the kernel would
+    /// report a writeback error to only one of them and return `Ok` to the others.
+    pub(super) fn sync_by(
+        self: &Arc<Self>,
+        sync: impl FnOnce(&File) -> io::Result<()>,
+    ) -> io::Result<()> {
         let file = self.reader()?;
         let _alone = self.syncing.lock();
         // Read the counter before syncing, because the sync may not cover concurrent writes.
@@ -317,7 +392,8 @@ impl SharedFile {
         Ok(())
     }
 
-    /// Closes the descriptor unless the file has unsynced writes or was used recently. Returns whether it was closed.
+    /// Closes the descriptor unless the file has unsynced writes or was used recently. Returns
+    /// whether it was closed.
     pub(super) fn close_idle_file(&self) -> bool {
         let mut open = self.open.lock();
         if !self.is_synced(&open) || self.file_used.swap(false, Ordering::Relaxed) {
@@ -342,8 +418,12 @@ impl SharedFile {
         self.descriptor(FileAccess::Read)
     }
 
-    /// Runs a modification of the file. The file counts as unsynced from before the modification until the end of a sync that starts after it.
-    pub(super) fn change<T>(self: &Arc<Self>, act: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
+    /// Runs a modification of the file. The file counts as unsynced from before the modification
+    /// until the end of a sync that starts after it.
+    pub(super) fn change<T>(
+        self: &Arc<Self>,
+        act: impl FnOnce(&File) -> io::Result<T>,
+    ) -> io::Result<T> {
         let file = self.descriptor(FileAccess::Change)?;
         let result = act(&file);
         self.written.fetch_add(1, Ordering::AcqRel);
@@ -357,14 +437,19 @@ impl SharedFile {
 
         let writable = wanted != FileAccess::Read;
         let file = self.shared.with_descriptors(|| self.reopen(writable))?;
-        let fresh = Descriptor { file: Arc::new(file), writable };
+        let fresh = Descriptor {
+            file: Arc::new(file),
+            writable,
+        };
 
         let mut open = self.open.lock();
         if let Some(file) = self.current(&open, wanted) {
             return Ok(file);
         }
         let is_new = open.file.replace(fresh).is_none();
-        let file = self.current(&open, wanted).expect("the descriptor was just opened with this access");
+        let file = self
+            .current(&open, wanted)
+            .expect("the descriptor was just opened with this access");
         drop(open);
         if is_new {
             self.admit_file();
@@ -372,9 +457,13 @@ impl SharedFile {
         Ok(file)
     }
 
-    /// Returns the open descriptor if it allows the `wanted` access. A modification is counted while the lock is held, so that the descriptor cannot be closed.
+    /// Returns the open descriptor if it allows the `wanted` access. A modification is counted
+    /// while the lock is held, so that the descriptor cannot be closed.
     fn current(&self, open: &OpenState, wanted: FileAccess) -> Option<Arc<File>> {
-        let descriptor = open.file.as_ref().filter(|descriptor| descriptor.writable || wanted == FileAccess::Read)?;
+        let descriptor = open
+            .file
+            .as_ref()
+            .filter(|descriptor| descriptor.writable || wanted == FileAccess::Read)?;
         self.file_used.store(true, Ordering::Relaxed);
         if wanted == FileAccess::Change {
             self.written.fetch_add(1, Ordering::AcqRel);
@@ -394,15 +483,22 @@ impl SharedFile {
         }
         let file = how.open(self.shared.path(&place.path))?;
         let stat = file.metadata()?;
-        if (stat.dev(), stat.ino()) == self.identity { Ok(file) } else { Err(ErrorKind::NotFound.into()) }
+        if (stat.dev(), stat.ino()) == self.identity {
+            Ok(file)
+        } else {
+            Err(ErrorKind::NotFound.into())
+        }
     }
 
     /// Reads with `O_DIRECT`, bypassing the page cache.
     pub(super) fn read_direct(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
         let direct = i32::try_from(OFlags::DIRECT.bits()).expect("O_DIRECT fits in i32");
-        let file = self.shared.with_descriptors(|| self.open_by(OpenOptions::new().read(true).custom_flags(direct)))?;
+        let file = self.shared.with_descriptors(|| {
+            self.open_by(OpenOptions::new().read(true).custom_flags(direct))
+        })?;
 
-        // Direct I/O requires the position, length and buffer address to be aligned to the device block size.
+        // Direct I/O requires the position, length and buffer address to be aligned to the device
+        // block size.
         let skip = usize::try_from(pos % to_file_len(DIRECT_ALIGN)).expect("less than a block");
         let wanted = (skip + buf.len()).next_multiple_of(DIRECT_ALIGN);
         let mut memory = vec![0; wanted + DIRECT_ALIGN];
@@ -435,8 +531,11 @@ impl SharedFile {
         }
 
         let file = self.reader()?;
-        let map =
-            Map::new(&file, map_len(end, file.metadata()?.len(), self.shared.map_step_bytes)?).map_err(map_quota_error)?;
+        let map = Map::new(
+            &file,
+            map_len(end, file.metadata()?.len(), self.shared.map_step_bytes)?,
+        )
+        .map_err(map_quota_error)?;
 
         let mut open = self.open.lock();
         if let Some(other) = self.current_map(&open, end) {

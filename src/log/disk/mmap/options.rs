@@ -1,8 +1,9 @@
-//! The limits on threads, file descriptors and memory maps of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
+//! The limits on threads, file descriptors and memory maps of a
+//! [`MmapDisk`](crate::disk::mmap::MmapDisk).
 
 use rustix::process::Resource;
 
-/// The limits of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
+/// The limits of a [`MmapDisk`](crate::disk::mmap::MmapDisk).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MmapOptions {
     /// The maximum number of threads for syncs. At least one is always started.
@@ -13,13 +14,15 @@ pub struct MmapOptions {
     pub background_threads: usize,
     /// The number of descriptors to keep open, not counting files with unsynced writes.
     pub open_files: usize,
-    /// The number of memory maps to cache for future views, not counting evicted maps that views still use. The kernel's limit is 65,530 (`vm.max_map_count`).
+    /// The number of memory maps to cache for future views, not counting evicted maps that views
+    /// still use. The kernel's limit is 65,530 (`vm.max_map_count`).
     pub maps: usize,
     /// The granularity of map lengths. A growing file is remapped only once per this many bytes.
     pub map_step_bytes: usize,
 }
 
-/// Returns the maximum number of open log files: [`MmapOptions::open_files`] plus an allowance for files with unsynced writes.
+/// Returns the maximum number of open log files: [`MmapOptions::open_files`] plus an allowance for
+/// files with unsynced writes.
 #[must_use]
 pub fn files_max(open_files: usize) -> usize {
     const UNSYNCED_MORE: usize = 4096;
@@ -28,7 +31,9 @@ pub fn files_max(open_files: usize) -> usize {
 
 impl Default for MmapOptions {
     fn default() -> Self {
-        let descriptors = rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(1 << 20);
+        let descriptors = rustix::process::getrlimit(Resource::Nofile)
+            .current
+            .unwrap_or(1 << 20);
         Self {
             flush_threads: 16,
             read_threads: 4,

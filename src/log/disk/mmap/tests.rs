@@ -1,26 +1,26 @@
-//! Tests behavior specific to the production disk: descriptors, memory maps, threads and the kernel page cache.
+//! Tests behavior specific to the production disk: descriptors, memory maps, threads and the kernel
+//! page cache.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::{ErrorKind, IoSlice};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier, mpsc};
-use std::thread;
+use std::{fs, thread};
 
 use bytes::Bytes;
+use ottla_base::ids::{LogId, PartitionId, PartitionIndex, RaftIndex, Term, Timestamp, TopicId};
+use ottla_base::sync::{Mutex, threads};
 use rustix::process::{Resource, Rlimit};
 use tempfile::TempDir;
 
-use crate::ids::{LogId, PartitionId, PartitionIndex, RaftIndex, Term, Timestamp, TopicId};
-use crate::log::disk::mmap::open_files::map_quota_error;
-use crate::log::disk::mmap::{MmapDisk, MmapOptions};
-use crate::log::disk::{Disk, DiskFile, Lane, Open};
-use crate::log::entry::{EntryBody, NewEntry, RaftEntryKind};
-use crate::log::journal::Journal;
-use crate::log::{Log, LogConfig, PreviousShutdown};
-use crate::sync::{Mutex, threads};
+use crate::disk::mmap::open_files::map_quota_error;
+use crate::disk::mmap::{MmapDisk, MmapOptions};
+use crate::disk::{Disk, DiskFile, Lane, Open};
+use crate::entry::{EntryBody, NewEntry, RaftEntryKind};
+use crate::journal::Journal;
+use crate::{Log, LogConfig, PreviousShutdown};
 
 fn disk(options: MmapOptions) -> (TempDir, MmapDisk) {
     let dir = tempfile::tempdir().unwrap();
@@ -42,7 +42,9 @@ fn get(file: &dyn DiskFile, pos: u64, len: usize) -> Vec<u8> {
 /// Returns the number of descriptors that this process has open for files in `dir`.
 fn descriptors(dir: &Path) -> usize {
     let dir = dir.canonicalize().unwrap();
-    let links = fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| fs::read_link(fd.unwrap().path()).ok());
+    let links = fs::read_dir("/proc/self/fd")
+        .unwrap()
+        .filter_map(|fd| fs::read_link(fd.unwrap().path()).ok());
     links.filter(|link| link.starts_with(&dir)).count()
 }
 
@@ -50,7 +52,9 @@ fn descriptors(dir: &Path) -> usize {
 fn maps(dir: &Path) -> usize {
     let dir = dir.canonicalize().unwrap();
     let all = fs::read_to_string("/proc/self/maps").unwrap();
-    all.lines().filter(|line| line.contains(dir.to_str().unwrap())).count()
+    all.lines()
+        .filter(|line| line.contains(dir.to_str().unwrap()))
+        .count()
 }
 
 fn files(disk: &MmapDisk, n: usize) -> Vec<Arc<dyn DiskFile>> {
@@ -66,9 +70,15 @@ fn files(disk: &MmapDisk, n: usize) -> Vec<Arc<dyn DiskFile>> {
 #[test]
 fn idle_descriptors_are_closed_if_their_files_allow_it_and_are_synced() {
     let (dir, disk) = disk(MmapOptions::default());
-    let [active, idle, read, unsynced] = &files(&disk, 4)[..] else { panic!("four files") };
-    [active, idle, read].iter().for_each(|file| file.sync().unwrap());
-    [idle, read, unsynced].iter().for_each(|file| file.close_when_idle());
+    let [active, idle, read, unsynced] = &files(&disk, 4)[..] else {
+        panic!("four files")
+    };
+    [active, idle, read]
+        .iter()
+        .for_each(|file| file.sync().unwrap());
+    [idle, read, unsynced]
+        .iter()
+        .for_each(|file| file.close_when_idle());
     let left_open = || {
         disk.close_idle();
         descriptors(dir.path())
@@ -83,7 +93,10 @@ fn idle_descriptors_are_closed_if_their_files_allow_it_and_are_synced() {
 
 #[test]
 fn descriptors_of_clean_files_are_closed_and_opened_again_on_use() {
-    let (dir, disk) = disk(MmapOptions { open_files: 4, ..MmapOptions::default() });
+    let (dir, disk) = disk(MmapOptions {
+        open_files: 4,
+        ..MmapOptions::default()
+    });
     let files = files(&disk, 30);
     assert_eq!(descriptors(dir.path()), 30, "unsynced files stay open");
     for file in &files {
@@ -107,15 +120,26 @@ fn descriptors_of_clean_files_are_closed_and_opened_again_on_use() {
 
 #[test]
 fn files_that_wait_for_their_first_sync_do_not_use_up_all_descriptors() {
-    let (dir, disk) = disk(MmapOptions { open_files: 4, ..MmapOptions::default() });
+    let (dir, disk) = disk(MmapOptions {
+        open_files: 4,
+        ..MmapOptions::default()
+    });
     let files = files(&disk, 300);
     assert!(descriptors(dir.path()) <= 66, "{}", descriptors(dir.path()));
-    assert!(files.iter().enumerate().all(|(i, file)| get(&**file, 0, 99) == format!("file {i}").as_bytes()));
+    assert!(
+        files
+            .iter()
+            .enumerate()
+            .all(|(i, file)| get(&**file, 0, 99) == format!("file {i}").as_bytes())
+    );
 }
 
 #[test]
 fn a_file_that_is_kept_open_stays_open() {
-    let (dir, disk) = disk(MmapOptions { open_files: 0, ..MmapOptions::default() });
+    let (dir, disk) = disk(MmapOptions {
+        open_files: 0,
+        ..MmapOptions::default()
+    });
     let files = files(&disk, 3);
     files[1].keep_open();
     files.iter().for_each(|file| file.sync().unwrap());
@@ -126,20 +150,35 @@ fn a_file_that_is_kept_open_stays_open() {
     assert_eq!(get(&*files[1], 0, 9), b"file 1");
 }
 
-/// The descriptor limit applies to the whole process, so this test reruns itself in a child process.
+/// The descriptor limit applies to the whole process, so this test reruns itself in a child
+/// process.
 #[test]
 fn files_that_rest_make_room_when_there_is_no_descriptor_left() {
     const CHILD: &str = "OTTLA_TEST_FEW_DESCRIPTORS";
     if std::env::var_os(CHILD).is_none() {
-        let name = "log::disk::mmap::tests::files_that_rest_make_room_when_there_is_no_descriptor_left";
+        let name = "disk::mmap::tests::files_that_rest_make_room_when_there_is_no_descriptor_left";
         let mut child = std::process::Command::new(std::env::current_exe().unwrap());
-        let output = child.args(["--exact", name]).env(CHILD, "1").output().unwrap();
+        let output = child
+            .args(["--exact", name])
+            .env(CHILD, "1")
+            .output()
+            .unwrap();
         let said = String::from_utf8_lossy(&output.stdout);
         return assert!(said.contains("1 passed"), "{said}");
     }
-    let (_dir, disk) = disk(MmapOptions { open_files: 1000, ..MmapOptions::default() });
+    let (_dir, disk) = disk(MmapOptions {
+        open_files: 1000,
+        ..MmapOptions::default()
+    });
     let maximum = rustix::process::getrlimit(Resource::Nofile).maximum;
-    rustix::process::setrlimit(Resource::Nofile, Rlimit { current: Some(50), maximum }).unwrap();
+    rustix::process::setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: Some(50),
+            maximum,
+        },
+    )
+    .unwrap();
     disk.create_dir_all("d").unwrap();
     let path = |i: usize| format!("d/{i}");
     let files: Vec<_> = (0..200)
@@ -161,14 +200,31 @@ fn files_that_rest_make_room_when_there_is_no_descriptor_left() {
 
 /// Opens the log of one partition.
 fn log(disk: &Arc<dyn Disk>, journal: &Arc<Journal>, partition: i32) -> Log {
-    let id = PartitionId { topic: TopicId([1; 16]), partition: PartitionIndex(partition) };
+    let id = PartitionId {
+        topic: TopicId([1; 16]),
+        partition: PartitionIndex(partition),
+    };
     let after = PreviousShutdown { clean: true };
-    Log::open(Arc::clone(disk), Arc::clone(journal), id, LogConfig::default(), after).unwrap().0
+    Log::open(
+        Arc::clone(disk),
+        Arc::clone(journal),
+        id,
+        LogConfig::default(),
+        after,
+    )
+    .unwrap()
+    .0
 }
 
 fn append(log: &Log, index: u64) {
-    let body = EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
-    let id = LogId { term: Term(1), index: RaftIndex(index) };
+    let body = EntryBody::Raft {
+        kind: RaftEntryKind::Blank,
+        body: Bytes::new(),
+    };
+    let id = LogId {
+        term: Term(1),
+        index: RaftIndex(index),
+    };
     log.append(&[NewEntry { id, body }]).unwrap();
 }
 
@@ -184,10 +240,19 @@ fn logs_that_rest_hold_no_descriptors() {
     const LOGS: i32 = 60;
     let dir = tempfile::tempdir().unwrap();
     let open = || -> Arc<dyn Disk> {
-        let options = MmapOptions { open_files: 8, ..MmapOptions::default() };
+        let options = MmapOptions {
+            open_files: 8,
+            ..MmapOptions::default()
+        };
         Arc::new(MmapDisk::open(dir.path().to_owned(), options).unwrap())
     };
-    let few = |when: &str| assert!(descriptors(dir.path()) <= 12, "{when}: {}", descriptors(dir.path()));
+    let few = |when: &str| {
+        assert!(
+            descriptors(dir.path()) <= 12,
+            "{when}: {}",
+            descriptors(dir.path())
+        )
+    };
     {
         let disk = open();
         let journal = Journal::create(Arc::clone(&disk)).unwrap();
@@ -199,27 +264,36 @@ fn logs_that_rest_hold_no_descriptors() {
     }
     let disk = open();
     let journal = Journal::open(Arc::clone(&disk)).unwrap();
-    let logs: Vec<Log> = (0..LOGS).map(|partition| log(&disk, &journal, partition)).collect();
+    let logs: Vec<Log> = (0..LOGS)
+        .map(|partition| log(&disk, &journal, partition))
+        .collect();
     few("opened");
     logs.iter().for_each(|log| log.reserve(1000).unwrap());
     few("after reserving space");
     logs.iter().for_each(|log| append_and_flush(log, 1));
     few("after writing");
-    assert!(logs.iter().all(|log| log.summaries(RaftIndex(0)..RaftIndex(2), 9).unwrap().len() == 2));
+    assert!(
+        logs.iter()
+            .all(|log| log.summaries(RaftIndex(0)..RaftIndex(2), 9).unwrap().len() == 2)
+    );
 }
 
 #[test]
 fn a_flush_needs_no_file_that_was_truncated_since_it_was_planned() {
     let dir = tempfile::tempdir().unwrap();
-    let options = MmapOptions { open_files: 0, ..MmapOptions::default() };
+    let options = MmapOptions {
+        open_files: 0,
+        ..MmapOptions::default()
+    };
     let disk: Arc<dyn Disk> = Arc::new(MmapDisk::open(dir.path().to_owned(), options).unwrap());
     let journal = Journal::create(Arc::clone(&disk)).unwrap();
     let log = log(&disk, &journal, 0);
     append(&log, 0);
     let plan = log.begin_flush().unwrap();
-    let of_log = crate::log::directory(log.id());
+    let of_log = crate::directory(log.id());
     let path = format!("{of_log}/{}", disk.list(&of_log).unwrap()[0].name);
-    // Simulate the handling of too many unsynced files: sync this file and get its descriptor closed.
+    // Simulate the handling of too many unsynced files: sync this file and get its descriptor
+    // closed.
     disk.open(&path, Open::Existing).unwrap().sync().unwrap();
     (0..3).for_each(|i| drop(disk.open(&format!("f{i}"), Open::New).unwrap()));
     assert_eq!(descriptors(&dir.path().join(&of_log)), 0);
@@ -227,14 +301,19 @@ fn a_flush_needs_no_file_that_was_truncated_since_it_was_planned() {
     while dir.path().join(&path).exists() {
         thread::yield_now();
     }
-    plan.run().expect("the flush must not fail on a truncated file");
+    plan.run()
+        .expect("the flush must not fail on a truncated file");
     log.end_flush(plan).unwrap();
     append_and_flush(&log, 0);
 }
 
 #[test]
 fn maps_are_dropped_when_too_many_and_their_views_live_on() {
-    let (dir, disk) = disk(MmapOptions { maps: 3, map_step_bytes: 4096, ..MmapOptions::default() });
+    let (dir, disk) = disk(MmapOptions {
+        maps: 3,
+        map_step_bytes: 4096,
+        ..MmapOptions::default()
+    });
     let files = files(&disk, 20);
     let views: Vec<_> = files.iter().map(|file| file.view(0, 6).unwrap()).collect();
     assert_eq!(maps(dir.path()), 20);
@@ -242,7 +321,11 @@ fn maps_are_dropped_when_too_many_and_their_views_live_on() {
         assert_eq!(view, format!("file {i}").as_bytes()[..6]);
     }
     assert!(maps(dir.path()) <= 4, "{}", maps(dir.path()));
-    assert!(files.iter().all(|file| file.view(0, 4).unwrap() == b"file"[..]));
+    assert!(
+        files
+            .iter()
+            .all(|file| file.view(0, 4).unwrap() == b"file"[..])
+    );
     drop(files);
     assert_eq!(maps(dir.path()), 0);
 }
@@ -251,16 +334,26 @@ fn maps_are_dropped_when_too_many_and_their_views_live_on() {
 fn views_are_slices_of_one_map() {
     let (dir, disk) = disk(MmapOptions::default());
     let file = files(&disk, 1).remove(0);
-    let (one, two) = (file.view(0, 4).unwrap(), disk.open("f0", Open::ReadOnly).unwrap().view(2, 4).unwrap());
+    let (one, two) = (
+        file.view(0, 4).unwrap(),
+        disk.open("f0", Open::ReadOnly).unwrap().view(2, 4).unwrap(),
+    );
     assert_eq!(one.as_ptr() as usize + 2, two.as_ptr() as usize);
     put(&*file, 1 << 20, &[1; 1 << 20]);
     drop(file.view(1 << 20, 1 << 20).unwrap());
-    assert_eq!(maps(dir.path()), 1, "the existing map must cover the grown file");
+    assert_eq!(
+        maps(dir.path()),
+        1,
+        "the existing map must cover the grown file"
+    );
 }
 
 #[test]
 fn a_file_closed_behind_its_handle_is_found_at_its_new_name_and_never_confused() {
-    let (dir, disk) = disk(MmapOptions { open_files: 0, ..MmapOptions::default() });
+    let (dir, disk) = disk(MmapOptions {
+        open_files: 0,
+        ..MmapOptions::default()
+    });
     disk.create_dir_all("d").unwrap();
     let files = files(&disk, 3);
     for file in &files {
@@ -279,7 +372,10 @@ fn a_file_closed_behind_its_handle_is_found_at_its_new_name_and_never_confused()
     for removed in &files[1..] {
         assert_eq!(removed.len().unwrap_err().kind(), ErrorKind::NotFound);
     }
-    assert_eq!(get(&*disk.open("f2", Open::Existing).unwrap(), 0, 9), b"another");
+    assert_eq!(
+        get(&*disk.open("f2", Open::Existing).unwrap(), 0, 9),
+        b"another"
+    );
 }
 
 #[test]
@@ -316,7 +412,10 @@ fn a_second_broker_is_kept_out_of_the_directory() {
     let (dir, disk) = disk(MmapOptions::default());
     let other = MmapDisk::open(dir.path().to_owned(), MmapOptions::default()).unwrap();
     let guard = disk.lock("LOCK").unwrap();
-    assert_eq!(other.lock("LOCK").unwrap_err().kind(), ErrorKind::WouldBlock);
+    assert_eq!(
+        other.lock("LOCK").unwrap_err().kind(),
+        ErrorKind::WouldBlock
+    );
     drop(guard);
     other.lock("LOCK").unwrap();
 }
@@ -335,7 +434,11 @@ fn a_missing_data_directory_is_created_with_its_parents() {
 fn names_that_are_not_unicode_are_not_listed() {
     use std::os::unix::ffi::OsStrExt;
     let (dir, disk) = disk(MmapOptions::default());
-    fs::write(dir.path().join(std::ffi::OsStr::from_bytes(b"\xFF\xFE")), "x").unwrap();
+    fs::write(
+        dir.path().join(std::ffi::OsStr::from_bytes(b"\xFF\xFE")),
+        "x",
+    )
+    .unwrap();
     files(&disk, 1);
     assert_eq!(disk.list("").unwrap().len(), 1);
 }
@@ -345,15 +448,21 @@ fn after_a_failed_sync_every_sync_fails() {
     let (_dir, disk) = disk(MmapOptions::default());
     let file = files(&disk, 1).remove(0);
     file.sync().unwrap();
-    assert!(disk.shared.sync(|| Err(std::io::Error::from_raw_os_error(5))).is_err());
+    assert!(
+        disk.shared
+            .sync(|| Err(std::io::Error::from_raw_os_error(5)))
+            .is_err()
+    );
     assert!(file.sync().is_err());
     assert!(disk.sync_dir("").is_err());
     let (before, after) = (&disk.list("").unwrap()[0].name, "what happened");
-    disk.rename_after_failure(before, after).expect("recording the failure must still succeed");
+    disk.rename_after_failure(before, after)
+        .expect("recording the failure must still succeed");
     assert_eq!(disk.list("").unwrap()[0].name, after);
 }
 
-/// When two threads sync the same descriptor, the kernel reports a writeback error to only one of them.
+/// When two threads sync the same descriptor, the kernel reports a writeback error to only one of
+/// them.
 #[test]
 fn of_two_threads_that_sync_one_file_neither_is_told_that_a_failed_sync_was_none() {
     let (_dir, disk) = disk(MmapOptions::default());
@@ -362,9 +471,14 @@ fn of_two_threads_that_sync_one_file_neither_is_told_that_a_failed_sync_was_none
     thread::scope(|scope| {
         let mut second = None;
         let first = entry.sync_by(|_| {
-            let beside = thread::Builder::new().name("beside".to_owned()).spawn_scoped(scope, || file.sync()).unwrap();
-            let waits =
-                || threads::report().contains("thread beside waits for the lock at src/log/disk/mmap/open_files.rs");
+            let beside = thread::Builder::new()
+                .name("beside".to_owned())
+                .spawn_scoped(scope, || file.sync())
+                .unwrap();
+            let waits = || {
+                threads::report()
+                    .contains("thread beside waits for the lock at src/log/disk/mmap/open_files.rs")
+            };
             while !beside.is_finished() && !waits() {
                 thread::yield_now();
             }
@@ -372,7 +486,10 @@ fn of_two_threads_that_sync_one_file_neither_is_told_that_a_failed_sync_was_none
             Err(std::io::Error::from_raw_os_error(5))
         });
         assert!(first.is_err());
-        assert!(second.unwrap().join().unwrap().is_err(), "lost data was reported as synced");
+        assert!(
+            second.unwrap().join().unwrap().is_err(),
+            "lost data was reported as synced"
+        );
     });
 }
 
@@ -390,13 +507,22 @@ fn a_data_directory_is_gone_although_another_one_has_its_name() {
 #[test]
 fn a_full_quota_is_a_full_disk() {
     const EDQUOT: i32 = 122;
-    assert_eq!(map_quota_error(std::io::Error::from_raw_os_error(EDQUOT)).kind(), ErrorKind::StorageFull);
-    assert_eq!(map_quota_error(rustix::io::Errno::NOSPC).kind(), ErrorKind::StorageFull);
+    assert_eq!(
+        map_quota_error(std::io::Error::from_raw_os_error(EDQUOT)).kind(),
+        ErrorKind::StorageFull
+    );
+    assert_eq!(
+        map_quota_error(rustix::io::Errno::NOSPC).kind(),
+        ErrorKind::StorageFull
+    );
 }
 
 #[test]
 fn jobs_of_a_lane_run_in_parallel_on_named_threads_up_to_the_limit() {
-    let (_dir, disk) = disk(MmapOptions { flush_threads: 3, ..MmapOptions::default() });
+    let (_dir, disk) = disk(MmapOptions {
+        flush_threads: 3,
+        ..MmapOptions::default()
+    });
     let (done, all) = mpsc::channel();
     for _ in 0..50 {
         let together = Arc::new(Barrier::new(3));
@@ -404,7 +530,8 @@ fn jobs_of_a_lane_run_in_parallel_on_named_threads_up_to_the_limit() {
             let (done, together) = (done.clone(), Arc::clone(&together));
             let job = move || {
                 together.wait();
-                done.send(thread::current().name().expect("a name").to_owned()).unwrap();
+                done.send(thread::current().name().expect("a name").to_owned())
+                    .unwrap();
             };
             disk.offload(Lane::Flush, Box::new(job));
         }
@@ -412,7 +539,9 @@ fn jobs_of_a_lane_run_in_parallel_on_named_threads_up_to_the_limit() {
             assert!(all.recv().unwrap().starts_with("flush-"));
         }
     }
-    let ids = Arc::new(Mutex::<_, crate::sync::order::Leaf>::new(BTreeSet::new()));
+    let ids = Arc::new(Mutex::<_, ottla_base::sync::order::Leaf>::new(
+        BTreeSet::new(),
+    ));
     for _ in 0..500 {
         let ids = Arc::clone(&ids);
         let job = move || {
@@ -426,16 +555,25 @@ fn jobs_of_a_lane_run_in_parallel_on_named_threads_up_to_the_limit() {
 
 #[test]
 fn a_job_that_panics_costs_its_lane_nothing() {
-    let (_dir, disk) = disk(MmapOptions { background_threads: 1, ..MmapOptions::default() });
+    let (_dir, disk) = disk(MmapOptions {
+        background_threads: 1,
+        ..MmapOptions::default()
+    });
     let (done, all) = mpsc::channel();
-    disk.offload(Lane::Background, Box::new(|| std::panic::resume_unwind(Box::new("on purpose"))));
+    disk.offload(
+        Lane::Background,
+        Box::new(|| std::panic::resume_unwind(Box::new("on purpose"))),
+    );
     disk.offload(Lane::Background, Box::new(move || done.send(()).unwrap()));
     all.recv().unwrap();
 }
 
 #[test]
 fn dropping_the_disk_waits_for_its_jobs() {
-    let (_dir, disk) = disk(MmapOptions { flush_threads: 2, ..MmapOptions::default() });
+    let (_dir, disk) = disk(MmapOptions {
+        flush_threads: 2,
+        ..MmapOptions::default()
+    });
     let ran = Arc::new(AtomicUsize::new(0));
     for _ in 0..200 {
         let ran = Arc::clone(&ran);
@@ -469,7 +607,12 @@ fn a_job_may_be_the_last_owner_of_its_disk() {
 
 #[test]
 fn writers_readers_syncs_and_tiny_caches_do_not_disturb_each_other() {
-    let (_dir, disk) = disk(MmapOptions { open_files: 1, maps: 1, map_step_bytes: 4096, ..MmapOptions::default() });
+    let (_dir, disk) = disk(MmapOptions {
+        open_files: 1,
+        maps: 1,
+        map_step_bytes: 4096,
+        ..MmapOptions::default()
+    });
     let files = files(&disk, 4);
     thread::scope(|scope| {
         for (i, file) in files.iter().enumerate() {
@@ -504,7 +647,15 @@ fn a_file_says_when_it_was_written_to() {
     let (dir, disk) = disk(MmapOptions::default());
     disk.open("f", Open::New).unwrap();
     let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(1_700_000_000_123);
-    fs::File::options().write(true).open(dir.path().join("f")).unwrap().set_modified(time).unwrap();
-    assert_eq!(disk.modified("f").unwrap(), Some(Timestamp(1_700_000_000_123)));
+    fs::File::options()
+        .write(true)
+        .open(dir.path().join("f"))
+        .unwrap()
+        .set_modified(time)
+        .unwrap();
+    assert_eq!(
+        disk.modified("f").unwrap(),
+        Some(Timestamp(1_700_000_000_123))
+    );
     assert_eq!(disk.modified("g").unwrap_err().kind(), ErrorKind::NotFound);
 }

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use ottla::clock::Clock;
-use ottla::protocol::batch::Attributes;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
-use ottla::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
-use ottla::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use ottla::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use ottla::protocol::messages::{
-    DeleteRecordsRequest, EndTxnRequest, FetchRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
-    ListOffsetsRequest, ProduceRequest,
+use ottla_base::clock::Clock;
+use ottla_protocol::batch::Attributes;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::{
+    DeleteRecordsRequest, EndTxnRequest, FetchRequest, IncrementalAlterConfigsRequest,
+    InitProducerIdRequest, ListOffsetsRequest, ProduceRequest,
 };
-use ottla::protocol::record::{BatchBuilder, NewRecord, Producer, Record};
+use ottla_protocol::record::{BatchBuilder, NewRecord, Producer, Record};
 use tokio::time::{Instant, sleep};
 
 use super::table::Read;
@@ -50,9 +50,22 @@ impl Writer {
             producer_epoch: -1,
         };
         let target = id.map_or(LEADER, |id| Target::Transaction(id.to_owned()));
-        let reply = connections.call(&target, 4, &request, |reply| reply.error_code).await.expect("a producer id");
-        let producer = Producer { id: reply.producer_id, epoch: reply.producer_epoch, base_sequence: 0 };
-        Self { run: run.clone(), connections, id, producer, age_ms: pick(&[0, YEAR_MS, YEAR_MS], run.context.draw(3)) }
+        let reply = connections
+            .call(&target, 4, &request, |reply| reply.error_code)
+            .await
+            .expect("a producer id");
+        let producer = Producer {
+            id: reply.producer_id,
+            epoch: reply.producer_epoch,
+            base_sequence: 0,
+        };
+        Self {
+            run: run.clone(),
+            connections,
+            id,
+            producer,
+            age_ms: pick(&[0, YEAR_MS, YEAR_MS], run.context.draw(3)),
+        }
     }
 
     pub async fn run(mut self) {
@@ -69,28 +82,63 @@ impl Writer {
                 sleep(ms(context.draw(400))).await;
             }
             for record in records {
-                let before = self.run.history.borrow_mut().written.insert(record.offset, (record, commits));
-                assert_eq!(before, None, "inconsistent-offset: it was acknowledged twice");
+                let before = self
+                    .run
+                    .history
+                    .borrow_mut()
+                    .written
+                    .insert(record.offset, (record, commits));
+                assert_eq!(
+                    before, None,
+                    "inconsistent-offset: it was acknowledged twice"
+                );
             }
         }
     }
 
-    /// A few keys are written all the time, and many so seldom that only cleaned segments have them.
+    /// A few keys are written all the time, and many so seldom that only cleaned segments have
+    /// them.
     fn record(&self, offset: i64) -> Record {
         let context = &self.run.context;
-        let key = Some(format!("key-{}", context.draw(pick(&[4, 16, 16, 128], context.draw(4)))).into());
+        let key = Some(
+            format!(
+                "key-{}",
+                context.draw(pick(&[4, 16, 16, 128], context.draw(4)))
+            )
+            .into(),
+        );
         let value = (!context.one_in(4)).then(|| context.draw(u64::MAX).to_string().into());
-        Record { offset, timestamp: SimClock.now().0 - self.age_ms + offset, key, value, headers: Vec::new() }
+        Record {
+            offset,
+            timestamp: SimClock.now().0 - self.age_ms + offset,
+            key,
+            value,
+            headers: Vec::new(),
+        }
     }
 
     /// Writes a batch, and returns its records.
     async fn write(&mut self) -> Vec<Record> {
         let count: i32 = pick(&[1, 2, 3, 5], self.run.context.draw(4));
         let records: Vec<_> = (0..count).map(|nth| self.record(nth.into())).collect();
-        let compression = if self.run.context.one_in(4) { Compression::Snappy } else { Compression::None };
-        let attributes = Attributes { transactional: self.id.is_some(), compression, ..Attributes::default() };
+        let compression = if self.run.context.one_in(4) {
+            Compression::Snappy
+        } else {
+            Compression::None
+        };
+        let attributes = Attributes {
+            transactional: self.id.is_some(),
+            compression,
+            ..Attributes::default()
+        };
         let mut batch = BatchBuilder::with_attributes(attributes).producer(self.producer);
-        for Record { timestamp, key, value, .. } in &records {
+        for Record {
+            timestamp,
+            key,
+            value,
+            ..
+        } in &records
+        {
             batch.push(&NewRecord {
                 timestamp: *timestamp,
                 key: key.as_deref(),
@@ -99,58 +147,144 @@ impl Writer {
             });
         }
         self.producer.base_sequence += count;
-        let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build().into()) }];
-        let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
-        let request =
-            ProduceRequest { transactional_id: self.id.map(Into::into), acks: -1, timeout_ms: 1_500, topic_data };
-        let reply =
-            self.connections.call(&LEADER, 12, &request, |it| it.responses[0].partition_responses[0].error_code).await;
-        let base = reply.expect("producer-forgotten").responses[0].partition_responses[0].base_offset;
-        records.into_iter().map(|record| Record { offset: base + record.offset, ..record }).collect()
+        let partition_data = vec![PartitionProduceData {
+            index: 0,
+            records: Some(batch.build().into()),
+        }];
+        let topic_data = vec![TopicProduceData {
+            name: TOPIC.into(),
+            partition_data,
+            ..Default::default()
+        }];
+        let request = ProduceRequest {
+            transactional_id: self.id.map(Into::into),
+            acks: -1,
+            timeout_ms: 1_500,
+            topic_data,
+        };
+        let reply = self
+            .connections
+            .call(&LEADER, 12, &request, |it| {
+                it.responses[0].partition_responses[0].error_code
+            })
+            .await;
+        let base =
+            reply.expect("producer-forgotten").responses[0].partition_responses[0].base_offset;
+        records
+            .into_iter()
+            .map(|record| Record {
+                offset: base + record.offset,
+                ..record
+            })
+            .collect()
     }
 
     async fn end(&mut self, id: &str, committed: bool) {
-        let Producer { id: producer_id, epoch: producer_epoch, .. } = self.producer;
-        let request = EndTxnRequest { transactional_id: id.into(), producer_id, producer_epoch, committed };
-        let reply = self.connections.call(&Target::Transaction(id.to_owned()), 5, &request, |it| it.error_code).await;
+        let Producer {
+            id: producer_id,
+            epoch: producer_epoch,
+            ..
+        } = self.producer;
+        let request = EndTxnRequest {
+            transactional_id: id.into(),
+            producer_id,
+            producer_epoch,
+            committed,
+        };
+        let reply = self
+            .connections
+            .call(&Target::Transaction(id.to_owned()), 5, &request, |it| {
+                it.error_code
+            })
+            .await;
         let reply = reply.expect("producer-forgotten");
-        self.producer = Producer { id: reply.producer_id, epoch: reply.producer_epoch, base_sequence: 0 };
+        self.producer = Producer {
+            id: reply.producer_id,
+            epoch: reply.producer_epoch,
+            base_sequence: 0,
+        };
         let coverage = &mut *self.run.coverage.borrow_mut();
-        *(if committed { &mut coverage.commits } else { &mut coverage.aborts }) += 1;
+        *(if committed {
+            &mut coverage.commits
+        } else {
+            &mut coverage.aborts
+        }) += 1;
     }
 }
 
 /// Asks for log start, which only [`trim`] may move.
 async fn log_start(run: &Run, connections: &mut Connections) -> i64 {
-    let partitions = vec![ListOffsetsPartition { timestamp: -2, ..Default::default() }];
-    let topics = vec![ListOffsetsTopic { name: TOPIC.into(), partitions }];
-    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    let partitions = vec![ListOffsetsPartition {
+        timestamp: -2,
+        ..Default::default()
+    }];
+    let topics = vec![ListOffsetsTopic {
+        name: TOPIC.into(),
+        partitions,
+    }];
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        topics,
+        ..Default::default()
+    };
     let floor = run.context.clients.evidence.lock().log_start(0);
-    let reply = connections.call(&LEADER, 4, &request, |reply| reply.topics[0].partitions[0].error_code).await;
+    let reply = connections
+        .call(&LEADER, 4, &request, |reply| {
+            reply.topics[0].partitions[0].error_code
+        })
+        .await;
     let start = reply.expect("a partition has a start").topics[0].partitions[0].offset;
-    run.context.clients.evidence.lock().starts("ListOffsets", 0, floor, start);
+    run.context
+        .clients
+        .evidence
+        .lock()
+        .starts("ListOffsets", 0, floor, start);
     start
 }
 
-async fn fetch(run: &Run, connections: &mut Connections, fetch_offset: i64) -> Result<PartitionData, ErrorCode> {
+async fn fetch(
+    run: &Run,
+    connections: &mut Connections,
+    fetch_offset: i64,
+) -> Result<PartitionData, ErrorCode> {
     let partition_max_bytes = pick(&[1, 500, 2_000, 8_000], run.context.draw(4));
-    let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes, ..Default::default() }];
-    let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
-    let request = FetchRequest { isolation_level: READ_COMMITTED, topics, ..Default::default() };
-    let mut reply =
-        connections.call(&LEADER, 11, &request, |reply| reply.responses[0].partitions[0].error_code).await?;
+    let partitions = vec![FetchPartition {
+        fetch_offset,
+        partition_max_bytes,
+        ..Default::default()
+    }];
+    let topics = vec![FetchTopic {
+        topic: TOPIC.into(),
+        partitions,
+        ..Default::default()
+    }];
+    let request = FetchRequest {
+        isolation_level: READ_COMMITTED,
+        topics,
+        ..Default::default()
+    };
+    let mut reply = connections
+        .call(&LEADER, 11, &request, |reply| {
+            reply.responses[0].partitions[0].error_code
+        })
+        .await?;
     Ok(reply.responses[0].partitions.remove(0))
 }
 
 /// Reads from the start until a fetch finds nothing more. Returns `None` if it is refused.
 async fn read(run: &Run, connections: &mut Connections, rest_ms: u64) -> Option<Read> {
     let (mut position, mut read) = (log_start(run, connections).await, Vec::new());
-    let (began, who) = (Instant::now(), format!("the read at {:?}", turmoil::elapsed()));
+    let (began, who) = (
+        Instant::now(),
+        format!("the read at {:?}", turmoil::elapsed()),
+    );
     loop {
         let data = match fetch(run, connections, position).await {
             Ok(data) => data,
             Err(code) => {
-                if code != ErrorCode::OFFSET_OUT_OF_RANGE || log_start(run, connections).await <= position {
+                if code != ErrorCode::OFFSET_OUT_OF_RANGE
+                    || log_start(run, connections).await <= position
+                {
                     run.history
                         .borrow_mut()
                         .violations
@@ -159,15 +293,30 @@ async fn read(run: &Run, connections: &mut Connections, rest_ms: u64) -> Option<
                 return None;
             }
         };
-        run.context.clients.evidence.lock().starts("Fetch", 0, 0, data.log_start_offset);
+        run.context
+            .clients
+            .evidence
+            .lock()
+            .starts("Fetch", 0, 0, data.log_start_offset);
         if position >= data.last_stable_offset {
             let sees_deletions = began.elapsed() < run.delete_retention();
-            return Some(Read { who, records: read, offsets: data.log_start_offset..position, sees_deletions });
+            return Some(Read {
+                who,
+                records: read,
+                offsets: data.log_start_offset..position,
+                sees_deletions,
+            });
         }
         // Like the simplest clients, it advances only by records.
         let from = position;
-        for (_, record, is_visible) in records(&data).into_iter().filter(|(_, record, _)| record.offset >= from) {
-            assert!(record.offset < data.last_stable_offset, "precommitted-read: {record:?}");
+        for (_, record, is_visible) in records(&data)
+            .into_iter()
+            .filter(|(_, record, _)| record.offset >= from)
+        {
+            assert!(
+                record.offset < data.last_stable_offset,
+                "precommitted-read: {record:?}"
+            );
             position = record.offset + 1;
             read.extend(is_visible.then_some(record));
         }
@@ -193,23 +342,43 @@ pub async fn keep_reading(run: Run, rest_ms: u64) {
 
 /// Reads once more, when all is cleaned.
 pub async fn read_last(run: &Run) {
-    let read =
-        read(run, &mut Connections::new(&run.context), 1).await.expect("compaction-loss: the last read is refused");
+    let read = read(run, &mut Connections::new(&run.context), 1)
+        .await
+        .expect("compaction-loss: the last read is refused");
     let mut history = run.history.borrow_mut();
-    assert!(read.offsets.end >= history.end(), "lost-write: the partition ends at {}", read.offsets.end);
-    history.reads.push(Read { sees_deletions: true, ..read });
+    assert!(
+        read.offsets.end >= history.end(),
+        "lost-write: the partition ends at {}",
+        read.offsets.end
+    );
+    history.reads.push(Read {
+        sees_deletions: true,
+        ..read
+    });
 }
 
 /// Asks the leader for cleanings, forever.
 pub async fn ask_for_cleanings(run: Run) {
-    let configs =
-        vec![AlterableConfig { name: "ottla.compact".into(), config_operation: 0, value: Some("now".into()) }];
-    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: TOPIC.into(), configs }];
-    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let configs = vec![AlterableConfig {
+        name: "ottla.compact".into(),
+        config_operation: 0,
+        value: Some("now".into()),
+    }];
+    let resources = vec![AlterConfigsResource {
+        resource_type: 2,
+        resource_name: TOPIC.into(),
+        configs,
+    }];
+    let request = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only: false,
+    };
     loop {
         sleep(ms(100 + run.context.draw(700))).await;
         // A former leader would not refuse, so the leader is looked up each time.
-        let reply = Connections::new(&run.context).call(&LEADER, 1, &request, |it| it.responses[0].error_code).await;
+        let reply = Connections::new(&run.context)
+            .call(&LEADER, 1, &request, |it| it.responses[0].error_code)
+            .await;
         reply.expect("a cleaning may be asked for");
     }
 }
@@ -218,14 +387,33 @@ pub async fn ask_for_cleanings(run: Run) {
 pub async fn trim(run: Run) {
     let (mut connections, mut offset) = (Connections::new(&run.context), 0);
     while !run.ends.get() {
-        offset = offset.max(run.context.draw(run.history.borrow().end().unsigned_abs()).cast_signed());
-        run.context.clients.evidence.lock().asked_starts.insert(0, offset);
-        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+        offset = offset.max(
+            run.context
+                .draw(run.history.borrow().end().unsigned_abs())
+                .cast_signed(),
+        );
+        run.context
+            .clients
+            .evidence
+            .lock()
+            .asked_starts
+            .insert(0, offset);
+        let partitions = vec![DeleteRecordsPartition {
+            partition_index: 0,
+            offset,
+        }];
         let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic { name: TOPIC.into(), partitions }],
+            topics: vec![DeleteRecordsTopic {
+                name: TOPIC.into(),
+                partitions,
+            }],
             timeout_ms: 500,
         };
-        let reply = connections.call(&LEADER, 1, &request, |reply| reply.topics[0].partitions[0].error_code).await;
+        let reply = connections
+            .call(&LEADER, 1, &request, |reply| {
+                reply.topics[0].partitions[0].error_code
+            })
+            .await;
         reply.expect("acknowledged records can be deleted");
         sleep(Duration::from_secs(1)).await;
     }

@@ -1,9 +1,10 @@
-//! What was written and read. Writers retry until they are answered, so in the end each offset's fate is known.
+//! What was written and read. Writers retry until they are answered, so in the end each offset's
+//! fate is known.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla::protocol::record::Record;
+use ottla_protocol::record::Record;
 
 /// One read from the start to the end.
 pub struct Read {
@@ -28,7 +29,9 @@ pub struct History {
 impl History {
     /// Returns the offset behind the last record whose fate is known.
     pub fn end(&self) -> i64 {
-        self.written.last_key_value().map_or(0, |(offset, _)| offset + 1)
+        self.written
+            .last_key_value()
+            .map_or(0, |(offset, _)| offset + 1)
     }
 
     /// Checks the reads so far. No write may be under way.
@@ -40,29 +43,47 @@ impl History {
 
     /// Returns the first violation of a read.
     pub fn check(&self, read: &Read) -> Result<(), String> {
-        let (who, mut table) = (format!("{} of {:?}", read.who, read.offsets), BTreeMap::new());
+        let (who, mut table) = (
+            format!("{} of {:?}", read.who, read.offsets),
+            BTreeMap::new(),
+        );
         for record in &read.records {
             match self.written.get(&record.offset) {
                 Some((written, true)) if written == record => {}
                 Some((written, false)) if written == record => {
                     return Err(format!("aborted-read: {who} has {record:?}"));
                 }
-                written => return Err(format!("inconsistent-offset: {who} has {record:?}, not {written:?}")),
+                written => {
+                    return Err(format!(
+                        "inconsistent-offset: {who} has {record:?}, not {written:?}"
+                    ));
+                }
             }
-            if let Some(newer) = table.insert(&record.key, record).filter(|before| before.offset >= record.offset) {
+            if let Some(newer) = table
+                .insert(&record.key, record)
+                .filter(|before| before.offset >= record.offset)
+            {
                 return Err(format!("time-travel: {who} has {record:?} after {newer:?}"));
             }
         }
-        let committed = self.written.values().filter(|(it, commits)| *commits && read.offsets.contains(&it.offset));
+        let committed = self
+            .written
+            .values()
+            .filter(|(it, commits)| *commits && read.offsets.contains(&it.offset));
         let newest: BTreeMap<_, _> = committed.map(|(record, _)| (&record.key, record)).collect();
         for (key, wanted) in newest {
-            let got = table.get(key).filter(|got| got.value.is_some()).map(|got| got.offset);
+            let got = table
+                .get(key)
+                .filter(|got| got.value.is_some())
+                .map(|got| got.offset);
             let is_right = match wanted.value {
                 Some(_) => got == Some(wanted.offset),
                 None => got.is_none() || !read.sees_deletions,
             };
             if !is_right {
-                return Err(format!("compaction-loss: {who} ends with the value at {got:?}, not with {wanted:?}"));
+                return Err(format!(
+                    "compaction-loss: {who} ends with the value at {got:?}, not with {wanted:?}"
+                ));
             }
         }
         Ok(())

@@ -1,0 +1,16 @@
+//! Administrative operations that the CLI and the console share. They use the Kafka protocol like
+//! any other client.
+
+pub mod cluster_status;
+pub mod cluster_version;
+pub mod group_description;
+pub mod group_offsets;
+pub mod hanging;
+pub mod health;
+pub mod offset_reset;
+pub mod outcome;
+pub mod quotas;
+pub mod rules;
+pub mod topics;
+pub mod transactions;
+pub mod users;

@@ -1,0 +1,119 @@
+//! Bugs that the simulation plants in the broker, one at a time, to verify that its checks catch
+//! them.
+//!
+//! Each bug breaks one rule at the place that enforces it; `docs/internals/invariants.md` lists the
+//! check that catches it. Only tests enable the `planted-bugs` feature. Without it, [`Flaws::has`]
+//! is a constant `false` and the compiler removes the bugs.
+
+/// A bug to plant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flaw {
+    /// An append is reported as durable as soon as it is written, before it is synced.
+    AckBeforeSync,
+    /// A write is acknowledged as soon as it is proposed to Raft, before a majority has it.
+    AckBeforeMajority,
+    /// A replica that has lost acknowledged entries opens and votes as if it still had them.
+    ForgottenVotes,
+    /// Consumers can read past the high watermark, to the leader's log end.
+    ServedPastHighWatermark,
+    /// After an unclean shutdown, a log is truncated at its last flushed mark, and the offsets
+    /// after the mark are reused.
+    OffsetsReused,
+    /// A restarted leader resumes leading in its previous term (openraft's
+    /// `enable_leader_restore`).
+    LeaderRestored,
+    /// After a proposal is rejected, the leader keeps the decisions that depended on it.
+    OverlaySurvives,
+    /// A group is considered to have a leader for as long as its Raft core remembers one
+    /// (openraft's `current_leader`).
+    LeaderOnRecord,
+    /// Checkpoints refer to entries that are not yet durable.
+    CheckpointAhead,
+    /// An elected leader serves reads without a lease until it learns of another leader.
+    ReadWithoutLease,
+    /// A leader advances its log start offset without replicating the change.
+    LogStartNotReplicated,
+    /// A replica votes for a candidate despite its promise to the current leader not to do so.
+    VoteDespitePromise,
+    /// Votes are not persisted.
+    VoteNotStored,
+    /// A peer connection is kept even though it reached the wrong broker.
+    PeerNotVerified,
+    /// The coordinator responds to EndTxn before the transaction's outcome is committed.
+    EndBeforePrepare,
+    /// A newly elected coordinator assumes that the markers of prepared transactions were already
+    /// delivered.
+    MarkersForgotten,
+    /// The last stable offset advances past open transactions.
+    StableOffsetEarly,
+    /// A coordinator accepts a stale producer epoch instead of fencing it.
+    EpochNotFenced,
+    /// Transactional offset commits take effect before the transaction commits.
+    OffsetsBeforeCommit,
+    /// A marker is routed by topic name instead of topic id, so it can reach a re-created topic.
+    MarkerByName,
+    /// A checkpoint omits the fact that there are aborted transactions.
+    AbortsLostInCheckpoint,
+    /// A retried V2 EndTxn ends the producer's next transaction.
+    RetryEndsNext,
+    /// A delayed V1 EndTxn from an old connection ends the producer's next transaction.
+    LateEndTaken,
+    /// A V1 transactional batch is accepted without verification by its coordinator.
+    NotVerified,
+    /// Transactions do not time out.
+    NoTransactionTimeout,
+    /// Markers carry no transaction number, so a resent marker ends the next transaction.
+    MarkerWithoutNumber,
+    /// OffsetFetch ignores pending transactional offsets, even if the client requires stable
+    /// offsets.
+    UnstableOffsetsFetched,
+    /// A write-ahead log replay also applies frames from earlier epochs.
+    WalStaleFrameTaken,
+    /// A write-ahead log file is reused before the segments that its records belong to are synced.
+    WalReusedEarly,
+    /// A small append is acknowledged through the write-ahead log while an earlier large append is
+    /// not yet durable.
+    WalOvertakes,
+    /// A write-ahead log replay writes records from before a truncation into the segment file that
+    /// superseded their original file.
+    WalOverTruncation,
+    /// The cleaner treats aborted records as committed.
+    CleanerKeepsAborted,
+    /// The cleaner removes corrupt batches.
+    CleanerSkipsDamage,
+    /// The cleaner drops tombstones that have not yet passed the delete horizon.
+    TombstoneDroppedEarly,
+    /// The cleaner drops a marker while records of its transaction remain.
+    MarkerDroppedEarly,
+    /// A compacted segment is swapped in before its contents are synced.
+    CleanedBytesUnsynced,
+    /// A compacted segment is swapped in before its directory entry is synced.
+    CleanedNameUnsynced,
+    /// A follower installs a snapshot without copying the leader's compacted segments.
+    SnapshotWithoutCleaned,
+    /// Fetch responses list aborted transactions in the compacted range, where their markers may be
+    /// gone.
+    AbortsToldOfCleaned,
+}
+
+/// The bug that is planted in a broker, if any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Flaws(Option<Flaw>);
+
+impl Flaws {
+    /// No planted bug. Production always uses this value.
+    pub const NONE: Self = Self(None);
+
+    /// Plants a bug.
+    #[must_use]
+    pub const fn plant(flaw: Flaw) -> Self {
+        Self(Some(flaw))
+    }
+
+    /// Returns whether this bug is planted. Always false without the `planted-bugs` feature.
+    #[inline]
+    #[must_use]
+    pub fn has(self, flaw: Flaw) -> bool {
+        cfg!(feature = "planted-bugs") && self.0 == Some(flaw)
+    }
+}

@@ -1,0 +1,11 @@
+//! Schedules log compaction on this broker (decision 20). The code that rewrites segment files is
+//! in `log/cleaned`.
+//!
+//! - [`scheduler`] periodically checks the compacted partitions.
+//! - [`check`] checks one partition: the leader decides whether to compact, and each replica
+//!   advances its Raft purge point.
+//! - [`cleaner`] runs the committed compaction passes, one log at a time.
+
+mod check;
+pub(super) mod cleaner;
+pub(super) mod scheduler;

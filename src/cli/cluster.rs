@@ -1,0 +1,45 @@
+//! `ottla cluster ...`: cluster administration commands.
+
+mod can_stop;
+mod certs;
+mod drain;
+mod remove;
+pub(super) mod status;
+mod stop_lock;
+mod unsafe_recover;
+mod upgrade;
+
+use clap::Subcommand;
+use ottla_command::connect;
+use ottla_command::exit::Exit;
+
+/// Inspect and manage the cluster, its brokers and its certificates.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Status(status::Args),
+    CanStop(can_stop::Args),
+    UnsafeRecover(unsafe_recover::Args),
+    Drain(drain::Args),
+    Remove(remove::Args),
+    Upgrade(upgrade::Args),
+    Certs(certs::Args),
+}
+
+/// Runs `ottla cluster ...`.
+pub fn run(args: &Args) -> Exit {
+    match &args.command {
+        Command::Status(args) => connect::run(status::run(args)),
+        Command::CanStop(args) => connect::run(can_stop::run(args)),
+        Command::Drain(args) => connect::run(drain::run(args)),
+        Command::Remove(args) => connect::run(remove::run(args)),
+        Command::Upgrade(args) => connect::run(upgrade::run(args)),
+        Command::Certs(args) => connect::finish(certs::run(args)),
+        Command::UnsafeRecover(args) => unsafe_recover::run(args),
+    }
+}

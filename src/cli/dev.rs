@@ -1,0 +1,11 @@
+//! `ottla dev`: runs a local cluster for the lifetime of the command.
+//!
+//! Each broker is a separate process, so that the user can kill one. No broker outlives the
+//! command, however the command exits.
+
+mod brokers;
+mod command;
+mod error;
+mod plan;
+
+pub use command::{Args, run};

@@ -1,0 +1,12 @@
+//! Inspects the local host and its broker, for `doctor`, `support` and `bench disk`.
+
+mod broker;
+mod contact;
+mod process;
+pub(super) mod program;
+mod user;
+
+pub(super) use broker::{BrokerSelector, LocalBroker};
+pub(super) use contact::{NoContact, contact};
+pub(super) use process::{Process, listening_on};
+pub(super) use user::User;

@@ -1,0 +1,183 @@
+//! The command line: one module for each subcommand, with its `Args` and a `run` that returns an
+//! [`Exit`].
+//!
+//! A command's result goes to stdout, everything else to stderr. Scripts rely on the exit codes of
+//! [`Exit`].
+
+pub mod acl;
+#[cfg(feature = "jemalloc")]
+mod allocator;
+mod certificates;
+pub mod cluster;
+pub mod completion;
+pub mod config;
+pub mod consume;
+pub mod data_dir;
+mod decoded;
+pub mod dev;
+pub mod doctor;
+pub mod group;
+mod host;
+mod input_file;
+pub mod logging;
+pub mod man;
+pub mod probe;
+pub mod produce;
+mod progress;
+pub mod quota;
+mod record_json;
+pub mod repair;
+pub mod serve;
+mod stop;
+pub mod support;
+pub mod topic;
+pub mod txn;
+pub mod user;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use ottla_command::exit::Exit;
+
+/// A distributed event-streaming broker that speaks the Apache Kafka protocol.
+#[derive(Debug, Parser)]
+#[command(name = "ottla", version, arg_required_else_help = true)]
+pub struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Serve(serve::Args),
+    Dev(dev::Args),
+    Cluster(cluster::Args),
+    Topic(topic::Args),
+    Group(group::Args),
+    Txn(txn::Args),
+    User(user::Args),
+    Acl(acl::Args),
+    Quota(quota::Args),
+    Produce(produce::Args),
+    Consume(consume::Args),
+    Bench(ottla_bench::Args),
+    Config(config::Args),
+    Doctor(doctor::Args),
+    Support(support::Args),
+    Repair(repair::Args),
+    Probe(probe::Args),
+    Completion(completion::Args),
+    Man(man::Args),
+}
+
+/// Enables lenient value parsing for all arguments of the command and its subcommands.
+fn with_lenient_parsing(command: clap::Command) -> clap::Command {
+    let command = command.mut_args(|argument| match argument.get_action().takes_values() {
+        true => ottla_command::value::with_lenient_parsing(argument),
+        false => argument,
+    });
+    command.mut_subcommands(with_lenient_parsing)
+}
+
+/// Escapes control characters in a clap error. clap echoes rejected values verbatim, and a script
+/// may pass in a name chosen by a client.
+fn with_escaped_values(mut error: clap::Error) -> clap::Error {
+    use clap::error::{ContextKind, ContextValue};
+    for kind in [
+        ContextKind::InvalidValue,
+        ContextKind::InvalidArg,
+        ContextKind::InvalidSubcommand,
+    ] {
+        if let Some(ContextValue::String(text)) = error.get(kind) {
+            error.insert(
+                kind,
+                ContextValue::String(ottla_base::printable::shown(text)),
+            );
+        }
+    }
+    error
+}
+
+/// Parses the arguments and runs the selected command. The first argument is the program name.
+pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    run_with_version(env!("CARGO_PKG_VERSION"), arguments)
+}
+
+/// Like [`run`], with the text that `--version` prints. The binary passes it in, so that a new
+/// commit does not rebuild this crate.
+pub fn run_with_version(
+    version: &'static str,
+    arguments: impl IntoIterator<Item = OsString>,
+) -> ExitCode {
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    let parsed =
+        with_lenient_parsing(Cli::command().version(version)).try_get_matches_from(&arguments);
+    let cli = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
+        Ok(cli) => cli,
+        Err(error) => {
+            // clap reports --help and --version as errors that print to stdout. A closed pipe is
+            // not a failure.
+            let error = with_escaped_values(error);
+            let _ = error.print();
+            if !error.use_stderr() {
+                return Exit::Done.into();
+            }
+            if let Some(cause) = ottla_command::value::lookalike(&arguments) {
+                eprintln!("\n{}", ottla_command::value::shown(&cause));
+            }
+            return Exit::Usage.into();
+        }
+    };
+
+    let exit = match cli.command {
+        Command::Serve(args) => serve::run(&args),
+        Command::Dev(args) => dev::run(&args),
+        Command::Cluster(args) => cluster::run(&args),
+        Command::Topic(args) => topic::run(&args),
+        Command::Group(args) => group::run(&args),
+        Command::Txn(args) => txn::run(&args),
+        Command::User(args) => user::run(&args),
+        Command::Acl(args) => acl::run(&args),
+        Command::Quota(args) => quota::run(&args),
+        Command::Produce(args) => produce::run(&args),
+        Command::Consume(args) => consume::run(&args),
+        Command::Bench(args) => ottla_bench::run(&args),
+        Command::Config(args) => config::run(&args),
+        Command::Doctor(args) => doctor::run(&args),
+        Command::Support(args) => support::run(&args),
+        Command::Repair(args) => repair::run(&args),
+        Command::Probe(args) => probe::run(&args),
+        Command::Completion(args) => completion::run(&args, Cli::command()),
+        Command::Man(args) => man::run(&args, Cli::command()),
+    };
+    exit.into()
+}
+
+#[cfg(test)]
+mod typed_tests;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_arguments_are_consistent() {
+        with_lenient_parsing(Cli::command()).debug_assert();
+    }
+
+    #[test]
+    fn a_number_below_zero_is_a_value() {
+        let parsed = |arguments: &str| {
+            with_lenient_parsing(Cli::command())
+                .try_get_matches_from(arguments.split(' '))
+                .map_err(|error| error.kind())
+        };
+        assert!(parsed("ottla topic create t --partitions -1 --replication-factor -1").is_ok());
+        assert_eq!(
+            parsed("ottla consume t --num -1").err(),
+            Some(clap::error::ErrorKind::ValueValidation)
+        );
+        assert!(parsed("ottla consume t --offset -5").is_ok());
+    }
+}

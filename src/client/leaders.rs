@@ -1,0 +1,166 @@
+//! Requests that must go to partition leaders. Each leader gets one request, and the responses are
+//! merged.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
+
+use crate::cluster::Client;
+use crate::error::ClientError;
+
+/// The position to look up with ListOffsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetSpec {
+    /// The log start offset.
+    Start,
+    /// The offset after the last committed record.
+    End,
+    /// The first record at or after a timestamp, in milliseconds since the epoch.
+    Time(i64),
+}
+
+/// The ListOffsets result for one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListedOffset {
+    /// The offset, or -1 if no record is at or after the requested timestamp.
+    pub offset: i64,
+    /// The record's timestamp, or -1.
+    pub timestamp: i64,
+}
+
+impl Client {
+    /// Looks up an offset in each of the given partitions of a topic.
+    ///
+    /// # Errors
+    /// Fails if a partition has no leader, or if a leader does not respond or returns an error.
+    pub async fn list_offsets(
+        &mut self,
+        topic: &MetadataResponseTopic,
+        partitions: &[i32],
+        what: OffsetSpec,
+    ) -> Result<BTreeMap<i32, ListedOffset>, ClientError> {
+        let mut found = BTreeMap::new();
+        for (leader, partitions) in group_by_leader(topic, partitions)? {
+            self.list_offsets_of(leader, topic, &partitions, what, &mut found)
+                .await?;
+        }
+        Ok(found)
+    }
+
+    async fn list_offsets_of(
+        &mut self,
+        leader: i32,
+        topic: &MetadataResponseTopic,
+        partitions: &[i32],
+        what: OffsetSpec,
+        found: &mut BTreeMap<i32, ListedOffset>,
+    ) -> Result<(), ClientError> {
+        let name = topic.name.clone().unwrap_or_default();
+        let timestamp = match what {
+            OffsetSpec::Start => -2,
+            OffsetSpec::End => -1,
+            OffsetSpec::Time(timestamp) => timestamp,
+        };
+        let wanted = |partition: &i32| ListOffsetsPartition {
+            partition_index: *partition,
+            current_leader_epoch: -1,
+            timestamp,
+        };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: self.reads_committed().into(),
+            topics: vec![ListOffsetsTopic {
+                name: name.clone(),
+                partitions: partitions.iter().map(wanted).collect(),
+            }],
+            ..ListOffsetsRequest::default()
+        };
+
+        let timeout = self.timeout();
+        let connection = self.broker(leader).await?;
+        let response = connection.call(&request, timeout).await?;
+        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            let index = partition.partition_index;
+            if partition.error_code.is_error() {
+                let what = format!("ListOffsets of partition {index} of topic {name}");
+                return Err(connection.refused(&what, partition.error_code, None));
+            }
+            found.insert(
+                index,
+                ListedOffset {
+                    offset: partition.offset,
+                    timestamp: partition.timestamp,
+                },
+            );
+        }
+
+        match partitions.iter().find(|index| !found.contains_key(index)) {
+            None => Ok(()),
+            Some(index) => Err(ClientError::Missing {
+                broker: connection.broker().to_owned(),
+                api: ottla_protocol::api::ApiKey::ListOffsets,
+                what: format!("partition {index} of topic {name}"),
+            }),
+        }
+    }
+}
+
+/// Builds a Fetch request for the given partitions and offsets of a topic. The request does not
+/// wait for data, and uses `read_uncommitted`.
+pub fn fetch_request(
+    topic: &MetadataResponseTopic,
+    offsets: impl Iterator<Item = (i32, i64)>,
+    max_bytes: i32,
+    partition_max_bytes: i32,
+) -> FetchRequest {
+    let partition = |(partition, fetch_offset)| FetchPartition {
+        partition,
+        fetch_offset,
+        partition_max_bytes,
+        ..FetchPartition::default()
+    };
+    let (name, partitions) = (
+        topic.name.clone().unwrap_or_default(),
+        offsets.map(partition).collect(),
+    );
+    let topics = vec![FetchTopic {
+        topic: name,
+        topic_id: topic.topic_id,
+        partitions,
+    }];
+    FetchRequest {
+        max_bytes,
+        topics,
+        ..FetchRequest::default()
+    }
+}
+
+/// Groups the given partitions of a topic by leader.
+///
+/// # Errors
+/// Fails if one of the partitions does not exist.
+pub fn group_by_leader(
+    topic: &MetadataResponseTopic,
+    partitions: &[i32],
+) -> Result<BTreeMap<i32, Vec<i32>>, ClientError> {
+    let mut leaders: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    for wanted in partitions {
+        let partition = topic
+            .partitions
+            .iter()
+            .find(|partition| partition.partition_index == *wanted);
+        let partition = partition.ok_or_else(|| ClientError::NoPartition {
+            topic: topic.name.as_deref().unwrap_or_default().to_owned(),
+            partition: *wanted,
+            count: topic.partitions.len(),
+        })?;
+        leaders
+            .entry(partition.leader_id)
+            .or_default()
+            .push(*wanted);
+    }
+    Ok(leaders)
+}

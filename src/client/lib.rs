@@ -1,0 +1,40 @@
+//! A Kafka client that works with any broker that speaks the Kafka protocol.
+//!
+//! - [`SharedClient`] serves many callers at once, over pooled and pipelined connections.
+//! - [`Client`] serves one caller, which can control its connections. It retries only topic and
+//!   coordinator lookups and requests to coordinators, and reopens a lost connection for the next
+//!   request.
+
+pub mod aborted;
+mod batches;
+mod cluster;
+mod configs;
+mod connection;
+mod coordinator;
+mod credentials;
+mod deprecated;
+mod error;
+mod leaders;
+pub mod partitioner;
+mod pipeline;
+mod pool;
+mod report;
+mod sasl;
+pub mod sender;
+mod shared;
+mod stream;
+mod transaction;
+
+pub use batches::{Batches, BatchesError};
+pub use cluster::{Client, RETRY_PAUSE};
+pub use configs::{SOURCE_TOPIC, TOPIC_RESOURCE};
+pub use connection::{
+    CLIENT_ID, Connection, Endpoint, LocalRoute, ReadFrameError, Versions, newest, read_frame,
+    take_frame,
+};
+pub use credentials::{Credentials, Login, read_secret, secret};
+pub use error::ClientError;
+pub use leaders::{ListedOffset, OffsetSpec, fetch_request, group_by_leader};
+pub use shared::SharedClient;
+pub use stream::Stream;
+pub use transaction::{TransactionCoordinator, TransactionManager};

@@ -1,0 +1,475 @@
+//! Code shared by all subcommands that connect to a broker: connection flags, errors and their exit
+//! codes, and output.
+
+use std::future::Future;
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use ottla_base::printable::{shown, shown_lines};
+use ottla_client::{Client, ClientError};
+use ottla_config::{HostPort, Protocol, lenient};
+use ottla_protocol::error_code::ErrorCode;
+
+use crate::exit::Exit;
+use crate::login::{Login, Profile};
+
+/// The default time to wait for a broker's response.
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The port used for a broker address that has none.
+pub const DEFAULT_PORT: u16 = 9092;
+
+/// The error codes that indicate an ACL denial.
+const AUTHORIZATION_ERRORS: [ErrorCode; 4] = [
+    ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode::GROUP_AUTHORIZATION_FAILED,
+    ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+    ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+];
+
+/// The flags for connecting to a cluster.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Connect {
+    /// Bootstrap brokers. The port defaults to 9092. Defaults to the profile's bootstrap.servers,
+    /// or else 127.0.0.1:9092.
+    #[arg(
+        short,
+        long,
+        env = "OTTLA_BROKERS",
+        value_name = "HOST:PORT,...",
+        alias = "bootstrap-server",
+        value_parser = brokers
+    )]
+    pub brokers: Vec<Brokers>,
+    /// Seconds to wait for a broker's response.
+    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
+    pub timeout: Duration,
+    /// The TLS and SASL flags.
+    #[command(flatten)]
+    pub login: Login,
+}
+
+impl Connect {
+    /// Connects to the cluster.
+    ///
+    /// # Errors
+    /// Fails if a credentials file cannot be used, no broker responds, or a broker rejects the
+    /// client.
+    pub async fn client(&self) -> Result<Client, Failure> {
+        self.client_with_profile(&self.login.profile().map_err(Failure::Usage)?)
+            .await
+    }
+
+    /// Connects to the cluster with a profile that the caller has already read.
+    pub async fn client_with_profile(&self, profile: &Profile) -> Result<Client, Failure> {
+        let mut all = self.brokers.clone();
+        if all.is_empty() {
+            let named = brokers(profile.brokers.as_deref().unwrap_or("127.0.0.1"));
+            all.push(named.map_err(|why| {
+                Failure::Usage(format!("the profile's bootstrap.servers: {why}"))
+            })?);
+        }
+
+        let (addresses, schemes): (Vec<String>, Vec<_>) =
+            all.into_iter().flat_map(|brokers| brokers.0).unzip();
+        let scheme = schemes.iter().flatten().next().copied();
+        if schemes.iter().flatten().any(|other| Some(*other) != scheme) {
+            return Err(Failure::Usage(
+                "the broker addresses have different protocol prefixes".to_owned(),
+            ));
+        }
+
+        let credentials = self
+            .login
+            .credentials(profile, scheme)
+            .map_err(Failure::Usage)?;
+        Ok(Client::connect(&addresses, credentials, self.timeout).await?)
+    }
+}
+
+/// The addresses in one `--brokers` value, each with its protocol prefix if that protocol uses TLS
+/// or SASL.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Brokers(Vec<(String, Option<Protocol>)>);
+
+/// The output format of a command.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// Human-readable output.
+    #[default]
+    Table,
+    /// Machine-readable output with stable keys.
+    Json,
+}
+
+/// The error of a failed subcommand.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    /// The cluster rejected a request or was unreachable.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// Reading input or writing output failed.
+    #[error("{what}: {source}")]
+    Io {
+        /// The stream or operation that failed.
+        what: &'static str,
+        /// The operating system's error.
+        source: io::Error,
+    },
+    /// Data from a broker or a file is corrupt or malformed.
+    #[error("{}: {problem}", shown(.what))]
+    Data {
+        /// The source of the data.
+        what: String,
+        /// A description of the problem.
+        problem: String,
+    },
+    /// The group does not exist.
+    #[error("group {} does not exist", shown(.0))]
+    NoGroup(String),
+    /// The user, ACL or quota does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The arguments conflict with each other or with the resource that they apply to.
+    #[error("{0}")]
+    Usage(String),
+    /// The cluster is not healthy; the details have been printed.
+    #[error("the cluster is not healthy")]
+    Unhealthy,
+    /// A second signal arrived while the command was shutting down after the first.
+    #[error(
+        "interrupted before the group's offsets were committed: the next consumer may read some \
+         records again"
+    )]
+    Interrupted,
+    /// A signal arrived before the end of a transaction's input.
+    #[error("stopped before the end of the input")]
+    Stopped,
+    /// Some of several operations failed. Each error has already been printed to stderr.
+    #[error("{failed} of {of} failed")]
+    Partial {
+        /// The number of failed operations.
+        failed: usize,
+        /// The total number of operations.
+        of: usize,
+    },
+}
+
+impl Failure {
+    /// Returns the exit code for this failure.
+    #[must_use]
+    pub fn exit(&self) -> Exit {
+        match self {
+            // A reader such as `head` closed our output early, which is not a failure.
+            Self::Io { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
+            Self::Client(error) if error.is_unreachable() => Exit::Unreachable,
+            Self::Client(ClientError::NoPartition { .. })
+            | Self::NoGroup(_)
+            | Self::NotFound(_) => Exit::NotFound,
+            Self::Client(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                Exit::NotFound
+            }
+            Self::Client(error) if error.code() == Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {
+                Exit::NotFound
+            }
+            Self::Usage(_) => Exit::Usage,
+            Self::Client(_)
+            | Self::Io { .. }
+            | Self::Data { .. }
+            | Self::Unhealthy
+            | Self::Interrupted
+            | Self::Stopped
+            | Self::Partial { .. } => Exit::Failed,
+        }
+    }
+
+    /// Returns whether the request was denied by ACLs.
+    pub fn is_unauthorized(&self) -> bool {
+        matches!(self, Self::Client(error) if error.code().is_some_and(|code| AUTHORIZATION_ERRORS.contains(&code)))
+    }
+
+    /// Wraps an error from writing to standard output.
+    #[must_use]
+    pub fn stdout(source: io::Error) -> Self {
+        Self::Io {
+            what: "standard output",
+            source,
+        }
+    }
+}
+
+/// Runs a subcommand to completion and prints its error, if any, to stderr.
+pub fn run(command: impl Future<Output = Result<(), Failure>>) -> Exit {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let result = match runtime {
+        Ok(runtime) => runtime.block_on(command),
+        Err(source) => Err(Failure::Io {
+            what: "starting",
+            source,
+        }),
+    };
+    finish(result)
+}
+
+/// Prints the failure, if any, to stderr, and returns the exit code.
+pub fn finish(result: Result<(), Failure>) -> Exit {
+    let Err(failure) = result else {
+        return Exit::Done;
+    };
+    let exit = failure.exit();
+    if exit != Exit::Done {
+        eprintln!("ottla: {}", shown_lines(&failure.to_string()));
+    }
+    if failure.is_unauthorized() {
+        eprintln!(
+            "ottla: this client is not authorized; an administrator can find out why with `ottla \
+             acl why`"
+        );
+    }
+    exit
+}
+
+/// Prints text verbatim. The caller must escape any names chosen by clients.
+///
+/// # Errors
+/// Fails if writing to standard output fails.
+pub fn print_text(text: &str) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    out.write_all(text.as_bytes())
+        .and_then(|()| out.flush())
+        .map_err(Failure::stdout)
+}
+
+/// Pretty-prints a JSON value.
+///
+/// # Errors
+/// Fails if writing to standard output fails.
+pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
+    let mut text = String::new();
+    for c in format!("{value:#}\n").chars() {
+        // JSON allows DEL and the C1 control characters unescaped, but terminals interpret them.
+        match c {
+            '\u{7f}'..='\u{9f}' => text.push_str(&format!("\\u{:04x}", u32::from(c))),
+            _ => text.push(c),
+        }
+    }
+    print_text(&text)
+}
+
+/// Prints a table with a header row. Each column is as wide as its widest cell, and control
+/// characters are escaped.
+///
+/// # Errors
+/// Fails if writing to standard output fails.
+pub fn print_table<const N: usize>(
+    columns: [&str; N],
+    rows: &[[String; N]],
+) -> Result<(), Failure> {
+    print_text(&table(columns, rows))
+}
+
+fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
+    let header = columns.map(ToOwned::to_owned);
+    let rows: Vec<[String; N]> = rows
+        .iter()
+        .map(|row| row.each_ref().map(|cell| shown(cell)))
+        .collect();
+    let width = |at: usize| {
+        std::iter::once(&header)
+            .chain(&rows)
+            .map(|row| row[at].chars().count())
+            .max()
+            .unwrap_or(0)
+    };
+
+    let mut text = String::new();
+    for row in std::iter::once(&header).chain(&rows) {
+        let mut line = String::new();
+        for (at, cell) in row.iter().enumerate() {
+            let pad = width(at) - cell.chars().count();
+            line.push_str(cell);
+            line.extend(std::iter::repeat_n(' ', pad + 2));
+        }
+        text.push_str(line.trim_end());
+        text.push('\n');
+    }
+    text
+}
+
+fn brokers(text: &str) -> Result<Brokers, String> {
+    let all = lenient::list(text).into_iter().map(|part| {
+        let (scheme, rest) = part.split_once("://").unwrap_or_default();
+        let protocol = Protocol::WORDS
+            .iter()
+            .find(|(name, it)| name.eq_ignore_ascii_case(scheme) && *it != Protocol::Plaintext);
+        let address = address(if protocol.is_some() { rest } else { part })
+            .map_err(|cause| format!("{part}: {cause}"));
+        address.map(|address| (address, protocol.map(|(_, protocol)| *protocol)))
+    });
+    match all.collect::<Result<Vec<_>, _>>()? {
+        none if none.is_empty() => Err("expected a broker address as host:port".to_owned()),
+        all => Ok(Brokers(all)),
+    }
+}
+
+/// Parses `host:port`, `host`, `[::1]:port` or `[::1]`.
+fn address(text: &str) -> Result<String, String> {
+    let text = lenient::strip_scheme(text)?;
+    let has_port = text
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+    let bare_v6 = text.parse::<std::net::Ipv6Addr>().is_ok();
+    let whole = match (bare_v6, has_port) {
+        (true, _) => format!("[{text}]:{DEFAULT_PORT}"),
+        (false, true) => text.to_owned(),
+        (false, false) if text.contains(':') && !text.ends_with(']') => {
+            return Err("the port must be a number".to_owned());
+        }
+        (false, false) => format!("{text}:{DEFAULT_PORT}"),
+    };
+
+    // `SocketAddr` also accepts an IPv6 address with a zone id.
+    let is_address = HostPort::parse(&whole).is_some() || whole.parse::<SocketAddr>().is_ok();
+    if is_address {
+        Ok(whole)
+    } else {
+        Err("expected a broker address as host:port".to_owned())
+    }
+}
+
+/// Parses a duration in seconds, which may be fractional.
+pub fn seconds(text: &str) -> Result<Duration, String> {
+    let number = lenient::unquoted(text).trim_end_matches('s').trim_end();
+    let number: f64 = number
+        .parse()
+        .map_err(|_| "expected a number of seconds, with no other unit".to_owned())?;
+    match Duration::try_from_secs_f64(number) {
+        Ok(duration) if !duration.is_zero() && duration <= Duration::from_secs(86_400) => {
+            Ok(duration)
+        }
+        _ => Err("expected more than 0 and at most 86400 seconds".to_owned()),
+    }
+}
+
+/// Parses a topic config given as `KEY=VALUE`, and strips spaces and quotes around both parts.
+///
+/// A list value may be enclosed in brackets, as in Kafka's tools.
+pub fn config(text: &str) -> Result<(String, String), String> {
+    let (key, value) = setting(lenient::unquoted(text))?;
+    let value = lenient::unquoted(&value);
+    let value = value
+        .strip_prefix('[')
+        .and_then(|inner| inner.strip_suffix(']'))
+        .unwrap_or(value);
+    Ok((lenient::unquoted(&key).to_owned(), value.to_owned()))
+}
+
+/// Parses `KEY=VALUE` without trimming either part.
+pub fn setting(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
+        _ => Err("expected KEY=VALUE".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_without_a_port_gets_the_usual_one() {
+        assert_eq!(address("kafka-1").unwrap(), "kafka-1:9092");
+        assert_eq!(address("127.0.0.1:19092").unwrap(), "127.0.0.1:19092");
+        assert_eq!(address("::1").unwrap(), "[::1]:9092");
+        assert_eq!(address("[::1]").unwrap(), "[::1]:9092");
+        assert_eq!(address("[::1]:1").unwrap(), "[::1]:1");
+        assert!(address("host:port").is_err());
+        assert!(address("").is_err());
+    }
+
+    #[test]
+    fn brokers_are_read_as_other_clients_files_have_them() {
+        let clean = brokers("a:1,b:9092").unwrap();
+        for typed in [
+            "a:1, b",
+            "PLAINTEXT://a:1,PLAINTEXT://b:9092",
+            r#""a:1","b""#,
+            "a:1;b:9092,",
+            "a:1 b\r",
+        ] {
+            assert_eq!(brokers(typed).unwrap(), clean, "{typed:?}");
+        }
+        assert_eq!(
+            brokers("sasl_ssl://b").unwrap().0,
+            [("b:9092".to_owned(), Some(Protocol::SaslSsl))]
+        );
+        assert!(
+            brokers("a:1,https://b:2")
+                .unwrap_err()
+                .starts_with("https://b:2: https:// implies TLS")
+        );
+        assert!(brokers("a:1,b:x").unwrap_err().starts_with("b:x: the port"));
+        assert!(brokers(" ").is_err());
+    }
+
+    #[test]
+    fn a_topics_setting_is_read_with_what_stands_around_it() {
+        let clean = |key: &str, value: &str| Ok((key.to_owned(), value.to_owned()));
+        assert_eq!(
+            config("retention.ms = 1000 "),
+            clean("retention.ms", "1000")
+        );
+        assert_eq!(
+            config(r#"cleanup.policy="delete""#),
+            clean("cleanup.policy", "delete")
+        );
+        assert_eq!(
+            config("cleanup.policy=[compact,delete]"),
+            clean("cleanup.policy", "compact,delete")
+        );
+        assert_eq!(config("retention.ms="), clean("retention.ms", ""));
+        assert!(config("retention.ms").is_err());
+    }
+
+    #[test]
+    fn a_table_is_as_wide_as_its_cells_and_no_wider() {
+        let rows = [
+            ["a".to_owned(), "1".to_owned()],
+            ["längst".to_owned(), String::new()],
+        ];
+        assert_eq!(
+            table(["NAME", "N"], &rows),
+            "NAME    N\na       1\nlängst\n"
+        );
+    }
+
+    #[test]
+    fn a_cell_cannot_control_the_terminal_or_add_a_row() {
+        assert_eq!(
+            table(["ID"], &[["x\x1b[2K\ny\u{9b}".to_owned()]]),
+            "ID\nx\\u{1b}[2K\\ny\\u{9b}\n"
+        );
+    }
+
+    #[test]
+    fn a_reader_that_has_seen_enough_is_no_failure() {
+        let closed = Failure::stdout(io::Error::from(io::ErrorKind::BrokenPipe));
+        assert_eq!(closed.exit(), Exit::Done);
+        assert_eq!(Failure::Usage(String::new()).exit(), Exit::Usage);
+    }
+
+    #[test]
+    fn seconds_are_bounded() {
+        assert_eq!(seconds("0.5").unwrap(), Duration::from_millis(500));
+        assert_eq!(seconds("3s").unwrap(), Duration::from_secs(3));
+        assert!(
+            seconds("0").is_err()
+                && seconds("-1").is_err()
+                && seconds("1e9").is_err()
+                && seconds("x").is_err()
+        );
+    }
+}

@@ -1,0 +1,29 @@
+//! The exit codes of all commands.
+
+use std::process::ExitCode;
+
+/// The exit code of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// 0: the command succeeded.
+    Done = 0,
+    /// 1: the command failed.
+    Failed = 1,
+    /// 2: the arguments or the configuration are invalid.
+    Usage = 2,
+    /// 3: no broker was reachable, or none responded in time.
+    Unreachable = 3,
+    /// 4: the topic, partition, group, transactional id, user, ACL or quota does not exist.
+    NotFound = 4,
+    /// 70: the broker hit a bug or hung, and terminated itself (`EX_SOFTWARE`). Restart the broker.
+    Broken = 70,
+    /// 74: a write or sync failed, or the data directory is gone (`EX_IOERR`). Check the disk
+    /// before the next start.
+    DeviceFailed = 74,
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> Self {
+        Self::from(exit as u8)
+    }
+}

@@ -1,0 +1,5 @@
+//! Inspects the machine that a command runs on.
+
+pub mod probe;
+pub mod units;
+pub mod volume;

@@ -1,0 +1,10 @@
+//! Resolves a command's TLS and SASL settings from its flags, the environment and a profile, in
+//! that order of precedence.
+
+mod flags;
+mod profile;
+mod properties;
+
+pub use flags::Login;
+pub(super) use profile::Profile;
+pub use properties::escaped;

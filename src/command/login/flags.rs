@@ -1,0 +1,346 @@
+//! The TLS and SASL flags, and how they combine with a profile into credentials.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ottla_client as client;
+use ottla_client::{Credentials, read_secret};
+use ottla_config::{Mechanism, Protocol};
+use ottla_security::tls::profile_config;
+
+use super::profile::Profile;
+use crate::value;
+use crate::value::normalize_path;
+
+const HEADING: &str = "TLS and authentication";
+/// The environment variable that holds the password. It is not read through clap, which would show
+/// its value in `--help`.
+const PASSWORD: &str = "OTTLA_PASSWORD";
+const PROFILE: &str = "OTTLA_PROFILE";
+
+/// The TLS and authentication flags of a command.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Login {
+    /// A Java or librdkafka client properties file. Flags override its settings. Defaults to the
+    /// file in OTTLA_PROFILE.
+    #[arg(long, value_name = "FILE", alias = "command-config", help_heading = HEADING)]
+    profile: Option<PathBuf>,
+    /// Use TLS, and trust the CAs in this PEM file instead of the system's CAs.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    tls_ca: Option<PathBuf>,
+    /// Use TLS, and present this client certificate (PEM).
+    #[arg(long, value_name = "FILE", alias = "tls-cert", help_heading = HEADING)]
+    cert: Option<PathBuf>,
+    /// The certificate's private key (PEM).
+    #[arg(long, value_name = "FILE", visible_alias = "key", help_heading = HEADING)]
+    tls_key: Option<PathBuf>,
+    /// Authenticate as this user.
+    #[arg(long, value_name = "NAME", value_parser = value::user, help_heading = HEADING)]
+    user: Option<String>,
+    /// A file with the user's password. If omitted, the password is read from OTTLA_PASSWORD or the
+    /// profile.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    password_file: Option<PathBuf>,
+    /// Authenticate with the token in this file. The file is read again for each authentication.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    token_file: Option<PathBuf>,
+    /// SCRAM-SHA-256 (the default), SCRAM-SHA-512, PLAIN or OAUTHBEARER.
+    #[arg(long, value_parser = value::word(Mechanism::WORDS), help_heading = HEADING)]
+    mechanism: Option<Mechanism>,
+    /// PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. If omitted, it is inferred from the other flags
+    /// and the profile.
+    #[arg(long, value_name = "PROTOCOL", value_parser = value::word(Protocol::WORDS), help_heading = HEADING)]
+    security_protocol: Option<Protocol>,
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name)
+        .filter(|value| !value.is_empty())
+        .map(|value| value.to_string_lossy().into_owned())
+}
+
+impl Login {
+    /// Reads the profile, or returns an empty profile if none is specified.
+    pub fn profile(&self) -> Result<Profile, String> {
+        let home = variable("HOME").map(PathBuf::from);
+        let named =
+            || variable(PROFILE).map(|path| normalize_path(Path::new(&path), home.as_deref()));
+        self.profile
+            .clone()
+            .or_else(named)
+            .map_or_else(|| Ok(Profile::default()), |file| Profile::read(&file))
+    }
+
+    /// Returns `--user` as the user that the command operates on. The command also authenticates as
+    /// that user only if a password is supplied for it.
+    pub fn take_subject(&mut self, profile: &Profile) -> Option<String> {
+        let has_password = self.password_file.is_some()
+            || (variable(PASSWORD).is_some() && profile.user.is_none());
+        if has_password {
+            self.user.clone()
+        } else {
+            self.user.take()
+        }
+    }
+
+    /// Builds the credentials and reads the files they need. `scheme` is the protocol prefix of the
+    /// broker addresses.
+    pub fn credentials(
+        &self,
+        profile: &Profile,
+        scheme: Option<Protocol>,
+    ) -> Result<Credentials, String> {
+        let (has_tls, has_sasl) = self.layers(profile, scheme);
+        let tls = has_tls.then(|| self.tls(profile)).transpose()?;
+        let login = has_sasl
+            .then(|| self.sasl(profile, variable(PASSWORD)))
+            .transpose()?;
+
+        let is_meant =
+            self.security_protocol.or(scheme).or(profile.protocol) == Some(Protocol::SaslPlaintext);
+        match login.as_ref().map(|login| login.mechanism) {
+            Some(open @ (Mechanism::Plain | Mechanism::OauthBearer)) if !has_tls && !is_meant => {
+                Err(format!(
+                    "{} would send its secret unencrypted: pass --tls-ca FILE or \
+                     --security-protocol SASL_SSL, or SASL_PLAINTEXT if this is intended",
+                    open.name()
+                ))
+            }
+            _ => Ok(Credentials { tls, login }),
+        }
+    }
+
+    /// Returns all passwords and tokens provided by the flags, the environment and the profile.
+    pub fn secrets(&self) -> Vec<String> {
+        // Read only regular files, because a pipe can be read only once.
+        let profile = self
+            .profile
+            .as_ref()
+            .is_none_or(|it| it.is_file())
+            .then(|| self.profile().ok());
+        let Profile {
+            password,
+            token_file,
+            ..
+        } = profile.flatten().unwrap_or_default();
+        let files = [&self.password_file, &self.token_file, &token_file]
+            .into_iter()
+            .flatten()
+            .filter(|it| it.is_file());
+        files
+            .flat_map(|file| read_secret(file))
+            .chain(variable(PASSWORD))
+            .chain(password)
+            .collect()
+    }
+
+    /// Returns whether to use TLS and whether to use SASL. Any flag, address prefix or profile can
+    /// enable them, but only `--security-protocol` can disable them.
+    fn layers(&self, profile: &Profile, scheme: Option<Protocol>) -> (bool, bool) {
+        let of = |protocol: Protocol| (protocol.has_tls(), protocol.has_sasl());
+        let any = |paths: [&Option<PathBuf>; 3]| paths.iter().any(|path| path.is_some());
+        let is_unusable = profile.unusable_ca.is_some() || profile.unusable_cert.is_some();
+        let implied = (
+            any([&profile.ca, &profile.cert, &profile.key]) || is_unusable,
+            profile.user.is_some() || profile.mechanism.is_some(),
+        );
+        let (has_tls, has_sasl) = profile.protocol.map_or(implied, of);
+
+        let (scheme_has_tls, scheme_has_sasl) = scheme.map(of).unwrap_or_default();
+        let signs_in = self.user.is_some()
+            || self.mechanism.is_some()
+            || any([&self.password_file, &self.token_file, &None]);
+        let speaks_tls = any([&self.tls_ca, &self.cert, &self.tls_key]);
+        let all = (
+            has_tls || scheme_has_tls || speaks_tls,
+            has_sasl || scheme_has_sasl || signs_in,
+        );
+        self.security_protocol.map_or(all, of)
+    }
+
+    fn tls(&self, profile: &Profile) -> Result<Arc<rustls::ClientConfig>, String> {
+        let unusable_ca = profile
+            .unusable_ca
+            .as_ref()
+            .filter(|_| self.tls_ca.is_none());
+        if let Some(why) = unusable_ca.or(profile
+            .unusable_cert
+            .as_ref()
+            .filter(|_| self.cert.is_none()))
+        {
+            return Err(why.clone());
+        }
+        let own = match (&self.cert, &self.tls_key) {
+            (Some(cert), Some(key)) => Some((cert.as_path(), key.as_path())),
+            (Some(_), None) => {
+                return Err("--cert needs its private key: --tls-key FILE".to_owned());
+            }
+            (None, key) => match (
+                profile.cert.as_deref(),
+                key.as_deref().or(profile.key.as_deref()),
+            ) {
+                (None, Some(_)) => {
+                    return Err("a private key needs its certificate: --cert FILE".to_owned());
+                }
+                (cert, key) => cert.zip(key),
+            },
+        };
+        profile_config(
+            self.tls_ca.as_deref().or(profile.ca.as_deref()),
+            own,
+            !profile.skips_host_check,
+        )
+    }
+
+    fn sasl(
+        &self,
+        profile: &Profile,
+        from_environment: Option<String>,
+    ) -> Result<client::Login, String> {
+        let of_profile = profile
+            .mechanism
+            .filter(|it| *it != Mechanism::OauthBearer || self.user.is_none());
+        let by_token = self.token_file.as_ref().map(|_| Mechanism::OauthBearer);
+        let mechanism = self
+            .mechanism
+            .or(by_token)
+            .or(of_profile)
+            .unwrap_or(Mechanism::ScramSha256);
+        if mechanism == Mechanism::OauthBearer {
+            let file = self.token_file.as_ref().or(profile.token_file.as_ref());
+            let file =
+                file.ok_or("OAUTHBEARER needs --token-file FILE: ottla does not fetch tokens")?;
+            let (secret, token_file) = (read_secret(file)?, Some(file.clone()));
+            return Ok(client::Login {
+                mechanism,
+                user: String::new(),
+                secret,
+                token_file,
+            });
+        }
+
+        let user = self
+            .user
+            .clone()
+            .or_else(|| profile.user.clone())
+            .ok_or("SASL authentication needs --user NAME or --token-file FILE")?;
+        let of_profile = profile
+            .password
+            .clone()
+            .filter(|_| profile.user.as_ref().is_none_or(|own| *own == user));
+        let secret = self
+            .password_file
+            .as_deref()
+            .map(read_secret)
+            .transpose()?
+            .or(from_environment)
+            .or(of_profile);
+        let secret = secret.ok_or_else(|| {
+            format!(
+                "authenticating as {user} needs a password: pass --password-file FILE, or set \
+                 {PASSWORD}. To specify the user that ACLs or quotas apply to, use --principal"
+            )
+        })?;
+        Ok(client::Login {
+            mechanism,
+            user,
+            secret,
+            token_file: None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_admin() -> Profile {
+        let (user, password) = (Some("admin".to_owned()), Some("hunter2".to_owned()));
+        Profile {
+            protocol: Some(Protocol::SaslPlaintext),
+            user,
+            password,
+            ..Profile::default()
+        }
+    }
+
+    #[test]
+    fn flags_add_to_a_profile_and_only_the_protocol_takes_away() {
+        let with_ca = Login {
+            tls_ca: Some("ca".into()),
+            ..Login::default()
+        };
+        assert_eq!(
+            Login::default().layers(&Profile::default(), None),
+            (false, false)
+        );
+        assert_eq!(
+            Login::default().layers(&of_admin(), Some(Protocol::Ssl)),
+            (true, true)
+        );
+        assert_eq!(with_ca.layers(&of_admin(), None), (true, true));
+        assert_eq!(
+            Login {
+                security_protocol: Some(Protocol::Ssl),
+                ..with_ca
+            }
+            .layers(&of_admin(), None),
+            (true, false)
+        );
+    }
+
+    #[test]
+    fn the_password_of_a_profile_is_its_users_alone_and_is_never_shown() {
+        let ann = Login {
+            user: Some("ann".to_owned()),
+            ..Login::default()
+        };
+        assert!(
+            ann.sasl(&of_admin(), None)
+                .is_err_and(|why| why.contains("--password-file"))
+        );
+        assert_eq!(
+            ann.sasl(&of_admin(), Some("own".to_owned()))
+                .unwrap()
+                .secret,
+            "own"
+        );
+        let login = Login::default().sasl(&of_admin(), None).unwrap();
+        assert_eq!(
+            (login.mechanism, &*login.secret),
+            (Mechanism::ScramSha256, "hunter2")
+        );
+        assert!(
+            !format!(
+                "{:?}",
+                Credentials {
+                    tls: None,
+                    login: Some(login)
+                }
+            )
+            .contains("hunter2")
+        );
+    }
+
+    #[test]
+    fn a_password_goes_unencrypted_only_if_the_protocol_says_so() {
+        let plain = Login {
+            mechanism: Some(Mechanism::Plain),
+            ..Login::default()
+        };
+        assert!(plain.credentials(&of_admin(), None).is_ok());
+        let error = plain
+            .credentials(
+                &Profile {
+                    protocol: None,
+                    ..of_admin()
+                },
+                None,
+            )
+            .unwrap_err();
+        assert!(
+            error.starts_with("PLAIN would send its secret unencrypted"),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,822 @@
+//! The broker configuration. Command-line flags override environment variables, which override the
+//! TOML file.
+//!
+//! All three sources are parsed through one table, `KEYS`, which defines the valid values of each
+//! key and the field that stores it. All problems are reported together, each with its location
+//! and, for a misspelled name, a suggestion.
+//!
+//! This module does not open files or read the process environment, and depends on no other module
+//! except [`ottla_base::ids`]. `config/ottla.toml` lists every key with its default, and a test
+//! keeps that file in sync with the code.
+
+mod entries;
+mod environment;
+mod host_port;
+mod java_regex;
+pub mod lenient;
+mod listener;
+mod load;
+mod principal_rules;
+mod problem;
+mod read;
+pub mod reloaded;
+mod security;
+mod value;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+pub use entries::{ConfigEntry, entries};
+pub use environment::kafka_hint;
+pub use host_port::HostPort;
+pub use listener::{ClientCertificates, Listener, Protocol};
+use ottla_base::ids::BrokerId;
+pub use principal_rules::PrincipalRules;
+pub use problem::{Problem, Problems, ValueOrigin};
+pub use read::{Flag, Sources};
+pub use security::{
+    Audit, BROKER_NAME, CertificateFiles, Mechanism, Oauth, PeerTls, Secret, Security, Tls,
+};
+use value::RawValue;
+
+/// The complete broker configuration. `config/ottla.toml` documents each key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Config {
+    /// The broker's identity and storage settings.
+    pub broker: Broker,
+    /// The listeners for Kafka clients.
+    pub kafka: Kafka,
+    /// Cluster membership and inter-broker settings.
+    pub cluster: Cluster,
+    /// The defaults for topics that do not override them.
+    pub topics: Topics,
+    /// Consumer group settings.
+    pub groups: Groups,
+    /// Transaction settings.
+    pub transactions: Transactions,
+    /// Resource limits for the log cleaner.
+    pub compaction: Compaction,
+    /// Limits on connections, requests and background work.
+    pub limits: Limits,
+    /// The level and format of the diagnostic log on stderr.
+    pub log: Log,
+    /// The listener for `/metrics`, `/healthz` and `/readyz`.
+    pub admin: Admin,
+    /// The TLS certificates shared by all ports.
+    pub tls: Tls,
+    /// Client authentication and super users.
+    pub security: Security,
+    /// Validation of OAUTHBEARER tokens.
+    pub oauth: Oauth,
+    /// The audit log.
+    pub audit: Audit,
+}
+
+/// The `[broker]` section: the broker's identity and storage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Broker {
+    /// The broker's id, unique in the cluster.
+    pub id: BrokerId,
+    /// The data directory. A relative path is resolved against the working directory.
+    pub data_dir: PathBuf,
+    /// The broker's rack or availability zone, if any. It is reported to clients.
+    pub rack: Option<String>,
+    /// The default durability for topics that do not set `ottla.durability`.
+    pub durability: Durability,
+    /// How long to keep the files in which recovery and repair preserve removed bytes, in seconds.
+    pub set_aside_seconds: u32,
+}
+
+/// The point at which a write is acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// A write is acknowledged after it is synced to disk.
+    Fsync,
+    /// A write is acknowledged once it is in the page cache. A power failure can lose acknowledged
+    /// writes.
+    PageCache,
+}
+
+impl Durability {
+    /// All durability modes with their configuration values.
+    pub const WORDS: &'static [(&'static str, Self)] =
+        &[("fsync", Self::Fsync), ("page-cache", Self::PageCache)];
+}
+
+/// The `[kafka]` section: the client listeners.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kafka {
+    /// The address of the primary listener. Port 0 picks a free port.
+    pub listen: HostPort,
+    /// The advertised address of the primary listener, if it differs from `listen`. Port 0 means
+    /// the bound port.
+    pub advertise: Option<HostPort>,
+    /// The security protocol of the primary listener.
+    pub protocol: Protocol,
+    /// Whether clients of the primary listener must present a TLS certificate.
+    pub client_certificates: ClientCertificates,
+    /// The certificate files of the primary listener, which override `[tls]`.
+    pub certificate: CertificateFiles,
+    /// The name of the primary listener, which defaults to its protocol. It is set only when a
+    /// `[[kafka.listener]]` table becomes the primary listener.
+    pub name: Option<String>,
+    /// The additional listeners.
+    pub listeners: Vec<Listener>,
+    /// The certificate files set in `[[kafka.listener]]` tables, keyed by listener name.
+    pub listener_certificates: BTreeMap<String, CertificateFiles>,
+}
+
+impl Kafka {
+    /// Returns the certificate files set specifically for a listener, without the fallback to
+    /// `[tls]`.
+    #[must_use]
+    pub fn certificate_of(&self, listener: &Listener) -> CertificateFiles {
+        let is_first = self
+            .listeners
+            .iter()
+            .all(|other| other.name != listener.name);
+        let own = self
+            .listener_certificates
+            .get(&listener.name)
+            .or(is_first.then_some(&self.certificate));
+        own.cloned().unwrap_or_default()
+    }
+
+    /// Returns all listeners, starting with the primary one.
+    #[must_use]
+    pub fn all_listeners(&self) -> Vec<Listener> {
+        let first = Listener {
+            name: self
+                .name
+                .clone()
+                .unwrap_or_else(|| self.protocol.name().to_owned()),
+            listen: self.listen.clone(),
+            advertise: self.advertise.clone(),
+            protocol: self.protocol,
+            client_certificates: self.client_certificates,
+        };
+        std::iter::once(first)
+            .chain(self.listeners.iter().cloned())
+            .collect()
+    }
+
+    /// Returns the advertised address of the primary listener, given the port that it is bound to.
+    #[must_use]
+    pub fn advertised(&self, bound_port: u16) -> HostPort {
+        self.listen.advertised(self.advertise.as_ref(), bound_port)
+    }
+}
+
+/// The `[cluster]` section: membership and inter-broker settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cluster {
+    /// The human-readable cluster name. The cluster id is generated separately, at bootstrap.
+    pub name: String,
+    /// The address of the inter-broker port, which is opened only if `seeds` is set. Port 0 picks a
+    /// free port.
+    pub listen: HostPort,
+    /// The address advertised to other brokers, if it differs from `listen`. Port 0 means the bound
+    /// port.
+    pub advertise: Option<HostPort>,
+    /// The inter-broker addresses used to bootstrap or join the cluster. The list may include this
+    /// broker. If it is empty, the broker runs standalone.
+    pub seeds: Vec<HostPort>,
+    /// Whether replicas are automatically reassigned to brokers that have fewer, such as a newly
+    /// added broker.
+    pub balance: bool,
+    /// The maximum total rate at which this broker sends data to new replicas, in bytes per second.
+    /// 0 means unlimited.
+    pub move_bytes_per_second: u64,
+    /// The transaction protocol version advertised to clients, like Kafka's `transaction.version`
+    /// feature.
+    pub transaction_version: i16,
+    /// The TLS mode for inter-broker connections. `None` requires TLS if this broker has a
+    /// certificate.
+    pub tls: Option<PeerTls>,
+    /// The DNS name that identifies a broker certificate. Every broker certificate must be valid
+    /// for it, and no client certificate may be.
+    pub tls_name: String,
+    /// The certificate files of the inter-broker port, which override `[tls]`.
+    pub certificate: CertificateFiles,
+}
+
+impl Cluster {
+    /// Returns the address advertised to other brokers, given the port that the listener is bound
+    /// to.
+    #[must_use]
+    pub fn advertised(&self, bound_port: u16) -> HostPort {
+        self.listen.advertised(self.advertise.as_ref(), bound_port)
+    }
+}
+
+/// The `[topics]` section: the defaults for topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topics {
+    /// Whether a Metadata request for an unknown topic creates the topic.
+    pub auto_create: bool,
+    /// The default number of partitions for a new topic.
+    pub partitions: i32,
+    /// The default replication factor. `None` means 3, or the number of brokers if there are fewer.
+    pub replication_factor: Option<i16>,
+    /// How long records are retained, in milliseconds. `None` means forever. Kafka's
+    /// `retention.ms`.
+    pub retention_ms: Option<i64>,
+    /// The maximum number of bytes retained per partition. `None` means unlimited. Kafka's
+    /// `retention.bytes`.
+    pub retention_bytes: Option<i64>,
+    /// The size in bytes at which a new segment is rolled. Kafka's `segment.bytes`.
+    pub segment_bytes: i32,
+}
+
+/// The `[groups]` section: consumer group settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Groups {
+    /// How long the first rebalance of an empty group waits for more members, in milliseconds.
+    /// Kafka's `group.initial.rebalance.delay.ms`.
+    pub initial_rebalance_delay_ms: u32,
+    /// The minimum session timeout that a member may request, in milliseconds. Kafka's
+    /// `group.min.session.timeout.ms`.
+    pub session_timeout_min_ms: i32,
+    /// The maximum session timeout that a member may request, in milliseconds. Kafka's
+    /// `group.max.session.timeout.ms`.
+    pub session_timeout_max_ms: i32,
+    /// The session timeout for members that use the consumer protocol (KIP-848), in milliseconds.
+    /// Kafka's `group.consumer.session.timeout.ms`.
+    pub consumer_session_timeout_ms: u32,
+    /// The heartbeat interval for members that use the consumer protocol, in milliseconds. Kafka's
+    /// `group.consumer.heartbeat.interval.ms`.
+    pub consumer_heartbeat_interval_ms: i32,
+    /// The maximum number of members in a group. Kafka's `group.max.size`.
+    pub members: u32,
+    /// How long the committed offsets of an empty group are retained, in minutes. Kafka's
+    /// `offsets.retention.minutes`.
+    pub offsets_retention_minutes: u32,
+}
+
+/// The `[transactions]` section: transaction settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transactions {
+    /// The maximum transaction timeout that a producer may request, in milliseconds. Kafka's
+    /// `transaction.max.timeout.ms`.
+    pub timeout_max_ms: i32,
+    /// Whether records of a version 1 transaction are accepted only after the coordinator confirms
+    /// that the partition is part of the transaction. Kafka's
+    /// `transaction.partition.verification.enable`.
+    pub verify_partitions: bool,
+}
+
+/// The `[compaction]` section: resource limits for the log cleaner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Compaction {
+    /// The memory for the key map of one compaction pass, in bytes. Kafka's
+    /// `log.cleaner.dedupe.buffer.size`.
+    pub memory_bytes: u64,
+    /// The maximum combined read and write rate of the cleaner, in bytes per second. 0 disables
+    /// this limit. Kafka's `log.cleaner.io.max.bytes.per.second`.
+    pub bytes_per_second: u64,
+}
+
+/// The `[limits]` section: limits on connections, requests and background work.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The maximum number of open client connections. Further connections are closed immediately.
+    pub connections: u32,
+    /// The maximum size of a request, in bytes.
+    pub request_bytes: u32,
+    /// The memory budget for in-flight requests across all connections, in bytes. When it is
+    /// exhausted, only one request at a time may exceed it.
+    pub in_flight_bytes: u64,
+    /// The maximum size of the records in one Fetch response, in bytes, regardless of the client's
+    /// limit. A response may always contain one batch.
+    pub fetch_bytes: u32,
+    /// The maximum number of cached incremental fetch sessions (KIP-227).
+    pub fetch_sessions: u32,
+    /// The number of seconds after which a connection is closed if the client sends nothing or does
+    /// not read its responses.
+    pub idle_seconds: u32,
+    /// The number of seconds within which a request must be fully received, measured from its first
+    /// byte.
+    pub frame_seconds: u32,
+    /// The number of seconds without a write after which the state of an idempotent producer
+    /// expires.
+    pub producer_idle_seconds: u32,
+    /// The rate at which logs are read in the background to detect corruption, in bytes per second.
+    /// 0 disables the scrub.
+    pub scrub_bytes_per_second: u32,
+}
+
+/// The `[log]` section: the diagnostic log on stderr.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Log {
+    /// The log filter: a level, or comma-separated `target=level` pairs.
+    pub level: String,
+    /// The format of log lines.
+    pub format: LogFormat,
+}
+
+/// The format of log lines on stderr.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    /// Human-readable text.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+impl LogFormat {
+    /// All log formats with their configuration values.
+    pub const WORDS: &'static [(&'static str, Self)] =
+        &[("text", Self::Text), ("json", Self::Json)];
+}
+
+/// The `[admin]` section: the HTTP port for metrics, health checks and the console.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Admin {
+    /// The address to listen on. `None` disables the admin port.
+    pub listen: Option<HostPort>,
+    /// Whether the admin port uses HTTPS.
+    pub tls: bool,
+    /// The certificate files of the admin port, which override `[tls]`.
+    pub certificate: CertificateFiles,
+    /// The bearer token required for `/metrics`, if any.
+    pub token: Option<Secret>,
+    /// Whether the port serves the console.
+    pub console: bool,
+    /// Additional host names under which browsers may access the console.
+    pub hosts: Vec<String>,
+    /// The URL to which metrics are pushed with OTLP over HTTP, if any.
+    pub otlp: Option<String>,
+    /// The interval between OTLP pushes, in seconds.
+    pub otlp_seconds: u64,
+    /// The value of the `Authorization` header for OTLP pushes, if any.
+    pub otlp_authorization: Option<Secret>,
+}
+
+impl Default for Broker {
+    fn default() -> Self {
+        Self {
+            id: BrokerId(1),
+            data_dir: "./ottla-data".into(),
+            rack: None,
+            durability: Durability::Fsync,
+            set_aside_seconds: 7 * 24 * 3_600,
+        }
+    }
+}
+
+impl Default for Kafka {
+    fn default() -> Self {
+        Self {
+            listen: HostPort::new("127.0.0.1", 9092),
+            advertise: None,
+            protocol: Protocol::Plaintext,
+            client_certificates: ClientCertificates::None,
+            certificate: CertificateFiles::default(),
+            name: None,
+            listeners: Vec::new(),
+            listener_certificates: BTreeMap::new(),
+        }
+    }
+}
+
+impl Default for Cluster {
+    fn default() -> Self {
+        Self {
+            name: "ottla".into(),
+            listen: HostPort::new("127.0.0.1", 9192),
+            advertise: None,
+            seeds: Vec::new(),
+            balance: true,
+            move_bytes_per_second: 50 << 20,
+            transaction_version: 2,
+            tls: None,
+            tls_name: BROKER_NAME.to_owned(),
+            certificate: CertificateFiles::default(),
+        }
+    }
+}
+
+impl Default for Topics {
+    fn default() -> Self {
+        Self {
+            auto_create: true,
+            partitions: 1,
+            replication_factor: None,
+            retention_ms: Some(7 * 24 * 3_600_000),
+            retention_bytes: None,
+            segment_bytes: 1 << 30,
+        }
+    }
+}
+
+impl Default for Groups {
+    fn default() -> Self {
+        Self {
+            initial_rebalance_delay_ms: 3_000,
+            session_timeout_min_ms: 6_000,
+            session_timeout_max_ms: 1_800_000,
+            consumer_session_timeout_ms: 45_000,
+            consumer_heartbeat_interval_ms: 5_000,
+            members: 10_000,
+            offsets_retention_minutes: 7 * 24 * 60,
+        }
+    }
+}
+
+impl Default for Transactions {
+    fn default() -> Self {
+        Self {
+            timeout_max_ms: 900_000,
+            verify_partitions: true,
+        }
+    }
+}
+
+impl Default for Compaction {
+    fn default() -> Self {
+        Self {
+            memory_bytes: 128 << 20,
+            bytes_per_second: 0,
+        }
+    }
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            connections: 10_000,
+            request_bytes: 100 << 20,
+            in_flight_bytes: 256 << 20,
+            fetch_bytes: 55 << 20,
+            fetch_sessions: 1_000,
+            idle_seconds: 600,
+            frame_seconds: 30,
+            producer_idle_seconds: 24 * 3_600,
+            scrub_bytes_per_second: 1 << 20,
+        }
+    }
+}
+
+impl Default for Log {
+    fn default() -> Self {
+        Self {
+            level: "info".into(),
+            format: LogFormat::Text,
+        }
+    }
+}
+
+impl Default for Admin {
+    fn default() -> Self {
+        Self {
+            listen: Some(HostPort::new("127.0.0.1", 9644)),
+            tls: false,
+            certificate: CertificateFiles::default(),
+            token: None,
+            console: true,
+            hosts: Vec::new(),
+            otlp: None,
+            otlp_seconds: 30,
+            otlp_authorization: None,
+        }
+    }
+}
+
+/// The definition of the key `section.name`. `set` parses and stores a value, or returns an error
+/// that describes the valid values.
+struct Key {
+    section: &'static str,
+    name: &'static str,
+    set: fn(&mut Config, &RawValue<'_>) -> Result<(), String>,
+}
+
+const fn key(
+    section: &'static str,
+    name: &'static str,
+    set: fn(&mut Config, &RawValue<'_>) -> Result<(), String>,
+) -> Key {
+    Key { section, name, set }
+}
+
+/// A cap on the number of keys, to keep the configuration manageable: 48 general keys and 33
+/// security keys.
+const KEYS_MAX: usize = 48 + 33;
+const _: () = assert!(KEYS.len() <= KEYS_MAX);
+
+/// The largest possible request frame, whose length field is a signed 32-bit integer.
+const FRAME_BYTES_MAX: u32 = i32::MAX.unsigned_abs();
+/// The upper bound for `limits.request_bytes`. A request may consist of a single batch, and brokers
+/// cannot replicate larger batches.
+pub const REQUEST_BYTES_MAX: u32 = 127 << 20;
+/// The lower bound for `limits.request_bytes`: a client's default maximum batch (1 MiB) plus
+/// request overhead.
+const REQUEST_BYTES_MIN: u32 = (1 << 20) + (64 << 10);
+/// Kafka's minimum for `segment.bytes`. With smaller segments, rolls and checkpoints would dominate
+/// the work.
+const SEGMENT_BYTES_MIN: i32 = 1 << 20;
+
+const KEYS: &[Key] = &[
+    key("broker", "id", |c, v| {
+        v.number(0, i32::MAX).map(|id| c.broker.id = BrokerId(id))
+    }),
+    key("broker", "data_dir", |c, v| {
+        v.path().map(|dir| c.broker.data_dir = dir)
+    }),
+    key("broker", "rack", |c, v| {
+        v.text_or_empty().map(|rack| c.broker.rack = rack)
+    }),
+    key("broker", "durability", |c, v| {
+        v.word(Durability::WORDS)
+            .map(|word| c.broker.durability = word)
+    }),
+    key("broker", "set_aside_seconds", |c, v| {
+        v.number(1, u32::MAX)
+            .map(|n| c.broker.set_aside_seconds = n)
+    }),
+    key("kafka", "listen", |c, v| {
+        v.address().map(|address| c.kafka.listen = address)
+    }),
+    key("kafka", "advertise", |c, v| {
+        v.address_or_empty()
+            .map(|address| c.kafka.advertise = address)
+    }),
+    key("kafka", "protocol", |c, v| {
+        v.word(Protocol::WORDS).map(|word| c.kafka.protocol = word)
+    }),
+    key("kafka", "client_certificates", |c, v| {
+        v.word(ClientCertificates::WORDS)
+            .map(|word| c.kafka.client_certificates = word)
+    }),
+    key("kafka", "cert", |c, v| {
+        v.path_or_empty()
+            .map(|path| c.kafka.certificate.cert = path)
+    }),
+    key("kafka", "key", |c, v| {
+        v.path_or_empty().map(|path| c.kafka.certificate.key = path)
+    }),
+    key("kafka", "ca", |c, v| {
+        v.path_or_empty().map(|path| c.kafka.certificate.ca = path)
+    }),
+    key("cluster", "name", |c, v| {
+        v.text().map(|name| c.cluster.name = name)
+    }),
+    key("cluster", "listen", |c, v| {
+        v.address().map(|address| c.cluster.listen = address)
+    }),
+    key("cluster", "advertise", |c, v| {
+        v.address_or_empty()
+            .map(|address| c.cluster.advertise = address)
+    }),
+    key("cluster", "seeds", |c, v| {
+        v.addresses().map(|seeds| c.cluster.seeds = seeds)
+    }),
+    key("cluster", "balance", |c, v| {
+        v.boolean().map(|yes| c.cluster.balance = yes)
+    }),
+    key("cluster", "move_bytes_per_second", |c, v| {
+        v.number(0, 1 << 50)
+            .map(|n| c.cluster.move_bytes_per_second = n)
+    }),
+    key("cluster", "transaction_version", |c, v| {
+        v.number(1, 2).map(|n| c.cluster.transaction_version = n)
+    }),
+    key("cluster", "tls", |c, v| {
+        v.word(PeerTls::WORDS).map(|word| c.cluster.tls = word)
+    }),
+    key("cluster", "tls_name", |c, v| {
+        v.text().map(|name| c.cluster.tls_name = name)
+    }),
+    key("cluster", "cert", |c, v| {
+        v.path_or_empty()
+            .map(|path| c.cluster.certificate.cert = path)
+    }),
+    key("cluster", "key", |c, v| {
+        v.path_or_empty()
+            .map(|path| c.cluster.certificate.key = path)
+    }),
+    key("cluster", "ca", |c, v| {
+        v.path_or_empty()
+            .map(|path| c.cluster.certificate.ca = path)
+    }),
+    key("topics", "auto_create", |c, v| {
+        v.boolean().map(|yes| c.topics.auto_create = yes)
+    }),
+    key("topics", "partitions", |c, v| {
+        v.number(1, 10_000).map(|n| c.topics.partitions = n)
+    }),
+    key("topics", "replication_factor", |c, v| {
+        v.number(-1, i16::MAX)
+            .map(|n| c.topics.replication_factor = (n > 0).then_some(n))
+    }),
+    key("topics", "retention_ms", |c, v| {
+        v.number(-1, i64::MAX)
+            .and_then(parse_retention_ms)
+            .map(|ms| c.topics.retention_ms = ms)
+    }),
+    key("topics", "retention_bytes", |c, v| {
+        v.number(-1, i64::MAX)
+            .map(|n| c.topics.retention_bytes = (n >= 0).then_some(n))
+    }),
+    key("topics", "segment_bytes", |c, v| {
+        v.number(SEGMENT_BYTES_MIN, i32::MAX)
+            .map(|n| c.topics.segment_bytes = n)
+    }),
+    key("groups", "initial_rebalance_delay_ms", |c, v| {
+        v.number(0, 600_000)
+            .map(|n| c.groups.initial_rebalance_delay_ms = n)
+    }),
+    key("groups", "session_timeout_min_ms", |c, v| {
+        v.number(1, i32::MAX)
+            .map(|n| c.groups.session_timeout_min_ms = n)
+    }),
+    key("groups", "session_timeout_max_ms", |c, v| {
+        v.number(1, i32::MAX)
+            .map(|n| c.groups.session_timeout_max_ms = n)
+    }),
+    key("groups", "consumer_session_timeout_ms", |c, v| {
+        v.number(1, 1_800_000)
+            .map(|n| c.groups.consumer_session_timeout_ms = n)
+    }),
+    key("groups", "consumer_heartbeat_interval_ms", |c, v| {
+        v.number(1, 600_000)
+            .map(|n| c.groups.consumer_heartbeat_interval_ms = n)
+    }),
+    key("groups", "members", |c, v| {
+        v.number(1, 1_000_000).map(|n| c.groups.members = n)
+    }),
+    key("groups", "offsets_retention_minutes", |c, v| {
+        v.number(1, 52_560_000)
+            .map(|n| c.groups.offsets_retention_minutes = n)
+    }),
+    key("transactions", "timeout_max_ms", |c, v| {
+        v.number(1, i32::MAX)
+            .map(|n| c.transactions.timeout_max_ms = n)
+    }),
+    key("transactions", "verify_partitions", |c, v| {
+        v.boolean()
+            .map(|yes| c.transactions.verify_partitions = yes)
+    }),
+    key("compaction", "memory_bytes", |c, v| {
+        v.number(1 << 20, 1 << 36)
+            .map(|n| c.compaction.memory_bytes = n)
+    }),
+    key("compaction", "bytes_per_second", |c, v| {
+        v.number(0, 1 << 50)
+            .map(|n| c.compaction.bytes_per_second = n)
+    }),
+    key("limits", "connections", |c, v| {
+        v.number(1, 1_000_000).map(|n| c.limits.connections = n)
+    }),
+    key("limits", "request_bytes", |c, v| {
+        v.number(REQUEST_BYTES_MIN, FRAME_BYTES_MAX)
+            .and_then(check_request_bytes)
+            .map(|n| c.limits.request_bytes = n)
+    }),
+    key("limits", "in_flight_bytes", |c, v| {
+        v.number(1 << 20, 1 << 50)
+            .map(|n| c.limits.in_flight_bytes = n)
+    }),
+    key("limits", "fetch_bytes", |c, v| {
+        v.number(1 << 10, FRAME_BYTES_MAX / 2)
+            .map(|n| c.limits.fetch_bytes = n)
+    }),
+    key("limits", "fetch_sessions", |c, v| {
+        v.number(0, 1_000_000).map(|n| c.limits.fetch_sessions = n)
+    }),
+    key("limits", "idle_seconds", |c, v| {
+        v.number(1, 31_536_000).map(|n| c.limits.idle_seconds = n)
+    }),
+    key("limits", "frame_seconds", |c, v| {
+        v.number(1, 3_600).map(|n| c.limits.frame_seconds = n)
+    }),
+    key("limits", "producer_idle_seconds", |c, v| {
+        v.number(1, 31_536_000)
+            .map(|n| c.limits.producer_idle_seconds = n)
+    }),
+    key("limits", "scrub_bytes_per_second", |c, v| {
+        v.number(0, 1 << 30)
+            .map(|n| c.limits.scrub_bytes_per_second = n)
+    }),
+    key("log", "level", |c, v| {
+        v.levels().map(|level| c.log.level = level)
+    }),
+    key("log", "format", |c, v| {
+        v.word(LogFormat::WORDS).map(|word| c.log.format = word)
+    }),
+    key("admin", "listen", |c, v| {
+        v.address_or_empty().map(|address| c.admin.listen = address)
+    }),
+    key("admin", "tls", |c, v| {
+        v.boolean().map(|yes| c.admin.tls = yes)
+    }),
+    key("admin", "cert", |c, v| {
+        v.path_or_empty()
+            .map(|path| c.admin.certificate.cert = path)
+    }),
+    key("admin", "key", |c, v| {
+        v.path_or_empty().map(|path| c.admin.certificate.key = path)
+    }),
+    key("admin", "token", |c, v| {
+        Secret::read(v).map(|secret| c.admin.token = secret)
+    }),
+    key("admin", "console", |c, v| {
+        v.boolean().map(|yes| c.admin.console = yes)
+    }),
+    key("admin", "hosts", |c, v| {
+        v.host_names().map(|names| c.admin.hosts = names)
+    }),
+    key("admin", "otlp", |c, v| {
+        v.url_or_empty().map(|url| c.admin.otlp = url)
+    }),
+    key("admin", "otlp_seconds", |c, v| {
+        v.number(1, 3_600).map(|n| c.admin.otlp_seconds = n)
+    }),
+    key("admin", "otlp_authorization", |c, v| {
+        Secret::read(v).map(|secret| c.admin.otlp_authorization = secret)
+    }),
+    key("tls", "dir", |c, v| {
+        v.path_or_empty().map(|path| c.tls.dir = path)
+    }),
+    key("tls", "cert", |c, v| {
+        v.path_or_empty().map(|path| c.tls.cert = path)
+    }),
+    key("tls", "key", |c, v| {
+        v.path_or_empty().map(|path| c.tls.key = path)
+    }),
+    key("tls", "ca", |c, v| {
+        v.path_or_empty().map(|path| c.tls.ca = path)
+    }),
+    key("tls", "principal_rules", |c, v| {
+        PrincipalRules::parse(&v.text()?).map(|rules| c.tls.principal_rules = rules)
+    }),
+    key("security", "open", |c, v| {
+        v.boolean().map(|yes| c.security.open = yes)
+    }),
+    key("security", "admin_password", |c, v| {
+        Secret::read(v).map(|secret| c.security.admin_password = secret)
+    }),
+    key("security", "super_users", |c, v| {
+        security::principals(v).map(|all| c.security.super_users = all)
+    }),
+    key("security", "mechanisms", |c, v| {
+        security::mechanisms(v).map(|all| c.security.mechanisms = all)
+    }),
+    key("security", "session_seconds", |c, v| {
+        v.number(0, 31_536_000)
+            .map(|n| c.security.session_seconds = n)
+    }),
+    key("oauth", "jwks", |c, v| {
+        v.text_or_empty().map(|place| c.oauth.jwks = place)
+    }),
+    key("oauth", "ca", |c, v| {
+        v.path_or_empty().map(|path| c.oauth.ca = path)
+    }),
+    key("oauth", "issuer", |c, v| {
+        v.text_or_empty().map(|issuer| c.oauth.issuer = issuer)
+    }),
+    key("oauth", "audience", |c, v| {
+        v.list().map(|all| c.oauth.audience = all)
+    }),
+    key("oauth", "principal_claim", |c, v| {
+        v.text().map(|claim| c.oauth.principal_claim = claim)
+    }),
+    key("oauth", "clock_skew_seconds", |c, v| {
+        v.number(0, 3_600).map(|n| c.oauth.clock_skew_seconds = n)
+    }),
+    key("audit", "file", |c, v| {
+        v.path_or_empty().map(|path| c.audit.file = path)
+    }),
+    key("audit", "topic", |c, v| {
+        v.text_or_empty().map(|topic| c.audit.topic = topic)
+    }),
+    key("audit", "sample", |c, v| {
+        v.number(0, 1_000_000_000).map(|n| c.audit.sample = n)
+    }),
+];
+
+/// Converts `retention_ms`, where -1 means forever. As in Kafka, 0 is rejected: users expect it to
+/// mean "unlimited", but it would delete every record immediately.
+fn parse_retention_ms(ms: i64) -> Result<Option<i64>, String> {
+    match ms {
+        0 => Err(
+            "must be -1 (forever) or at least 1, not 0: everything would be deleted at once"
+                .to_owned(),
+        ),
+        ms => Ok((ms > 0).then_some(ms)),
+    }
+}
+
+fn check_request_bytes(request_bytes: u32) -> Result<u32, String> {
+    if request_bytes <= REQUEST_BYTES_MAX {
+        return Ok(request_bytes);
+    }
+    Err(format!(
+        "must be at most {REQUEST_BYTES_MAX}, not {request_bytes}: brokers cannot send each other \
+         larger batches"
+    ))
+}
+
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod typed_tests;

@@ -1,0 +1,195 @@
+//! The request and response types of page handlers.
+
+use std::rc::Rc;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use maud::{Markup, html};
+use ottla_command::connect::Failure;
+
+use crate::guard::Access;
+use crate::sessions::Session;
+use crate::site::ConsoleContext;
+
+/// The number of list rows per page.
+const ROWS: usize = 50;
+
+pub(super) struct PageRequest {
+    pub(super) site: Rc<ConsoleContext>,
+    pub(super) session: Rc<Session>,
+    pub(super) access: Access,
+    /// Whether the browser uses TLS, either to this port or to a proxy in front of it.
+    pub(super) has_tls: bool,
+    pub(super) path: String,
+    /// The query parameters of a GET request, or the form fields of a POST request.
+    pub(super) fields: Vec<(String, String)>,
+}
+
+pub(super) enum PageResponse {
+    Page {
+        title: String,
+        body: Markup,
+    },
+    /// A change succeeded. The browser is redirected to `next`, which shows `notice`.
+    Done {
+        notice: String,
+        next: String,
+    },
+    File {
+        name: String,
+        bytes: Bytes,
+    },
+}
+
+pub(super) type PageResult = Result<PageResponse, Failure>;
+
+pub(super) fn page(title: impl Into<String>, body: Markup) -> PageResult {
+    Ok(PageResponse::Page {
+        title: title.into(),
+        body,
+    })
+}
+
+pub(super) fn done(notice: String, next: String) -> PageResult {
+    Ok(PageResponse::Done { notice, next })
+}
+
+/// Builds the URL of a page. Resource names go in the query string, where browsers do not normalize
+/// a name like `..`.
+pub(super) fn link(path: &str, fields: &[(&str, &str)]) -> String {
+    let query = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(fields)
+        .finish();
+    if query.is_empty() {
+        path.to_owned()
+    } else {
+        format!("{path}?{query}")
+    }
+}
+
+impl PageRequest {
+    /// Returns the raw value of a field, or an empty string if the field is missing.
+    pub(super) fn field(&self, name: &str) -> &str {
+        self.fields
+            .iter()
+            .find(|(known, _)| known == name)
+            .map_or("", |(_, value)| value)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.fields.iter().any(|(known, _)| known == name)
+    }
+
+    /// Parses a field with one of the CLI's value parsers. The error includes the field name.
+    pub(super) fn read<T>(
+        &self,
+        name: &str,
+        read: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Result<T, Failure> {
+        read(self.field(name).trim()).map_err(|why| Failure::Usage(format!("{name}: {why}")))
+    }
+
+    /// Parses a field as an integer. Returns `None` if the field is empty.
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
+        let number = |text: &str| {
+            text.parse()
+                .map_err(|_| format!("{text:?} is not an integer in the valid range"))
+        };
+        self.read(name, |text| {
+            Some(text)
+                .filter(|text| !text.is_empty())
+                .map(number)
+                .transpose()
+        })
+    }
+
+    pub(super) fn required_number<T: FromStr>(&self, name: &str) -> Result<T, Failure> {
+        self.number(name)?
+            .ok_or_else(|| Failure::Usage(format!("{name}: expected a number")))
+    }
+
+    /// Returns the URL of this page with the given fields replaced. An empty value removes its
+    /// field.
+    pub(super) fn with(&self, changed: &[(&str, &str)]) -> String {
+        let is_kept =
+            |name: &str| name != "done" && changed.iter().all(|(other, _)| *other != name);
+        let kept = self
+            .fields
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .filter(|it| is_kept(it.0));
+        let fields: Vec<_> = kept
+            .chain(changed.iter().copied())
+            .filter(|(_, value)| !value.is_empty())
+            .collect();
+        link(&self.path, &fields)
+    }
+
+    /// Returns a predicate that tests whether a name contains the search text in the `find` field,
+    /// ignoring case.
+    pub(super) fn name_filter(&self) -> impl Fn(&str) -> bool + use<> {
+        let wanted = self.field("find").trim().to_lowercase();
+        move |name| wanted.is_empty() || name.to_lowercase().contains(&wanted)
+    }
+
+    /// Paginates a list. Returns the items on the current page and the pager links.
+    pub(super) fn paginate<'a, T>(&self, all: &'a [T]) -> (&'a [T], Markup) {
+        let last = all.len().div_ceil(ROWS).max(1);
+        let number = self.field("page").parse().unwrap_or(1).clamp(1, last);
+        let (start, end) = ((number - 1) * ROWS, all.len().min(number * ROWS));
+        let to = |number: usize| self.with(&[("page", &number.to_string())]);
+        let links = html! {
+            @if last > 1 {
+                nav.pager aria-label="Pages" {
+                    @if number > 1 { a href=(to(number - 1)) rel="prev" { "Previous" } }
+                    span { (start + 1) " to " (end) " of " (all.len()) }
+                    @if number < last { a href=(to(number + 1)) rel="next" { "Next" } }
+                }
+            }
+        };
+        (&all[start..end], links)
+    }
+
+    /// Renders a POST form, or nothing if the user lacks full access.
+    pub(super) fn form(&self, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
+        html! { @if self.access == Access::Full { (self.any_form(action, hidden, controls)) } }
+    }
+
+    /// Renders a POST form in a collapsed section with a title, or nothing if the user lacks full
+    /// access.
+    pub(super) fn collapsed_form(
+        &self,
+        title: &str,
+        action: &str,
+        hidden: &[(&str, &str)],
+        controls: &Markup,
+    ) -> Markup {
+        html! { @if self.access == Access::Full { details { summary { (title) } (self.any_form(action, hidden, controls)) } } }
+    }
+
+    pub(super) fn any_form(
+        &self,
+        action: &str,
+        hidden: &[(&str, &str)],
+        controls: &Markup,
+    ) -> Markup {
+        html! {
+            form method="post" action=(action) {
+                input type="hidden" name="token" value=(self.session.token);
+                @for (name, value) in hidden { input type="hidden" name=(name) value=(value); }
+                (controls)
+            }
+        }
+    }
+
+    /// Renders a search form that filters this page's list by name.
+    pub(super) fn search_form(&self, label: &str, more: &Markup) -> Markup {
+        html! {
+            form role="search" action=(self.path) {
+                label { (label) input type="search" name="find" value=(self.field("find")); }
+                (more)
+                button { "Find" }
+            }
+        }
+    }
+}

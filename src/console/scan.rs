@@ -1,0 +1,394 @@
+//! Scans offset ranges of a topic within a time and byte budget, and keeps one page of the records
+//! that match a filter.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_client::aborted::AbortedBatchFilter;
+use ottla_client::{Batches, Client, ClientError, fetch_request, group_by_leader};
+use ottla_command::connect::Failure;
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::messages::fetch::PartitionData;
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_protocol::record::{Record, read_records};
+use ottla_protocol::value::Records;
+use regex::bytes::{Regex, RegexBuilder};
+use tokio::time::Instant;
+
+use crate::lag::name_of;
+use crate::record_data::RecordData;
+
+/// The number of records per page.
+pub(super) const PAGE: usize = 50;
+const FETCH_BYTES: i32 = 2 << 20;
+const PARTITION_BYTES: i32 = 256 << 10;
+/// The maximum decompressed size of one batch.
+const BATCH_BYTES_MAX: usize = 64 << 20;
+const HEADERS_MAX: usize = 50;
+const HEADER_BYTES_MAX: usize = 1 << 10;
+
+/// Offset ranges by partition.
+pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
+
+/// A record filter on the key and on contained text.
+#[derive(Debug, Default)]
+pub(super) struct Filter {
+    key: Option<Vec<u8>>,
+    text: Option<Regex>,
+}
+
+impl Filter {
+    /// Creates a filter for records that have exactly this key and contain this text, ignoring the
+    /// text's case. An empty argument matches all records.
+    pub(super) fn new(key: &str, text: &str) -> Result<Self, Failure> {
+        let compiled = || {
+            RegexBuilder::new(&regex::escape(text))
+                .case_insensitive(true)
+                .size_limit(1 << 20)
+                .build()
+        };
+        let text = (!text.is_empty()).then(compiled).transpose();
+        let text = text.map_err(|_| Failure::Usage("the search text is too long".to_owned()))?;
+        Ok(Self {
+            key: (!key.is_empty()).then(|| key.into()),
+            text,
+        })
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        self.key.is_some() || self.text.is_some()
+    }
+
+    fn matches(&self, record: &Record) -> bool {
+        let headers = record
+            .headers
+            .iter()
+            .flat_map(|header| [Some(&header.key), header.value.as_ref()]);
+        let mut parts = [record.key.as_ref(), record.value.as_ref()]
+            .into_iter()
+            .chain(headers)
+            .flatten();
+        self.key
+            .as_deref()
+            .is_none_or(|key| record.key.as_deref() == Some(key))
+            && self
+                .text
+                .as_ref()
+                .is_none_or(|text| parts.any(|part| text.is_match(part)))
+    }
+}
+
+/// A record, truncated for display.
+#[derive(Debug)]
+pub(super) struct Message {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    pub(super) key: Option<RecordData>,
+    pub(super) value: Option<RecordData>,
+    pub(super) headers: Vec<(RecordData, Option<RecordData>)>,
+    pub(super) headers_left_out: usize,
+    /// The largest timestamp seen so far in the record's partition. Sorting by it preserves the
+    /// offset order within each partition.
+    order: i64,
+}
+
+/// The parameters of a scan.
+#[derive(Debug)]
+pub(super) struct ScanOptions {
+    pub(super) filter: Filter,
+    /// Whether to keep the last records of the ranges instead of the first.
+    pub(super) keeps_last: bool,
+    /// The maximum number of bytes to keep of each key and value.
+    pub(super) bytes_max: usize,
+    /// The time and byte limits after which the scan stops fetching.
+    pub(super) budget: (Duration, usize),
+}
+
+/// The state and results of a scan.
+#[derive(Debug)]
+pub(super) struct Scan {
+    wanted: ScanOptions,
+    /// The ranges that remain to be read. A range is cut short once none of its remaining records
+    /// can appear on the page.
+    left: Ranges,
+    latest: BTreeMap<i32, i64>,
+    bytes: usize,
+    pub(super) messages: Vec<Message>,
+    /// The page boundary in each partition: the offset where the next page starts or, with
+    /// `keeps_last`, where the previous page ends.
+    pub(super) edges: BTreeMap<i32, i64>,
+    /// The number of records examined.
+    pub(super) seen: u64,
+    /// The number of matching records that did not fit on the page.
+    pub(super) left_out: i64,
+}
+
+impl Scan {
+    pub(super) fn new(wanted: ScanOptions, left: Ranges) -> Self {
+        let edges = left
+            .iter()
+            .map(|(partition, range)| (*partition, range.start))
+            .collect();
+        Self {
+            wanted,
+            left,
+            latest: BTreeMap::new(),
+            bytes: 0,
+            messages: Vec::new(),
+            edges,
+            seen: 0,
+            left_out: 0,
+        }
+    }
+
+    /// Returns the number of offsets that have not been read. After a scan, these are the offsets
+    /// that exceeded the budget.
+    pub(super) fn unread(&self) -> i64 {
+        self.left
+            .values()
+            .map(|range| (range.end - range.start).max(0))
+            .sum()
+    }
+
+    pub(super) async fn run(
+        mut self,
+        client: &mut Client,
+        topic: &MetadataResponseTopic,
+    ) -> Result<Self, Failure> {
+        let (began, (time, bytes)) = (Instant::now(), self.wanted.budget);
+        while self.unread() > 0 && began.elapsed() < time && self.bytes < bytes {
+            let before = self.unread();
+            let unread: Vec<i32> = self
+                .left
+                .iter()
+                .filter(|(_, range)| !range.is_empty())
+                .map(|(at, _)| *at)
+                .collect();
+            let leaders = group_by_leader(topic, &unread)?.into_iter();
+            let requests = leaders.map(|(leader, some)| {
+                (leader, self.request(topic, &some, client.reads_committed()))
+            });
+            for (_, response) in client.call_each(requests.collect(), client.timeout()).await {
+                let response = response?;
+                ClientError::check("reading", response.error_code, None)?;
+                for data in response
+                    .responses
+                    .into_iter()
+                    .flat_map(|topic| topic.partitions)
+                {
+                    self.scan_partition(name_of(topic), data, began + time)
+                        .await?;
+                }
+            }
+            if self.unread() == before {
+                break;
+            }
+        }
+        self.trim();
+        Ok(self)
+    }
+
+    fn request(
+        &self,
+        topic: &MetadataResponseTopic,
+        partitions: &[i32],
+        reads_committed: bool,
+    ) -> FetchRequest {
+        let offsets = partitions
+            .iter()
+            .map(|index| (*index, self.left[index].start));
+        let request = fetch_request(topic, offsets, FETCH_BYTES, PARTITION_BYTES);
+        FetchRequest {
+            isolation_level: reads_committed.into(),
+            ..request
+        }
+    }
+
+    async fn scan_partition(
+        &mut self,
+        topic: &str,
+        data: PartitionData,
+        until: Instant,
+    ) -> Result<(), Failure> {
+        let partition = data.partition_index;
+        let Some(from) = self.left.get(&partition).map(|range| range.start) else {
+            return Ok(());
+        };
+        let what = format!("reading partition {partition} of topic {topic} from offset {from}");
+        ClientError::check(&what, data.error_code, None)?;
+        let damaged = |problem: String| Failure::Data {
+            what: what.clone(),
+            problem,
+        };
+
+        let records = data.records.map(Records::into_bytes).unwrap_or_default();
+        self.bytes += records.len();
+        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
+        for next in Batches::new(records, from) {
+            // Check the deadline per batch, because a small batch may decompress to a huge one.
+            // Always read at least one batch, so that the scan makes progress.
+            if self.left[&partition].is_empty() || (self.seen > 0 && Instant::now() > until) {
+                break;
+            }
+            let (header, batch) = next.map_err(|error| damaged(error.to_string()))?;
+            if !aborted.should_skip(&header) {
+                for record in read_records(&batch, BATCH_BYTES_MAX)
+                    .map_err(|error| damaged(error.to_string()))?
+                {
+                    self.scan_record(
+                        partition,
+                        &record.map_err(|error| damaged(error.to_string()))?,
+                    );
+                }
+            }
+            self.advance(partition, header.next_offset());
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(())
+    }
+
+    fn advance(&mut self, partition: i32, to: i64) {
+        let Some(range) = self.left.get_mut(&partition) else {
+            return;
+        };
+        range.start = to.min(range.end);
+        if !self.wanted.keeps_last {
+            self.edges.insert(partition, range.start);
+        }
+    }
+
+    fn scan_record(&mut self, partition: i32, record: &Record) {
+        if !self.left[&partition].contains(&record.offset) {
+            return;
+        }
+        self.seen += 1;
+        if !self.wanted.filter.matches(record) {
+            return;
+        }
+
+        let order = *self
+            .latest
+            .entry(partition)
+            .and_modify(|it| *it = record.timestamp.max(*it))
+            .or_insert(record.timestamp);
+        let stored = |bytes: &Option<bytes::Bytes>, max| {
+            bytes.as_ref().map(|bytes| RecordData::new(bytes, max))
+        };
+        let headers = record.headers.iter().take(HEADERS_MAX);
+        self.messages.push(Message {
+            partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: stored(&record.key, self.wanted.bytes_max),
+            value: stored(&record.value, self.wanted.bytes_max),
+            headers: headers
+                .map(|it| {
+                    (
+                        RecordData::new(&it.key, HEADER_BYTES_MAX),
+                        stored(&it.value, HEADER_BYTES_MAX),
+                    )
+                })
+                .collect(),
+            headers_left_out: record.headers.len().saturating_sub(HEADERS_MAX),
+            order,
+        });
+        if self.messages.len() >= 2 * PAGE {
+            self.trim();
+        }
+    }
+
+    /// Trims the results to one page, and moves the page boundaries so that the dropped records
+    /// appear on the adjacent page.
+    fn trim(&mut self) {
+        self.messages
+            .sort_by_key(|it| (it.order, it.partition, it.offset));
+        let over = self.messages.len().saturating_sub(PAGE);
+        let dropped = if self.wanted.keeps_last {
+            0..over
+        } else {
+            self.messages.len() - over..self.messages.len()
+        };
+        for message in self.messages.drain(dropped) {
+            self.left_out += 1;
+            let edge = self.edges.entry(message.partition).or_default();
+            if self.wanted.keeps_last {
+                *edge = (*edge).max(message.offset + 1);
+            } else if let Some(range) = self.left.get_mut(&message.partition) {
+                let end = range.end.min(message.offset);
+                (*range, *edge) = (end..end, end);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Scans three partitions of 300 records each, whose timestamps are not monotonic.
+    fn scan(keeps_last: bool, ranges: Ranges) -> Scan {
+        let wanted = ScanOptions {
+            filter: Filter::new("", "").unwrap(),
+            keeps_last,
+            bytes_max: 9,
+            budget: (Duration::MAX, 0),
+        };
+        let mut scan = Scan::new(wanted, ranges);
+        for batch in 0..10 {
+            for partition in 0..3 {
+                for offset in batch * 30..(batch + 1) * 30 {
+                    let timestamp = offset * i64::from(partition) + offset * 7919 % 40;
+                    scan.scan_record(
+                        partition,
+                        &Record {
+                            offset,
+                            timestamp,
+                            key: None,
+                            value: None,
+                            headers: Vec::new(),
+                        },
+                    );
+                }
+                let to = scan.left[&partition].start.max((batch + 1) * 30);
+                scan.advance(partition, to);
+            }
+        }
+        scan.trim();
+        scan
+    }
+
+    #[test]
+    fn pages_show_each_record_once_forwards_and_backwards() {
+        for keeps_last in [false, true] {
+            let mut edges: BTreeMap<i32, i64> = (0..3)
+                .map(|at| (at, if keeps_last { 300 } else { 0 }))
+                .collect();
+            let mut shown = Vec::new();
+            for _ in 0..18 {
+                let range = |edge: i64| {
+                    if keeps_last {
+                        (edge - 50).max(0)..edge
+                    } else {
+                        edge..300
+                    }
+                };
+                let page = scan(
+                    keeps_last,
+                    edges.iter().map(|(at, edge)| (*at, range(*edge))).collect(),
+                );
+                assert_eq!(page.messages.len(), PAGE);
+                shown.extend(page.messages.iter().map(|it| (it.partition, it.offset)));
+                edges = page.edges;
+            }
+            shown.sort_unstable();
+            assert_eq!(
+                shown,
+                (0..3)
+                    .flat_map(|at| (0..300).map(move |offset| (at, offset)))
+                    .collect::<Vec<_>>()
+            );
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The sessions of signed-in users and their broker connections. Sessions are kept only in memory,
+//! so a restart ends them.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_client::{Client, Login};
+use subtle::ConstantTimeEq;
+use tokio::time::Instant;
+
+/// How long broker connections are reused. After that the console reconnects, so the brokers check
+/// the password again.
+pub(super) const CLIENT_TTL: Duration = Duration::from_secs(60);
+const SESSION_TTL: Duration = Duration::from_secs(8 * 3600);
+const SESSIONS_MAX: usize = 256;
+/// The maximum number of sessions per user. At this limit the user's own oldest session is evicted,
+/// so that one user cannot evict the sessions of others.
+const SESSIONS_PER_USER_MAX: usize = 16;
+
+/// Returns 256 random bits, encoded for use in a cookie or URL.
+pub(super) fn secret() -> String {
+    URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
+}
+
+/// The session of one signed-in user, or a session shared by anonymous users.
+pub(super) struct Session {
+    pub(super) login: Option<Login>,
+    /// The CSRF token that this session's forms must include.
+    pub(super) token: String,
+    began: Instant,
+    /// A cached client that no request is using, and the time at which it connected.
+    idle: RefCell<Option<(Client, Instant)>>,
+}
+
+impl Session {
+    pub(super) fn new(login: Option<Login>) -> Rc<Self> {
+        Rc::new(Self {
+            login,
+            token: secret(),
+            began: Instant::now(),
+            idle: RefCell::default(),
+        })
+    }
+
+    pub(super) fn has_token(&self, token: &str) -> bool {
+        self.token.as_bytes().ct_eq(token.as_bytes()).into()
+    }
+
+    pub(super) fn take_client(&self) -> Option<(Client, Instant)> {
+        self.idle
+            .take()
+            .filter(|(_, connected)| connected.elapsed() < CLIENT_TTL)
+    }
+
+    pub(super) fn keep_client(&self, client: Option<(Client, Instant)>) {
+        self.idle.replace(client);
+    }
+
+    /// Closes the cached client if it has expired.
+    pub(super) fn sweep(&self) {
+        self.keep_client(self.take_client());
+    }
+
+    /// Returns the key for the per-user session limit. The console does not know which user a
+    /// bearer token belongs to, so each token counts as a separate user.
+    fn user(&self) -> Option<&str> {
+        self.login.as_ref().map(|login| {
+            if login.user.is_empty() {
+                &*login.secret
+            } else {
+                &*login.user
+            }
+        })
+    }
+}
+
+/// The active sessions, keyed by cookie value.
+#[derive(Default)]
+pub(super) struct Sessions(RefCell<BTreeMap<String, Rc<Session>>>);
+
+impl Sessions {
+    /// Starts a session and returns its cookie value.
+    pub(super) fn begin(&self, login: Login) -> String {
+        let (session, cookie, mut all) = (Session::new(Some(login)), secret(), self.0.borrow_mut());
+        let has_too_many = all
+            .values()
+            .filter(|other| other.user() == session.user())
+            .count()
+            >= SESSIONS_PER_USER_MAX;
+        if has_too_many || all.len() >= SESSIONS_MAX {
+            let among = all
+                .iter()
+                .filter(|(_, other)| !has_too_many || other.user() == session.user());
+            let oldest = among
+                .min_by_key(|(_, other)| other.began)
+                .map(|(cookie, _)| cookie.clone());
+            all.remove(&oldest.unwrap_or_default());
+        }
+        all.insert(cookie.clone(), session);
+        cookie
+    }
+
+    pub(super) fn find(&self, cookie: &str) -> Option<Rc<Session>> {
+        self.0
+            .borrow()
+            .get(cookie)
+            .filter(|session| session.began.elapsed() < SESSION_TTL)
+            .cloned()
+    }
+
+    pub(super) fn end(&self, session: &Rc<Session>) {
+        self.0
+            .borrow_mut()
+            .retain(|_, other| !Rc::ptr_eq(other, session));
+    }
+
+    /// Removes expired sessions, and with them their passwords.
+    pub(super) fn sweep(&self) {
+        let mut all = self.0.borrow_mut();
+        all.retain(|_, session| session.began.elapsed() < SESSION_TTL);
+        all.values().for_each(|session| session.sweep());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_config::Mechanism;
+
+    use super::*;
+
+    fn login(user: &str) -> Login {
+        Login {
+            mechanism: Mechanism::Plain,
+            user: user.to_owned(),
+            secret: String::new(),
+            token_file: None,
+        }
+    }
+
+    #[test]
+    fn a_visitor_with_a_token_ends_no_session_of_another_token() {
+        let (sessions, token) = (Sessions::default(), |secret: &str| Login {
+            secret: secret.to_owned(),
+            ..login("")
+        });
+        let ann = sessions.begin(token("ann's"));
+        (0..2 * SESSIONS_PER_USER_MAX).for_each(|_| drop(sessions.begin(token("bob's"))));
+        assert!(sessions.find(&ann).is_some());
+    }
+
+    #[test]
+    fn a_user_who_signs_in_again_and_again_ends_only_own_sessions() {
+        let sessions = Sessions::default();
+        let ann = sessions.begin(login("ann"));
+        let cookies: Vec<String> = (0..2 * SESSIONS_MAX)
+            .map(|_| sessions.begin(login("bob")))
+            .collect();
+        assert_eq!(
+            cookies
+                .iter()
+                .filter_map(|cookie| sessions.find(cookie))
+                .count(),
+            SESSIONS_PER_USER_MAX
+        );
+        sessions.end(&sessions.find(&ann).unwrap());
+        assert!(sessions.find(&ann).is_none());
+        (0..2 * SESSIONS_MAX).for_each(|number| drop(sessions.begin(login(&number.to_string()))));
+        assert_eq!(sessions.0.borrow().len(), SESSIONS_MAX);
+    }
+}

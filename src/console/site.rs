@@ -1,0 +1,177 @@
+//! The console's view of its broker: the broker's host names, and the listeners that the console
+//! connects to.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use ottla_broker::Broker;
+use ottla_client::{Client, Credentials, LocalRoute, Login};
+use ottla_command::connect::Failure;
+use ottla_config::{CertificateFiles, ClientCertificates, Config, Mechanism};
+use ottla_security::tls::local_config;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ConsoleContext {
+    pub(super) cluster: String,
+    pub(super) broker: i32,
+    pub(super) port: u16,
+    pub(super) has_tls: bool,
+    /// Whether the admin port listens only on loopback.
+    pub(super) is_local: bool,
+    /// Whether `admin.token` is set, which means that anonymous users get no access.
+    pub(super) has_token: bool,
+    /// The hosts that the broker advertises, in lower case.
+    pub(super) own_hosts: Vec<String>,
+    /// The additional host names from `admin.hosts`.
+    pub(super) named_hosts: Vec<String>,
+    /// A listener that requires no authentication.
+    pub(super) open: Option<ConsoleListener>,
+    /// A listener with SASL.
+    pub(super) closed: Option<ConsoleListener>,
+    /// Whether any listener authenticates its clients, by SASL or by certificate.
+    pub(super) knows_users: bool,
+    pub(super) mechanisms: Vec<Mechanism>,
+    pub(super) config: Config,
+}
+
+/// A listener of this broker.
+#[derive(Clone, Debug)]
+pub(super) struct ConsoleListener {
+    pub(super) shortcut: LocalRoute,
+    pub(super) has_tls: bool,
+    pub(super) is_public: bool,
+    pub(super) certificate: CertificateFiles,
+}
+
+impl ConsoleContext {
+    /// Returns `None` if the console is disabled or the broker has no admin port.
+    pub(super) fn of(broker: &Broker, config: &Config) -> Option<Self> {
+        let address = broker.admin_address().filter(|_| config.admin.console)?;
+        let listeners = || {
+            broker
+                .context()
+                .listeners
+                .iter()
+                .zip(broker.kafka_addresses())
+        };
+        // Skip listeners that require a client certificate. The console never presents the broker's
+        // certificate, which would give its users a broker's permissions.
+        let entrance = |has_sasl: bool| {
+            let usable = listeners()
+                .filter(|(it, _)| it.config.client_certificates != ClientCertificates::Required);
+            let (it, (_, bound)) = usable
+                .into_iter()
+                .find(|(it, _)| it.config.protocol.has_sasl() == has_sasl)?;
+            let shortcut = LocalRoute {
+                advertised: it.advertised.to_string(),
+                bound: reachable(*bound).to_string(),
+            };
+            let is_public = !bound.ip().to_canonical().is_loopback();
+            Some(ConsoleListener {
+                shortcut,
+                has_tls: it.config.protocol.has_tls(),
+                is_public,
+                certificate: config.kafka.certificate_of(&it.config),
+            })
+        };
+
+        let advertised = listeners().map(|(it, _)| &it.advertised);
+        let own = advertised
+            .chain(&config.cluster.advertise)
+            .chain(&config.admin.listen);
+        let is_offered =
+            |it: &&Mechanism| **it != Mechanism::OauthBearer || config.oauth.jwks.is_some();
+        Some(Self {
+            cluster: config.cluster.name.clone(),
+            broker: config.broker.id.0,
+            port: address.port(),
+            has_tls: config.admin.tls,
+            is_local: broker.is_admin_local(),
+            has_token: config.admin.token.is_some(),
+            own_hosts: own
+                .map(|address| address.host.to_ascii_lowercase())
+                .collect(),
+            named_hosts: config.admin.hosts.clone(),
+            open: entrance(false),
+            closed: entrance(true),
+            knows_users: listeners().any(|(it, _)| it.config.authenticates()),
+            mechanisms: config
+                .security
+                .mechanisms
+                .iter()
+                .filter(is_offered)
+                .copied()
+                .collect(),
+            config: config.clone(),
+        })
+    }
+
+    /// Returns the mechanisms to try for a password. All enabled SCRAM mechanisms are tried,
+    /// because a user may have credentials for only one. PLAIN sends the password itself, so it is
+    /// used only if SCRAM is disabled.
+    pub(super) fn password_mechanisms(&self) -> Vec<Mechanism> {
+        let offered = |some: &[Mechanism]| {
+            some.iter()
+                .filter(|it| self.mechanisms.contains(it))
+                .copied()
+                .collect()
+        };
+        let scram: Vec<_> = offered(&[Mechanism::ScramSha256, Mechanism::ScramSha512]);
+        if scram.is_empty() {
+            offered(&[Mechanism::Plain])
+        } else {
+            scram
+        }
+    }
+
+    /// Connects to the broker as a signed-in user, or anonymously if `login` is `None`.
+    pub(super) async fn connect(
+        &self,
+        login: Option<&Login>,
+        timeout: Duration,
+    ) -> Result<Client, Failure> {
+        let entrance = if login.is_some() {
+            &self.closed
+        } else {
+            &self.open
+        };
+        let entrance = entrance
+            .as_ref()
+            .ok_or_else(|| Failure::Usage("this broker has no such listener".to_owned()))?;
+        let tls = entrance
+            .has_tls
+            .then(|| local_config(&self.config, &entrance.certificate, false))
+            .transpose();
+        let tls = tls.map_err(|problem| Failure::Data {
+            what: "the brokers' CA".to_owned(),
+            problem,
+        })?;
+        let (credentials, shortcut) = (
+            Credentials {
+                tls,
+                login: login.cloned(),
+            },
+            entrance.shortcut.clone(),
+        );
+        let bootstrap = [shortcut.advertised.clone()];
+        Ok(Box::pin(Client::connect_by(
+            &bootstrap,
+            Some(shortcut),
+            credentials,
+            timeout,
+        ))
+        .await?)
+    }
+}
+
+fn reachable(bound: SocketAddr) -> SocketAddr {
+    match bound {
+        SocketAddr::V4(_) if bound.ip().is_unspecified() => {
+            (Ipv4Addr::LOCALHOST, bound.port()).into()
+        }
+        SocketAddr::V6(_) if bound.ip().is_unspecified() => {
+            (Ipv6Addr::LOCALHOST, bound.port()).into()
+        }
+        _ => bound,
+    }
+}

@@ -1,0 +1,12 @@
+//! The interface through which the rest of a broker uses the controller.
+//!
+//! - [`handle`]: reads and changes cluster metadata.
+//! - [`quorum`]: reports the status of the controller quorum.
+//! - [`leadership`]: performs planned transfers of partition leadership.
+
+mod deprecated;
+pub mod handle;
+pub mod leadership;
+pub mod quorum;
+
+pub use handle::ControllerHandle;

@@ -1,0 +1,22 @@
+//! The group and transaction coordinators, which run on the leaders of the internal topics'
+//! partitions.
+//!
+//! - [`runtime`]: the task that runs a coordinator of either kind. It processes requests in rounds,
+//!   commits the resulting records, and responds.
+//! - `request_queue`: the queue that feeds requests to that task.
+//! - [`groups`]: the consumer group coordinators.
+//! - [`Transactions`]: the transaction coordinators. `markers` delivers their markers to
+//!   partitions, and `peer_calls` handles their RPCs from other brokers.
+
+mod deprecated;
+pub mod groups;
+mod markers;
+mod peer_calls;
+mod request_queue;
+mod round;
+pub mod runtime;
+mod transactions;
+
+pub use groups::{GroupCoordinators, GroupRound};
+pub use runtime::{CoordinatorError, CoordinatorFaultHook, CoordinatorRound, Coordinators, Work};
+pub use transactions::Transactions;

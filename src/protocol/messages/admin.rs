@@ -1,0 +1,170 @@
+//! Ottla's admin API: operations for which Apache Kafka has no request. Each one applies to the
+//! broker that receives it.
+
+use crate::error_code::ErrorCode;
+use crate::value::Text;
+use crate::wire::message;
+
+message! {
+    /// Returns a broker's recent throughput and slow requests.
+    request OttlaDescribeBroker OttlaDescribeBrokerRequest -> OttlaDescribeBrokerResponse {
+        /// Whether to return the throughput samples and slow requests.
+        include_history: bool [0..],
+    }
+
+    /// The response to [`OttlaDescribeBrokerRequest`].
+    response OttlaDescribeBroker OttlaDescribeBrokerResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+        /// The broker's release.
+        version: Text [0..],
+        /// The broker's current time, in milliseconds since the Unix epoch.
+        time_ms: i64 [0..],
+        /// The time at which the broker started.
+        started_ms: i64 [0..],
+        /// The throughput samples of the last hour, oldest first.
+        rates: Vec<RateSample> [0..],
+        /// The latest slow requests, oldest first.
+        slow_requests: Vec<SlowRequest> [0..],
+    }
+
+    /// The average throughput since the previous sample.
+    part RateSample {
+        /// The time of the sample, in milliseconds since the Unix epoch.
+        time_ms: i64 [0..],
+        /// The bytes produced per second.
+        produced_bytes: f64 [0..],
+        /// The bytes fetched per second.
+        fetched_bytes: f64 [0..],
+        /// The requests per second.
+        requests: f64 [0..],
+    }
+
+    /// A request that took a long time.
+    part SlowRequest {
+        /// The time of the response, in milliseconds since the Unix epoch.
+        time_ms: i64 [0..],
+        /// The API name.
+        api: Text [0..],
+        /// The time that the broker took to respond.
+        duration_ms: i64 [0..],
+        /// The client's address.
+        address: Text [0..],
+        /// The client's principal.
+        principal: Text [0..],
+    }
+}
+
+message! {
+    /// Returns the recent lag of a group.
+    request OttlaDescribeGroupLag OttlaDescribeGroupLagRequest -> OttlaDescribeGroupLagResponse {
+        /// The group id.
+        group_id: Text [0..],
+    }
+
+    /// The response to [`OttlaDescribeGroupLagRequest`].
+    response OttlaDescribeGroupLag OttlaDescribeGroupLagResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+        /// The samples taken while this broker coordinated the group, oldest first.
+        samples: Vec<LagSample> [0..],
+    }
+
+    /// A group's total lag at one time.
+    part LagSample {
+        /// The time of the sample, in milliseconds since the Unix epoch.
+        time_ms: i64 [0..],
+        /// The number of records that the group had not consumed.
+        lag: i64 [0..],
+        /// The number of partitions included in the lag.
+        partitions: i64 [0..],
+    }
+}
+
+message! {
+    /// Returns the compaction status of the partitions that a broker leads.
+    request OttlaDescribeCompaction OttlaDescribeCompactionRequest -> OttlaDescribeCompactionResponse {
+        /// The topic name.
+        topic: Text [0..],
+    }
+
+    /// The response to [`OttlaDescribeCompactionRequest`].
+    response OttlaDescribeCompaction OttlaDescribeCompactionResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+        /// The compacted partitions that this broker leads.
+        partitions: Vec<PartitionCompaction> [0..],
+    }
+
+    /// The compaction status of one partition.
+    part PartitionCompaction {
+        /// The partition index.
+        partition_index: i32 [0..],
+        /// The size of all segments.
+        size_bytes: i64 [0..],
+        /// The size of the compacted segments.
+        compacted_bytes: i64 [0..],
+        /// The approximate size of the records that are not compacted yet.
+        dirty_bytes: i64 [0..],
+        /// The offset below which the log is compacted.
+        compacted_end_offset: i64 [0..],
+        /// The time of the last completed compaction, or -1.
+        last_compaction_ms: i64 [0..],
+        /// The condition that compaction is waiting for, or null.
+        waiting_for: Option<Text> [0..] [null 0..],
+        /// Whether that condition is a failure, such as a full disk.
+        is_blocked: bool [0..],
+        /// The number of compaction requests that are not completed yet.
+        pending_requests: i64 [0..],
+    }
+}
+
+message! {
+    /// Starts compaction of the partitions that a broker leads.
+    request OttlaCompactTopic OttlaCompactTopicRequest -> OttlaCompactTopicResponse {
+        /// The topic name.
+        topic: Text [0..],
+    }
+
+    /// The response to [`OttlaCompactTopicRequest`].
+    response OttlaCompactTopic OttlaCompactTopicResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+    }
+}
+
+message! {
+    /// Declares a broker permanently lost.
+    request OttlaDeclareBrokerLost OttlaDeclareBrokerLostRequest -> OttlaDeclareBrokerLostResponse {
+        /// The id of the lost broker.
+        broker_id: i32 [0..],
+        /// Whether to validate the request without applying it.
+        validate_only: bool [0..],
+    }
+
+    /// The response to [`OttlaDeclareBrokerLostRequest`].
+    response OttlaDeclareBrokerLost OttlaDeclareBrokerLostResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+    }
+}

@@ -1,0 +1,45 @@
+//! Runs one Raft group per partition. This is the only module that depends on openraft.
+//!
+//! It adapts the partition log to openraft. A group's Raft log *is* the partition's Kafka log
+//! ([`log_store`]), an entry counts as flushed once it is synced ([`flusher`]), and committed
+//! entries are applied to a state machine ([`applier`]).
+//!
+//! Invariants: a voter acknowledges an entry only after the sync that covers it
+//! (`acked-is-flushed`), and publishes the applied state before it replies to the proposer
+//! (`publish-before-reply`). This module makes no decisions about client requests and holds no
+//! blocking lock across an await.
+
+pub mod applier;
+mod core;
+mod deprecated;
+mod entries;
+pub mod group;
+mod lag;
+pub mod liveness;
+pub mod log_store;
+mod member;
+pub mod node;
+pub mod reserve;
+mod runtime;
+mod settings;
+pub mod shared_machine;
+pub mod transport;
+pub mod types;
+pub mod unclean_recovery;
+
+pub use applier::{AppliedState, Observer};
+pub use group::{Group, GroupConfig, ProposeError, StartError};
+pub use node::Node;
+pub use shared_machine::SharedMachine;
+pub use transport::Peers;
+pub use types::{Applied, Command};
+
+#[cfg(test)]
+mod cluster_kit;
+#[cfg(test)]
+mod cluster_tests;
+#[cfg(test)]
+mod rest_tests;
+
+#[cfg(test)]
+mod tests;

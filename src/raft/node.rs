@@ -1,0 +1,15 @@
+//! This broker's view of its peers. Sends and receives heartbeats, and acts on the failure
+//! detector's decisions.
+
+mod awake;
+mod full_disks;
+mod heartbeats;
+mod peer_log;
+mod served;
+mod serving;
+mod state;
+mod votes;
+mod watchdog;
+
+pub use serving::ServingHook;
+pub use state::Node;

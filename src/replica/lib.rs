@@ -1,0 +1,33 @@
+//! A partition's replica on this broker: appends, reads and watermarks.
+//!
+//! A [`Replica`] owns its Raft group, the bounded queue that feeds its leader task, and the
+//! watermarks that readers see. Invariants: `hw-regress` and `log-start-regress` (asserted when the
+//! watermarks are published), `read-past-hw` (reads stop at the published high watermark), and
+//! `reply-names-its-entry` (see [`leader`]).
+
+mod append;
+mod compaction_status;
+mod deprecated;
+pub mod leader;
+mod open;
+mod proposals;
+mod publisher;
+mod read;
+pub mod set;
+mod state;
+mod submission;
+mod submit;
+pub mod watermarks;
+
+#[cfg(test)]
+mod full_disk_tests;
+#[cfg(any(test, feature = "test-kit"))]
+pub mod test_kit;
+
+pub use append::{AppendWaitResult, PendingAppend};
+pub use compaction_status::CompactionStatus;
+pub use publisher::Publisher;
+pub use read::{ReadFailure, ReadLimit, RepairWait};
+pub use set::ReplicaSet;
+pub use state::{Replica, close_log, log_config};
+pub use submission::{Submission, SubmitCallback, SubmitError, Submitted};

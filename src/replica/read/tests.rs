@@ -1,0 +1,150 @@
+use ottla_log::disk::Disk;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::{CorruptRange, CorruptionHandler, directory};
+use ottla_state::partition::PartitionState;
+
+use super::*;
+use crate::full_disk_tests::BATCH_BYTES;
+use crate::test_kit::{TestPartition, config, open};
+
+const ALL: ReadLimit = ReadLimit {
+    bytes: 1 << 20,
+    whole_first: true,
+    is_copied: false,
+};
+
+/// Creates a partition with five single-record batches and evicts its only segment from the page
+/// cache. Also returns the disk and the segment's path.
+async fn cold() -> (TestPartition, MemDisk, String) {
+    let disk = MemDisk::inline();
+    let life = open(disk.clone(), config(&[]), PartitionState::default()).await;
+    for _ in 0..5 {
+        life.produce().await.unwrap();
+    }
+    let dir = directory(life.replica.id());
+    let name = disk
+        .list(&dir)
+        .unwrap()
+        .into_iter()
+        .find(|entry| entry.name.ends_with(".log"))
+        .unwrap()
+        .name;
+    let path = format!("{dir}/{name}");
+    disk.set_cold(&path).unwrap();
+    (life, disk, path)
+}
+
+#[tokio::test]
+async fn a_read_fetches_from_the_device_what_its_watermarks_and_limit_allow() {
+    let (life, ..) = cold().await;
+    let marks = life.replica.watermarks();
+    let at_once = life
+        .replica
+        .log()
+        .read(Offset(2), 1, marks.high_watermark)
+        .unwrap();
+    assert!(
+        matches!(at_once, LogReadOutcome::NeedsDevice(_)),
+        "the segment should not be cached"
+    );
+    let read = async |marks, limit| {
+        let fetched = life
+            .replica
+            .read(marks, Offset(2), limit, &mut RepairWait::default())
+            .await
+            .unwrap();
+        (fetched.next_offset.0, fetched.bytes)
+    };
+    let (next, bytes) = read(marks, ALL).await;
+    assert_eq!(next, 5);
+    assert_eq!(
+        read(
+            Watermarks {
+                high_watermark: Offset(4),
+                ..marks
+            },
+            ALL
+        )
+        .await,
+        (4, bytes / 3 * 2)
+    );
+    assert_eq!(
+        read(
+            marks,
+            ReadLimit {
+                bytes: 1,
+                whole_first: true,
+                is_copied: false
+            }
+        )
+        .await,
+        (3, bytes / 3)
+    );
+    assert_eq!(
+        read(
+            marks,
+            ReadLimit {
+                bytes: 1,
+                whole_first: false,
+                is_copied: false
+            }
+        )
+        .await,
+        (0, 0)
+    );
+}
+
+struct StalledRepair;
+
+impl CorruptionHandler for StalledRepair {
+    fn found(&self, _: &CorruptRange) {}
+
+    fn remains(&self) {}
+
+    fn mends(&self) -> bool {
+        true
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_waits_once_for_all_the_damage_that_it_meets() {
+    let (life, disk, path) = cold().await;
+    for offset in [2, 4] {
+        let middle = (2 * offset + 1) * BATCH_BYTES / 2;
+        disk.flip_bit(&path, u64::try_from(middle).unwrap(), 1)
+            .unwrap();
+    }
+    life.replica
+        .log()
+        .set_damage_handler(Box::new(StalledRepair));
+    let mut patience = RepairWait::default();
+    for (offset, waits) in [(0, false), (2, true), (4, false)] {
+        let began = Instant::now();
+        let read = life
+            .replica
+            .read(
+                life.replica.watermarks(),
+                Offset(offset),
+                ALL,
+                &mut patience,
+            )
+            .await;
+        match read {
+            Ok(fetched) => assert_eq!(
+                (offset, fetched.next_offset),
+                (0, Offset(2)),
+                "the read should stop at the corrupt batch"
+            ),
+            Err(ReadFailure::Log(ReadError::Corrupt(damage))) => {
+                assert_eq!(damage.offsets.start, Offset(offset))
+            }
+            Err(other) => panic!("{other}"),
+        }
+        assert_eq!(
+            began.elapsed() >= REPAIR_TIMEOUT,
+            waits,
+            "at {offset}: {:?}",
+            began.elapsed()
+        );
+    }
+}

@@ -1,0 +1,48 @@
+//! The controller's state machine, which holds the cluster metadata: brokers, topics, partitions,
+//! configs and IDs.
+//!
+//! The broker that receives a request validates it with one of the `decide_*` functions, which are
+//! grouped into one file per subject. Each returns either [`Record`]s to propose as a single entry
+//! ([`record::encode_entry`]) or a [`ControllerError`] with the reason. Random IDs and choices are
+//! passed in as arguments. The controller's leader proposes one entry at a time, and only if the
+//! entry was decided on the latest state ([`ClusterMetadata::version`]).
+//!
+//! # Invariants
+//! - Topic names and topic IDs are unique. Names are also unique after replacing `.` with `_`.
+//! - Incarnations and producer IDs are never reused, even after their replica or producer is gone.
+//! - A partition has at least one replica, and at most one replica per broker.
+//!
+//! `Machine::apply` preserves these invariants for any entry, because every replica skips records
+//! that are invalid in the current state. To learn whether a record took effect, the proposer
+//! inspects the state after its entry is applied. This check is reliable because topic IDs are
+//! never reused.
+
+pub mod balance;
+pub mod brokers;
+pub mod changes;
+pub mod cluster_version;
+pub mod configs;
+mod coordinators;
+pub mod error;
+pub mod lost_majority;
+pub mod membership;
+pub mod names;
+mod pending_reassignment;
+pub mod placement;
+pub mod reassign;
+mod recent_changes;
+pub mod record;
+mod scope;
+mod state;
+pub mod topics;
+mod upgrade;
+
+pub use changes::PartitionScope;
+pub use cluster_version::ClusterVersion;
+pub use coordinators::CoordinatorKind;
+pub use error::{ControllerError, ErrorKind};
+pub use membership::PendingReassignment;
+pub use record::{DirectoryId, Endpoints, Record, Resource, Topic};
+pub use state::{
+    Broker, ClusterMetadata, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX, PRODUCER_ID_BLOCK,
+};

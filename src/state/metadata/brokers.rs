@@ -1,0 +1,271 @@
+//! Cluster-level decisions: bootstrapping the cluster, adding and removing brokers, and allocating
+//! IDs.
+
+use std::ops::Range;
+
+use ottla_base::ids::{BrokerId, Incarnation, PartitionId, ProducerId, ReplicaId};
+
+use super::configs::DRAIN;
+use super::error::{ControllerError, ErrorKind};
+use super::names::is_internal;
+use super::record::{DirectoryId, Endpoints, Record};
+use super::state::{ClusterMetadata, PRODUCER_ID_BLOCK};
+
+/// The outcome of a broker's request to join the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinDecision {
+    /// The records to propose. Empty if the broker rejoins with nothing changed.
+    pub records: Vec<Record>,
+    /// Whether the broker was registered with a different data directory, which means that it has
+    /// lost all its replicas.
+    pub has_lost_data: bool,
+}
+
+/// The incarnation of the bootstrap broker's replica in the controller's Raft group. All later
+/// incarnations are greater.
+pub const BOOTSTRAP_INCARNATION: Incarnation = Incarnation(1);
+
+impl ClusterMetadata {
+    /// Returns the records that set the cluster ID and register the first broker, or `None` if the
+    /// cluster is already bootstrapped.
+    #[must_use]
+    pub fn decide_bootstrap(
+        &self,
+        cluster_id: &str,
+        broker: BrokerId,
+        directory: DirectoryId,
+    ) -> Option<Vec<Record>> {
+        if self.cluster_id.is_some() {
+            return None;
+        }
+        let founded = Record::ClusterFounded {
+            cluster_id: cluster_id.to_owned(),
+        };
+        Some(vec![founded, Record::BrokerJoined { broker, directory }])
+    }
+
+    /// Decides which records register a joining or rejoining broker.
+    ///
+    /// A broker that is new or has a different data directory gets a new replica in the
+    /// controller's Raft group. Each replica in its lost directory is replaced by a new, empty one.
+    #[must_use]
+    pub fn decide_join(
+        &self,
+        broker: BrokerId,
+        directory: DirectoryId,
+        endpoints: &Endpoints,
+    ) -> JoinDecision {
+        let known = self.brokers.get(&broker);
+        let forgotten = known.is_some_and(|known| known.directory != directory);
+        let mut records = Vec::new();
+
+        if known.is_none() || forgotten {
+            records.push(Record::BrokerJoined { broker, directory });
+            let incarnation = self.next_incarnation.max(BOOTSTRAP_INCARNATION.next());
+            records.push(Record::ControllerReplica {
+                replica: ReplicaId {
+                    broker,
+                    incarnation,
+                },
+            });
+            let to_go = self
+                .pending_reassignments()
+                .flat_map(|(id, moving)| moving.removing.iter().map(move |it| (id, *it)));
+            let lost: Vec<_> = self
+                .replicas_on(broker)
+                .chain(to_go.filter(|(_, replica)| replica.broker == broker))
+                .collect();
+            records.extend(self.replacements(&lost, incarnation.next()));
+        }
+
+        if forgotten || known.and_then(|known| known.endpoints.as_ref()) != Some(endpoints) {
+            records.push(Record::BrokerDescribed {
+                broker,
+                endpoints: endpoints.clone(),
+            });
+        }
+        JoinDecision {
+            records,
+            has_lost_data: forgotten,
+        }
+    }
+
+    /// Reserves the next block of producer IDs. The broker may assign these IDs once the record is
+    /// applied.
+    ///
+    /// # Errors
+    /// Returns [`ErrorKind::Exhausted`] if no producer IDs are left.
+    pub fn decide_producer_ids(&self) -> Result<(Record, Range<i64>), ControllerError> {
+        let first = self.next_producer_id;
+        let next = first.0.checked_add(PRODUCER_ID_BLOCK).ok_or_else(|| {
+            let message = "Exhausted all producerIds as the next block's end producerId has \
+                           exceeded the int64 type limit";
+            ControllerError::new(ErrorKind::Exhausted, message)
+        })?;
+        Ok((
+            Record::ProducerIdsReserved {
+                first,
+                next: ProducerId(next),
+            },
+            first.0..next,
+        ))
+    }
+
+    /// Returns the records that give a new incarnation to each replica that has lost acknowledged
+    /// entries. A replica that was already being removed is dropped instead, and one that no longer
+    /// belongs to its partition is skipped.
+    #[must_use]
+    pub fn decide_replace_replicas(&self, forgotten: &[(PartitionId, ReplicaId)]) -> Vec<Record> {
+        self.replacements(forgotten, self.next_incarnation)
+    }
+
+    fn replacements(
+        &self,
+        forgotten: &[(PartitionId, ReplicaId)],
+        mut incarnation: Incarnation,
+    ) -> Vec<Record> {
+        let mut records = Vec::with_capacity(forgotten.len());
+        for &(partition, old) in forgotten {
+            if self
+                .replicas(partition)
+                .is_some_and(|replicas| replicas.contains(&old))
+            {
+                let new = ReplicaId {
+                    broker: old.broker,
+                    incarnation,
+                };
+                records.push(Record::ReplicaReplaced {
+                    partition,
+                    old,
+                    new,
+                });
+                incarnation = incarnation.next();
+            } else if self.group_replicas(partition).contains(&old) {
+                records.push(Record::ReplicaDropped {
+                    partition,
+                    replica: old,
+                });
+            }
+        }
+        records
+    }
+
+    /// Decides whether a broker can be removed from the cluster. A running broker must be marked as
+    /// draining first, so that it receives no new replicas.
+    ///
+    /// # Errors
+    /// Returns [`ErrorKind::UnknownBroker`] if the broker is not registered, or
+    /// [`ErrorKind::Limit`] if it hosts replicas, may still receive replicas, or is the last
+    /// broker.
+    pub fn decide_remove_broker(
+        &self,
+        broker: BrokerId,
+        is_alive: bool,
+    ) -> Result<Record, ControllerError> {
+        if !self.brokers.contains_key(&broker) {
+            return Err(ControllerError::new(
+                ErrorKind::UnknownBroker,
+                format!("Broker ID {broker} is not currently registered"),
+            ));
+        }
+
+        let refuse = |why: String| Err(ControllerError::new(ErrorKind::Limit, why));
+        let held = self.partitions_with(broker);
+        if held > 0 {
+            return refuse(format!(
+                "Broker {broker} still hosts replicas of {held} partition(s). Drain the broker \
+                 before removing it."
+            ));
+        }
+        if is_alive && !self.is_draining(broker) {
+            return refuse(format!(
+                "Broker {broker} is running: drain it first, so that it gets no new replicas."
+            ));
+        }
+        if self.placeable_brokers().all(|other| other == broker) {
+            return refuse(format!(
+                "Broker {broker} cannot be removed because no other broker would remain."
+            ));
+        }
+        Ok(Record::BrokerRemoved { broker })
+    }
+
+    /// Returns the number of partitions with a replica on `broker`, including replicas that are
+    /// being removed.
+    #[must_use]
+    pub fn partitions_with(&self, broker: BrokerId) -> usize {
+        let to_go = self
+            .pending_reassignments()
+            .filter(|(_, moving)| moving.removing.iter().any(|it| it.broker == broker));
+        self.replicas_on(broker).count() + to_go.count()
+    }
+
+    /// Returns whether `broker` is draining, meaning that its replicas are moved to other brokers
+    /// and it receives no new ones.
+    #[must_use]
+    pub fn is_draining(&self, broker: BrokerId) -> bool {
+        self.broker_configs(broker)
+            .get(DRAIN)
+            .is_some_and(|value| value == "true")
+    }
+
+    /// Returns the brokers that may receive new replicas, which are all brokers that are not
+    /// draining.
+    pub fn placeable_brokers(&self) -> impl Iterator<Item = BrokerId> {
+        self.brokers
+            .keys()
+            .copied()
+            .filter(|broker| !self.is_draining(*broker))
+    }
+
+    /// Checks that enough other brokers remain to take over the replicas of `broker`.
+    pub(super) fn check_can_drain(&self, broker: BrokerId) -> Result<(), ControllerError> {
+        let left = self
+            .placeable_brokers()
+            .filter(|other| *other != broker)
+            .count();
+        if left == 0 {
+            return Err(ControllerError::new(
+                ErrorKind::Limit,
+                format!(
+                    "No other broker is available to take over the replicas of broker {broker}."
+                ),
+            ));
+        }
+
+        // Internal topics are exempt, because they may shrink to fewer replicas.
+        let topics = self
+            .topics
+            .values()
+            .filter(|topic| !is_internal(&topic.name));
+        let is_tight = |replicas: &&Vec<ReplicaId>| {
+            replicas.len() > left && replicas.iter().any(|replica| replica.broker == broker)
+        };
+        match topics
+            .filter_map(|topic| Some((topic, topic.partitions.iter().find(is_tight)?)))
+            .next()
+        {
+            None => Ok(()),
+            Some((topic, replicas)) => {
+                let (name, count) = (&topic.name, replicas.len());
+                let why = format!(
+                    "Topic '{name}' has replication factor {count}, but only {left} broker(s) \
+                     would remain without broker {broker}. Add a broker or reduce the replication \
+                     factor first."
+                );
+                Err(ControllerError::new(ErrorKind::Limit, why))
+            }
+        }
+    }
+
+    pub(super) fn remove_broker(&mut self, broker: BrokerId) -> bool {
+        let fits = self.brokers.len() > 1
+            && self.partitions_with(broker) == 0
+            && self.brokers.remove(&broker).is_some();
+        if fits {
+            self.broker_configs.remove(&broker);
+            self.access.listeners.remove(&broker);
+        }
+        fits
+    }
+}

@@ -1,0 +1,128 @@
+//! Tracks which partitions and topics the latest controller entries changed, so that brokers, the
+//! reassignment task and coordinators do not have to scan the whole state.
+//!
+//! The change history is not replicated: each broker keeps a bounded number of the changes that it
+//! has applied. A reader falls back to a full scan if its version is older than the history or a
+//! snapshot has replaced the state.
+
+use std::collections::BTreeSet;
+
+use ottla_base::ids::{PartitionIndex, RaftIndex, TopicId};
+
+use super::recent_changes::Change;
+use super::record::{Record, Resource, Topic};
+pub use super::scope::PartitionScope;
+use super::scope::{EVERYTHING, Span, from};
+use super::state::ClusterMetadata;
+use crate::access;
+
+impl ClusterMetadata {
+    /// Adds `record` to the change history. Must be called before the record is applied, while the
+    /// name of a deleted topic can still be looked up.
+    pub(super) fn track_change(&mut self, record: &Record, at: RaftIndex) {
+        let name = |topic: &TopicId| self.topics.get(topic).map(|topic| topic.name.clone());
+        let all_of = |topic: TopicId| from(topic, PartitionIndex(0));
+        let (span, topic) = match record {
+            Record::TopicCreated(topic) => (all_of(topic.id), Some(topic.name.clone())),
+            Record::TopicDeleted { topic } => (all_of(*topic), name(topic)),
+            Record::PartitionsAdded { topic, first, .. } => (from(*topic, *first), name(topic)),
+            Record::ConfigSet { resource, .. } | Record::ConfigRemoved { resource, .. } => {
+                match resource {
+                    Resource::Topic(topic) => (all_of(*topic), None),
+                    // Broker configs are the defaults for topic configs, so any topic may be
+                    // affected.
+                    Resource::Broker(_) | Resource::AllBrokers => (EVERYTHING, None),
+                }
+            }
+            Record::ReplicaReplaced { partition, .. }
+            | Record::ReplicasChanged { partition, .. }
+            | Record::ReplicasSettled { partition, .. }
+            | Record::ReplicaDropped { partition, .. }
+            | Record::ReplicaRefounded { partition, .. } => ((*partition, *partition), None),
+            Record::Access(
+                access::AccessChange::Enforced(_)
+                | access::AccessChange::AclAdded(_)
+                | access::AccessChange::AclRemoved(_),
+            ) => {
+                self.changes.rights_changed = at;
+                return;
+            }
+            Record::ClusterFounded { .. }
+            | Record::BrokerJoined { .. }
+            | Record::BrokerDescribed { .. }
+            | Record::ControllerReplica { .. }
+            | Record::ProducerIdsReserved { .. }
+            | Record::BrokerRemoved { .. }
+            | Record::BrokerLost { .. }
+            | Record::Access(_)
+            | Record::LevelRaised { .. } => return,
+        };
+        self.changes.push(Change { at, span, topic });
+    }
+
+    /// Returns the partitions that have changed since `version`. Returns all partitions if
+    /// `version` is `None` or older than the change history.
+    #[must_use]
+    pub fn partitions_changed_since(&self, version: Option<RaftIndex>) -> PartitionScope {
+        match version.and_then(|version| self.changes.since(version)) {
+            Some(changes) => PartitionScope::new(changes.map(|change| change.span).collect()),
+            None => PartitionScope::all(),
+        }
+    }
+
+    /// Returns the names of the topics that were created, deleted or expanded after the entry at
+    /// `index`. Returns `None` if the change history does not reach back that far, or if an ACL
+    /// change may have altered which topics clients can see.
+    #[must_use]
+    pub fn topics_changed_since(&self, index: RaftIndex) -> Option<BTreeSet<&str>> {
+        if index < self.changes.rights_changed {
+            return None;
+        }
+        Some(
+            self.changes
+                .since(index)?
+                .filter_map(|change| change.topic.as_deref())
+                .collect(),
+        )
+    }
+
+    /// Iterates over the partition ranges in `scope`, yielding the topic, the index of the range's
+    /// first partition, and the replicas of each partition in the range.
+    pub fn partitions_in<'a>(
+        &'a self,
+        scope: &'a PartitionScope,
+    ) -> impl Iterator<
+        Item = (
+            &'a Topic,
+            PartitionIndex,
+            &'a [Vec<ottla_base::ids::ReplicaId>],
+        ),
+    > {
+        let in_span = |(first, last): &'a Span| {
+            self.topics
+                .range(first.topic..=last.topic)
+                .map(move |(id, topic)| {
+                    let count = topic.partitions.len();
+                    let place = |partition: PartitionIndex| {
+                        usize::try_from(partition.0).unwrap_or(0).min(count)
+                    };
+                    let begin = if *id == first.topic {
+                        place(first.partition)
+                    } else {
+                        0
+                    };
+                    let end = if *id == last.topic {
+                        place(last.partition).saturating_add(1).min(count)
+                    } else {
+                        count
+                    };
+                    let index = i32::try_from(begin).expect("partitions are numbered in 32 bits");
+                    (topic, PartitionIndex(index), &topic.partitions[begin..end])
+                })
+        };
+        scope.0.iter().flat_map(in_span)
+    }
+}
+
+#[cfg(test)]
+mod tests;

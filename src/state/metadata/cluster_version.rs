@@ -1,0 +1,49 @@
+//! The cluster version, which determines the formats that brokers may persist and send to each
+//! other (decision 15).
+
+use std::fmt;
+
+use crate::state_codec::{Reader, StateError};
+
+/// A cluster version. Each version includes all features of the lower versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClusterVersion(pub u32);
+
+impl ClusterVersion {
+    /// The cluster version of the first release, and the default if the controller's state does not
+    /// record one.
+    pub const FIRST: Self = Self(1);
+    /// Adds transactions, and records the cluster version in the controller's state.
+    pub const TRANSACTIONS: Self = Self(2);
+    /// Adds log compaction.
+    pub const COMPACTION: Self = Self(3);
+    /// Adds users, ACLs, quotas and listeners to the controller's state.
+    pub const SECURITY: Self = Self(4);
+    /// The highest cluster version that this binary supports. The `next-level` test feature adds
+    /// one to simulate a future release.
+    pub const NEWEST: Self =
+        Self(Self::SECURITY.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
+        match from.u64("cluster version")?.try_into() {
+            Ok(number) if number > Self::NEWEST.0 => Err(StateError::Newer {
+                what: "cluster version",
+                number,
+            }),
+            Ok(number) if number > Self::FIRST.0 => Ok(Self(number)),
+            _ => Err(StateError::Invalid("cluster version")),
+        }
+    }
+}
+
+impl Default for ClusterVersion {
+    fn default() -> Self {
+        Self::FIRST
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

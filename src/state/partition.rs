@@ -1,0 +1,378 @@
+//! The state machine of a topic partition, which tracks the log start offset, producers,
+//! transactions and compaction.
+//!
+//! The log start offset only moves forward. Retention and `DeleteRecords` advance it by proposing
+//! replicated commands.
+
+use bytes::Bytes;
+use ottla_base::ids::{Offset, ProducerId, Timestamp};
+use ottla_base::sync::order;
+use ottla_log::cleaned::CompactionTarget;
+use ottla_protocol::marker::Marker;
+use ottla_protocol::record::read_records;
+
+use crate::compaction::{
+    CompactionState, read_compaction_pass, read_completed_pass, write_compaction_pass,
+};
+use crate::extensions::{PartitionExtensions, finish_snapshot, read_extensions};
+use crate::last_values::LastValues;
+use crate::producer_state::{ExpiredProducer, ProducerState};
+use crate::state_codec::{Reader, StateError, Writer};
+use crate::transaction_state::{TransactionOffsets, TransactionState};
+use crate::{CommittedEntry, MachineError, Payload, StateMachine};
+
+const SNAPSHOT_VERSION: u8 = 1;
+/// The snapshot version for coordinator partitions, which adds the latest value of each key.
+const COORDINATOR_SNAPSHOT_VERSION: u8 = 2;
+
+/// The snapshot version for partitions with transaction state. Requires cluster version 2.
+const TRANSACTIONS_SNAPSHOT_VERSION: u8 = 3;
+/// The snapshot version for compacted partitions, which also includes the transaction state.
+/// Requires cluster version 3.
+const COMPACTION_SNAPSHOT_VERSION: u8 = 4;
+
+/// The maximum decompressed size of a batch in a coordinator partition. Only brokers write these
+/// batches, and they do not compress them.
+const UNPACKED_BYTES_MAX: usize = 256 << 20;
+
+/// Producer state up to this size never defers a checkpoint, because writing it costs no more than
+/// the checkpoint's sync.
+const SMALL_STATE_BYTES: u64 = 16 << 10;
+
+// Command tags are persisted and must never be reused.
+const LOG_START: u8 = 1;
+const EXPIRE_PRODUCERS: u8 = 2;
+const CLEAN: u8 = 3;
+const CLEANED: u8 = 4;
+
+/// The maximum number of producers in one [`Command::ExpireProducers`].
+pub const EXPIRED_MAX: usize = 10_000;
+
+/// A replicated command for a partition's state machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Advances the log start offset, which deletes the records below it. The offset must not
+    /// exceed the high watermark. An offset below the current log start offset has no effect.
+    LogStart(Offset),
+    /// Removes the state of idle producers.
+    ExpireProducers(Vec<ExpiredProducer>),
+    /// Makes every replica run a compaction pass on its log.
+    Clean(CompactionTarget),
+    /// Records that all replicas had compacted up to the given offset at the given time.
+    Cleaned(Offset, Timestamp),
+}
+
+impl Command {
+    /// Encodes the command for the log.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        match self {
+            Self::LogStart(offset) => {
+                let mut out = Writer::tagged(LOG_START);
+                out.i64(offset.0);
+                out.finish()
+            }
+            Self::Clean(cleaning) => {
+                let mut out = Writer::tagged(CLEAN);
+                write_compaction_pass(*cleaning, &mut out);
+                out.finish()
+            }
+            Self::Cleaned(upto, at) => {
+                let mut out = Writer::tagged(CLEANED);
+                out.i64(upto.0);
+                out.i64(at.0);
+                out.finish()
+            }
+            Self::ExpireProducers(expired) => {
+                let mut out = Writer::tagged(EXPIRE_PRODUCERS);
+                out.count(expired.len());
+                for ExpiredProducer { producer, last } in expired {
+                    out.i64(producer.0);
+                    out.i64(last.0);
+                }
+                out.finish()
+            }
+        }
+    }
+
+    /// Decodes a command.
+    ///
+    /// # Errors
+    /// Returns an error if the command is corrupt or was written by a newer release.
+    pub fn decode(bytes: &[u8]) -> Result<Self, StateError> {
+        let mut from = Reader::new(bytes);
+        let command = match from.u8("command")? {
+            LOG_START => match from.i64("log start")? {
+                offset if offset < 0 => return Err(StateError::Invalid("log start")),
+                offset => Self::LogStart(Offset(offset)),
+            },
+            EXPIRE_PRODUCERS => {
+                let count = from.count(16, "expired producers")?;
+                let mut expired = Vec::with_capacity(count);
+                for _ in 0..count {
+                    let producer = ProducerId(from.i64("producer id")?);
+                    expired.push(ExpiredProducer {
+                        producer,
+                        last: Offset(from.i64("last offset")?),
+                    });
+                }
+                Self::ExpireProducers(expired)
+            }
+            CLEAN => Self::Clean(read_compaction_pass(&mut from)?),
+            CLEANED => read_completed_pass(&mut from).map(|(upto, at)| Self::Cleaned(upto, at))?,
+            tag => {
+                return Err(StateError::Newer {
+                    what: "partition command",
+                    number: tag.into(),
+                });
+            }
+        };
+        from.end()?;
+        Ok(command)
+    }
+}
+
+/// The state machine of a topic partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionState {
+    log_start: Offset,
+    producers: ProducerState,
+    /// The transaction state, which is always empty in a coordinator partition.
+    transactions: TransactionState,
+    compaction: CompactionState,
+    /// The latest value of each key. Present only in a coordinator partition.
+    values: Option<Box<LastValues>>,
+    extensions: PartitionExtensions,
+}
+
+impl PartitionState {
+    /// Creates the state machine for a coordinator partition, which keeps the latest value of each
+    /// key.
+    #[must_use]
+    pub fn coordinator() -> Self {
+        Self {
+            values: Some(Box::default()),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the latest value of each key, or `None` if this is not a coordinator partition.
+    #[must_use]
+    pub fn values(&self) -> Option<&LastValues> {
+        self.values.as_deref()
+    }
+
+    /// Returns the log start offset, which is the first offset that clients may read.
+    #[must_use]
+    pub const fn log_start(&self) -> Offset {
+        self.log_start
+    }
+
+    /// Returns the state of the partition's idempotent producers.
+    #[must_use]
+    pub const fn producers(&self) -> &ProducerState {
+        &self.producers
+    }
+
+    /// Returns the partition's transaction state.
+    #[must_use]
+    pub const fn transactions(&self) -> &TransactionState {
+        &self.transactions
+    }
+
+    /// Returns the partition's compaction state.
+    #[must_use]
+    pub const fn compaction(&self) -> &CompactionState {
+        &self.compaction
+    }
+
+    /// Returns the producers that may expire once they are idle, each with the offset of its last
+    /// batch or marker.
+    #[must_use]
+    pub fn expirable(&self) -> Vec<(ProducerId, Offset)> {
+        let plain = self
+            .producers
+            .last_batches()
+            .filter(|(id, _)| self.transactions.producer(*id).is_none());
+        plain
+            .chain(
+                self.transactions
+                    .producers()
+                    .filter_map(|(id, _)| Some((id, self.idle_since(id)?))),
+            )
+            .collect()
+    }
+
+    /// Returns the offset of a producer's last batch or marker, or `None` while the producer has an
+    /// open transaction.
+    fn idle_since(&self, id: ProducerId) -> Option<Offset> {
+        match self.transactions.producer(id) {
+            Some(producer) if producer.open.is_some() => None,
+            known => known
+                .map(|producer| producer.last_offset)
+                .max(self.producers.last_batch(id)),
+        }
+    }
+
+    fn expire(&mut self, ExpiredProducer { producer, last }: ExpiredProducer) {
+        if self.idle_since(producer) == Some(last) {
+            self.transactions.forget(producer);
+            let sequences = self
+                .producers
+                .last_batch(producer)
+                .map(|last| ExpiredProducer { producer, last });
+            self.producers.expire(sequences.as_slice());
+        }
+    }
+
+    /// Discards the list of aborted transactions. Used only by a planted bug.
+    pub fn forget_aborted(&mut self) {
+        self.transactions.forget_aborted();
+    }
+}
+
+impl StateMachine for PartitionState {
+    type Lock = order::Partition;
+
+    fn apply(&mut self, entry: CommittedEntry<'_>) -> Result<(), MachineError> {
+        match entry.payload {
+            Payload::Records { header, batch } => {
+                if let Some(values) = &mut self.values {
+                    apply_records(values, batch.ok_or(MachineError::Records)?)?;
+                } else if header.is_control() {
+                    let marker = batch
+                        .and_then(Marker::decode)
+                        .ok_or(MachineError::Control)?;
+                    self.transactions.apply(header, Some(marker));
+                } else if header.is_transactional() {
+                    self.transactions.apply(header, None);
+                }
+                self.producers.apply(header);
+            }
+            Payload::Command(bytes) => {
+                match Command::decode(bytes).map_err(MachineError::Command)? {
+                    Command::LogStart(offset) => self.log_start = self.log_start.max(offset),
+                    Command::ExpireProducers(expired) => {
+                        expired.into_iter().for_each(|it| self.expire(it))
+                    }
+                    Command::Clean(cleaning) => self.compaction.schedule_pass(cleaning),
+                    Command::Cleaned(upto, at) => self.compaction.record_completed_pass(upto, at),
+                }
+            }
+            Payload::Blank => {}
+        }
+        Ok(())
+    }
+
+    fn reads_records(&self) -> bool {
+        self.values.is_some()
+    }
+
+    fn log_start(&self) -> Offset {
+        self.log_start
+    }
+
+    fn transaction_marks(&self) -> TransactionOffsets {
+        self.transactions.marks()
+    }
+
+    fn snapshot_size_hint(&self) -> u64 {
+        let producers = self.producers.snapshot_bytes() + self.transactions.snapshot_bytes();
+        let producers = if producers > SMALL_STATE_BYTES {
+            producers
+        } else {
+            0
+        };
+        producers + self.values.as_ref().map_or(0, |values| values.bytes())
+    }
+
+    fn snapshot(&self) -> Bytes {
+        let version = match &self.values {
+            Some(_) => COORDINATOR_SNAPSHOT_VERSION,
+            None if self.compaction != CompactionState::default() => COMPACTION_SNAPSHOT_VERSION,
+            None if self.transactions.is_empty() => SNAPSHOT_VERSION,
+            None => TRANSACTIONS_SNAPSHOT_VERSION,
+        };
+
+        let mut out = Writer::tagged(version);
+        out.i64(self.log_start.0);
+        self.producers.write(&mut out);
+        if let Some(values) = &self.values {
+            values.write(&mut out);
+        }
+        if version >= TRANSACTIONS_SNAPSHOT_VERSION {
+            self.transactions.write(&mut out);
+        }
+        if version == COMPACTION_SNAPSHOT_VERSION {
+            self.compaction.write(&mut out);
+        }
+        finish_snapshot(out, &self.extensions)
+    }
+
+    fn restore(snapshot: &[u8]) -> Result<Self, MachineError> {
+        let read = || {
+            let mut from = Reader::new(snapshot);
+            let version = from.u8("version")?;
+            let has_values = match version {
+                SNAPSHOT_VERSION | TRANSACTIONS_SNAPSHOT_VERSION | COMPACTION_SNAPSHOT_VERSION => {
+                    false
+                }
+                COORDINATOR_SNAPSHOT_VERSION => true,
+                number => {
+                    return Err(StateError::Newer {
+                        what: "version",
+                        number: number.into(),
+                    });
+                }
+            };
+
+            let log_start = Offset(from.i64("log start")?);
+            let producers = ProducerState::read(&mut from)?;
+            let values = if has_values {
+                Some(Box::new(LastValues::read(&mut from)?))
+            } else {
+                None
+            };
+            let transactions = match version {
+                TRANSACTIONS_SNAPSHOT_VERSION | COMPACTION_SNAPSHOT_VERSION => {
+                    TransactionState::read(&mut from)?
+                }
+                _ => TransactionState::default(),
+            };
+            let compaction = match version {
+                COMPACTION_SNAPSHOT_VERSION => CompactionState::read(&mut from)?,
+                _ => CompactionState::default(),
+            };
+            let extensions = read_extensions(from)?;
+            Ok(Self {
+                log_start,
+                producers,
+                transactions,
+                compaction,
+                values,
+                extensions,
+            })
+        };
+        read().map_err(MachineError::Snapshot)
+    }
+}
+
+/// Applies a batch of coordinator records to `values`. Applies nothing if any record cannot be
+/// decoded.
+fn apply_records(values: &mut LastValues, batch: &Bytes) -> Result<(), MachineError> {
+    let unreadable = |error: &dyn std::fmt::Display| MachineError::Unreadable(error.to_string());
+    let records = read_records(batch, UNPACKED_BYTES_MAX).map_err(|error| unreadable(&error))?;
+    let records: Vec<_> = records
+        .collect::<Result<_, _>>()
+        .map_err(|error| unreadable(&error))?;
+    for record in records {
+        // Coordinators ignore records without a key.
+        if let Some(key) = &record.key {
+            values.put(key, record.value.as_deref());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,236 @@
+//! `ottla produce` and `ottla consume` as users run them: arguments, piped input, and every way to
+//! leave a group.
+
+use std::io::{BufRead, BufReader, Read};
+use std::process::{Child, ExitStatus};
+
+use ottla_log::disk::mem_disk::MemDisk;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::apis::kit::Server;
+use crate::support::cli::{command, ottla, output_text};
+
+const USAGE: i32 = 2;
+
+/// Key and value of every record of a topic.
+fn records(server: &Server, topic: &str) -> Vec<String> {
+    let text = output_text(
+        server.address(),
+        &["consume", topic, "--exit-at-end", "--format", r"%K:%k=%v\n"],
+        b"",
+    );
+    text.lines().map(ToOwned::to_owned).collect()
+}
+
+#[test]
+fn a_key_separator_is_typed_with_escapes() {
+    let server = Server::start();
+    for (topic, separator, line) in [
+        ("tab", r"\t", "k\tv:w\n"),
+        ("unit", r"\x1f", "k\x1fv:w\n"),
+        ("pipe", r"\|", "k\\|v:w\n"),
+    ] {
+        output_text(
+            server.address(),
+            &["produce", topic, "-K", separator],
+            line.as_bytes(),
+        );
+        assert_eq!(records(&server, topic), ["1:k=v:w"], "{separator}");
+    }
+}
+
+#[test]
+fn a_key_separator_that_no_line_has_is_an_error() {
+    let server = Server::start();
+    let missed = ottla(
+        server.address(),
+        &["produce", "spaces", "-K", r"\t"],
+        b"k v\nk w\n",
+    );
+    let message = String::from_utf8(missed.stderr).unwrap();
+    assert_eq!(missed.status.code(), Some(USAGE), "{message}");
+    assert!(
+        message.starts_with(r"ottla: no line has the separator `\t` of --key-separator: "),
+        "{message}"
+    );
+    let one_has = ottla(
+        server.address(),
+        &["produce", "some", "-K", ":"],
+        b"no key\nk:v\n",
+    );
+    assert!(one_has.status.success(), "{one_has:?}");
+    assert_eq!(records(&server, "some"), ["-1:=no key", "1:k=v"]);
+    assert!(
+        ottla(server.address(), &["produce", "some", "-K", ":"], b"")
+            .status
+            .success(),
+        "nothing in, nothing missed"
+    );
+    assert_eq!(
+        ottla(
+            server.address(),
+            &["produce", "some", "-K", r"\n"],
+            b"k\nv\n"
+        )
+        .status
+        .code(),
+        Some(USAGE)
+    );
+}
+
+#[test]
+fn lines_are_read_as_editors_save_them() {
+    let server = Server::start();
+    output_text(
+        server.address(),
+        &["produce", "windows", "-K", ":"],
+        b"\xef\xbb\xbfa:1\r\nb:2\r\n",
+    );
+    assert_eq!(records(&server, "windows"), ["1:a=1", "1:b=2"]);
+    output_text(
+        server.address(),
+        &["produce", "bytes", "--raw"],
+        b"\xef\xbb\xbfa\r\n",
+    );
+    assert_eq!(
+        output_text(server.address(), &["consume", "bytes", "-e"], b""),
+        "\u{feff}a\r\n"
+    );
+    let wide: Vec<u8> = "\u{feff}a\nb\n"
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    let refused = ottla(server.address(), &["produce", "wide"], &wide);
+    let message = String::from_utf8(refused.stderr).unwrap();
+    assert!(
+        refused.status.code() == Some(USAGE) && message.contains("UTF-16"),
+        "{message}"
+    );
+}
+
+/// A member of the group `desk`, and what it prints.
+struct ConsumeProcess {
+    process: Child,
+    lines: BufReader<std::process::ChildStdout>,
+}
+
+impl ConsumeProcess {
+    fn start(server: &Server, topic: &str) -> Self {
+        let args = ["consume", topic, "--group", "desk", "--timeout", "60"];
+        let mut process = command(server.address(), &args).spawn().unwrap();
+        let lines = BufReader::with_capacity(1, process.stdout.take().unwrap());
+        Self { process, lines }
+    }
+
+    fn expect(&mut self, lines: &[&str]) {
+        for expected in lines {
+            let mut line = String::new();
+            self.lines.read_line(&mut line).unwrap();
+            assert_eq!(line.trim_end(), *expected);
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process), signal).unwrap();
+    }
+
+    /// Waits for the member's end; returns its status, and output that was not read yet.
+    fn end(self) -> (ExitStatus, String) {
+        let Self { process, mut lines } = self;
+        let mut rest = String::new();
+        lines.read_to_string(&mut rest).unwrap();
+        let output = process.wait_with_output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        (output.status, rest)
+    }
+}
+
+/// The group's committed offset of partition 0. The group must have no members.
+fn committed(server: &Server) -> i64 {
+    let text = output_text(
+        server.address(),
+        &["group", "describe", "desk", "--format", "json"],
+        b"",
+    );
+    let described: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let group = &described["groups"][0];
+    assert_eq!(group["members"], serde_json::json!([]), "it has left");
+    group["offsets"][0]["committed"].as_i64().unwrap()
+}
+
+fn server() -> Server {
+    Server::start_with(|config| {
+        config.topics.retention_ms = None;
+        config.groups.initial_rebalance_delay_ms = 0;
+    })
+}
+
+#[test]
+fn a_member_commits_what_it_printed_and_leaves_when_its_reader_has_seen_enough() {
+    let server = server();
+    output_text(server.address(), &["produce", "orders"], b"1\n2\n3\n");
+    let mut reading = ConsumeProcess::start(&server, "orders");
+    reading.expect(&["1", "2", "3"]);
+    // No further write shows the member that its pipe is closed.
+    let ConsumeProcess { mut process, lines } = reading;
+    drop(lines);
+    assert!(process.wait().unwrap().success());
+    assert_eq!(committed(&server), 3);
+}
+
+#[test]
+fn a_member_commits_what_it_printed_and_leaves_when_it_is_told_to_stop() {
+    let server = server();
+    output_text(server.address(), &["produce", "orders"], b"1\n2\n3\n");
+    for (signal, expected) in [
+        (Signal::TERM, ["1", "2", "3"]),
+        (Signal::INT, ["4", "5", "6"]),
+    ] {
+        let mut reading = ConsumeProcess::start(&server, "orders");
+        reading.expect(&expected);
+        reading.signal(signal);
+        assert_eq!(reading.end().1, "");
+        assert_eq!(committed(&server), expected[2].parse::<i64>().unwrap());
+        output_text(server.address(), &["produce", "orders"], b"4\n5\n6\n");
+    }
+}
+
+#[test]
+fn a_member_whose_reader_takes_nothing_commits_what_the_pipe_has_taken() {
+    let server = server();
+    let all: String = (0..1_000)
+        .map(|number| format!("{number:01000}\n"))
+        .collect();
+    output_text(server.address(), &["produce", "orders"], all.as_bytes());
+    let mut reading = ConsumeProcess::start(&server, "orders");
+    reading.expect(&[&all[..1_000]]);
+    reading.signal(Signal::TERM);
+    let (_, rest) = reading.end();
+    let printed = 1 + rest.matches('\n').count();
+    assert!(printed < 1_000, "a pipe does not hold them all");
+    assert_eq!(committed(&server), i64::try_from(printed).unwrap());
+}
+
+#[test]
+fn a_member_lives_through_a_restart_of_its_broker() {
+    let disk = MemDisk::inline();
+    let start = |port: u16| {
+        let server = Server::start_page_cache_with(&disk, "boot", |config| {
+            config.kafka.listen.port = port;
+            config.groups.initial_rebalance_delay_ms = 0;
+        });
+        server.unwrap()
+    };
+    let server = start(0);
+    let port = server.address().port();
+    output_text(server.address(), &["produce", "orders"], b"1\n2\n");
+    let mut reading = ConsumeProcess::start(&server, "orders");
+    reading.expect(&["1", "2"]);
+    drop(server);
+    let server = start(port);
+    output_text(server.address(), &["produce", "orders"], b"3\n4\n");
+    reading.expect(&["3", "4"]);
+    reading.signal(Signal::TERM);
+    assert_eq!(reading.end().1, "");
+    assert_eq!(committed(&server), 4);
+}

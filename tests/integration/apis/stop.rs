@@ -1,0 +1,45 @@
+//! What is left of a broker that has stopped, and its runtime with it, in a process that goes on.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_base::ids::{PartitionId, PartitionIndex};
+use ottla_log::disk::mem_disk::MemDisk;
+
+use crate::apis::kit::Server;
+
+/// How long threads that were asked to end may take.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn stop(server: Server) {
+    server.connect().create_topic("t", 1);
+    let topic = server.context().controller.topic_id("t").unwrap();
+    let replica = server
+        .context()
+        .replicas
+        .get(PartitionId {
+            topic,
+            partition: PartitionIndex(0),
+        })
+        .unwrap();
+    let log = Arc::downgrade(replica.log());
+    drop((replica, server));
+    let since = Instant::now();
+    while log.strong_count() > 0 {
+        assert!(
+            since.elapsed() < PATIENCE,
+            "something still holds a log of the stopped broker"
+        );
+        std::thread::yield_now();
+    }
+}
+
+#[test]
+fn a_stopped_broker_holds_no_log() {
+    stop(Server::start_in_memory(&MemDisk::inline()));
+}
+
+#[test]
+fn nor_does_one_that_others_could_join() {
+    stop(Server::start_for_others(&MemDisk::inline()));
+}

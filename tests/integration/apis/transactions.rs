@@ -1,0 +1,419 @@
+//! Transactions that are wide or abandoned, or whose topic, records or disk space go away; and the
+//! level for them.
+
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
+use ottla_protocol::messages::delete_topics::DeleteTopicState;
+use ottla_protocol::messages::produce::PartitionProduceData;
+use ottla_protocol::messages::{
+    CreatePartitionsRequest, DeleteTopicsRequest, ListTransactionsRequest,
+};
+
+use crate::apis::kit::{Client, Server, api_versions};
+use crate::apis::levels::{LEVEL, level, update};
+use crate::apis::offsets::delete as delete_records;
+use crate::apis::released::first_release;
+use crate::apis::transactions_kit::*;
+
+fn delete_topic(client: &mut Client, name: &str) {
+    let topics = vec![DeleteTopicState {
+        name: Some(name.into()),
+        ..Default::default()
+    }];
+    let deleted = client.ask(&DeleteTopicsRequest {
+        topics,
+        timeout_ms: 30_000,
+        ..Default::default()
+    });
+    assert_eq!(deleted.responses[0].error_code, ErrorCode::NONE);
+}
+
+#[test]
+fn a_transaction_over_two_thousand_partitions_ends_in_each() {
+    // On files: the disk in memory is slow with thousands of them.
+    let server = Server::start();
+    let client = &mut server.connect();
+    let (topics, all): (Vec<_>, Vec<i32>) = (
+        (0..20).map(|number| format!("wide-{number}")).collect(),
+        (0..100).collect(),
+    );
+    for topic in &topics {
+        client.create_topic(topic, 100);
+    }
+    let [aborter, _] =
+        [("aborts", V1, ABORT), ("commits", V2, COMMIT)].map(|(name, protocol, commits)| {
+            let mut producer = Producer::start(&server, name, protocol);
+            for topic in &topics {
+                if protocol == V1 {
+                    producer.add(topic, &all).unwrap();
+                }
+                let mut request = producer.identity.produce(topic, 0, name);
+                let data = &mut request.topic_data[0].partition_data;
+                *data = all
+                    .iter()
+                    .map(|&index| PartitionProduceData {
+                        index,
+                        ..data[0].clone()
+                    })
+                    .collect();
+                let written = client
+                    .ask_in(protocol.produce, &request)
+                    .responses
+                    .remove(0)
+                    .partition_responses;
+                assert_eq!(written.iter().find(|it| it.error_code.is_error()), None);
+            }
+            let held = client
+                .ask(&producer.identity.describe())
+                .transaction_states
+                .remove(0)
+                .topics;
+            assert_eq!(
+                held.iter()
+                    .map(|topic| topic.partitions.len())
+                    .sum::<usize>(),
+                2000
+            );
+            producer.complete(commits);
+            producer.identity.id
+        });
+    for topic in &topics {
+        for partition in &all {
+            let data = fetch(client, topic, *partition, 0);
+            assert_eq!(
+                (data.last_stable_offset, data.high_watermark),
+                (4, 4),
+                "{topic}-{partition}"
+            );
+            let aborted = data
+                .aborted_transactions
+                .iter()
+                .flatten()
+                .map(|it| (it.producer_id, it.first_offset));
+            assert_eq!(
+                aborted.collect::<Vec<_>>(),
+                [(aborter, 0)],
+                "{topic}-{partition}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_topic_that_was_made_again_gets_neither_marker_nor_offset_of_the_old_one() {
+    in_both_protocols(|server, client, protocol| {
+        let mut producer = Producer::start(server, "p", protocol);
+        producer.send("t", "kept").unwrap();
+        for topic in ["again", "gone"] {
+            client.create_topic(topic, 1);
+            producer.send(topic, "deleted").unwrap();
+            producer.send_offset(topic, 7).unwrap();
+            delete_topic(client, topic);
+        }
+        client.create_topic("again", 1);
+        if protocol == V1 {
+            assert_eq!(
+                producer.produce("again", "never added"),
+                Err(ErrorCode::TRANSACTION_ABORTABLE)
+            );
+        }
+        producer.complete(COMMIT);
+        assert_eq!(read(client, "t", 0), ["kept"]);
+        assert_eq!(
+            (ends(client, "again"), committed(client, "again", true)),
+            ((0, 0), Ok(-1))
+        );
+        producer.send("again", "new").unwrap();
+        producer.complete(COMMIT);
+        assert_eq!(read(client, "again", 0), ["new"]);
+    });
+}
+
+#[test]
+fn a_transaction_that_has_a_topic_and_its_namesake_marks_the_namesake_once() {
+    in_both_protocols(|server, client, protocol| {
+        let mut producer = Producer::start(server, "p", protocol);
+        producer.add("t", &[0]).unwrap();
+        delete_topic(client, "t");
+        client.create_topic("t", 1);
+        producer.send("t", "new").unwrap();
+        producer.complete(COMMIT);
+        assert_eq!(read(client, "t", 0), ["new"]);
+        assert_eq!(ends(client, "t"), (2, 2));
+    });
+}
+
+#[test]
+fn the_coordinators_topic_is_neither_deleted_nor_given_more_partitions() {
+    in_both_protocols(|server, client, protocol| {
+        let mut producer = Producer::start(server, "p", protocol);
+        producer.send("t", "kept").unwrap();
+        let name = "__transaction_state";
+        let topic_id = server.context().controller.topic_id(name).unwrap();
+        for topic in [
+            DeleteTopicState {
+                name: Some(name.into()),
+                ..Default::default()
+            },
+            DeleteTopicState {
+                name: None,
+                topic_id,
+            },
+        ] {
+            let told = client.ask(&DeleteTopicsRequest {
+                topics: vec![topic],
+                timeout_ms: 30_000,
+                ..Default::default()
+            });
+            assert_eq!(told.responses[0].error_code, ErrorCode::INVALID_REQUEST);
+        }
+        let topics = vec![CreatePartitionsTopic {
+            name: name.into(),
+            count: 50,
+            assignments: None,
+        }];
+        let told = client.ask(&CreatePartitionsRequest {
+            topics,
+            timeout_ms: 30_000,
+            validate_only: false,
+        });
+        assert_eq!(told.results[0].error_code, ErrorCode::INVALID_REQUEST);
+        producer.complete(COMMIT);
+        assert_eq!(read(client, "t", 0), ["kept"]);
+    });
+}
+
+#[test]
+fn abandoned_transactions_are_aborted_and_the_one_beside_them_is_not() {
+    in_both_protocols(|server, client, protocol| {
+        let mut stays = Producer::start(server, "stays", protocol);
+        stays.send("t", "before").unwrap();
+        for number in 0..40 {
+            drop(about_to_time_out(
+                server,
+                &format!("leaves-{number}"),
+                protocol,
+                "t",
+            ));
+        }
+        stays.send("t", "behind").unwrap();
+        let open = ListTransactionsRequest {
+            state_filters: vec!["Ongoing".into(), "PrepareAbort".into()],
+            ..Default::default()
+        };
+        let left = until(
+            || client.ask(&open).transaction_states,
+            |open| open.len() == 1,
+        );
+        assert_eq!(left[0].transactional_id, "stays");
+        assert_eq!(
+            (ends(client, "t").0, committed(client, "t", true)),
+            (0, Ok(-1))
+        );
+        stays.complete(COMMIT);
+        assert_eq!(read(client, "t", 0), ["before", "behind"]);
+        let (stable, end) = ends(client, "t");
+        assert_eq!(stable, end);
+    });
+}
+
+#[test]
+fn an_idle_producer_is_forgotten_only_without_an_open_transaction() {
+    let server = Server::start_with(|config| {
+        config.topics.retention_ms = None;
+        config.limits.producer_idle_seconds = 1;
+    });
+    let client = &mut server.connect();
+    client.create_topic("t", 1);
+    let (mut open, mut done) = (
+        Producer::start(&server, "open", V2),
+        Producer::start(&server, "done", V1),
+    );
+    open.send("t", "first").unwrap();
+    done.send("t", "aborted").unwrap();
+    done.complete(ABORT);
+    let mut known = || {
+        client
+            .ask(&describe_producers("t", &[0]))
+            .topics
+            .remove(0)
+            .partitions
+            .remove(0)
+            .active_producers
+    };
+    let left = until(&mut known, |known| known.len() < 2);
+    let left: Vec<_> = left
+        .iter()
+        .map(|it| {
+            (
+                it.producer_id,
+                it.last_sequence,
+                it.current_txn_start_offset,
+            )
+        })
+        .collect();
+    assert_eq!(
+        left,
+        [(open.identity.id, 0, 0)],
+        "though it has been idle for longer"
+    );
+    open.send("t", "second").unwrap();
+    open.complete(COMMIT);
+    until(known, Vec::is_empty);
+    for mut forgotten in [open, done] {
+        forgotten.send("t", "back").unwrap();
+        forgotten.complete(COMMIT);
+    }
+    assert_eq!(read(client, "t", 0), ["first", "second", "back", "back"]);
+}
+
+#[test]
+fn a_transaction_whose_first_records_are_deleted_stays_open_and_keeps_its_outcome() {
+    in_both_protocols(|server, client, protocol| {
+        let mut producer = Producer::start(server, "p", protocol);
+        for (commits, seen) in [(ABORT, &[][..]), (COMMIT, &["left"])] {
+            producer.send("t", "deleted").unwrap();
+            let start = producer.send("t", "left").unwrap();
+            assert_eq!(delete_records(client, 0, start), (start, ErrorCode::NONE));
+            assert_eq!(
+                ends(client, "t"),
+                (start, start + 1),
+                "the last stable offset is one that can be fetched"
+            );
+            assert!(read(client, "t", start).is_empty());
+            producer.complete(commits);
+            assert_eq!(read(client, "t", start), seen);
+            assert_eq!(ends(client, "t"), (start + 2, start + 2));
+        }
+    });
+}
+
+#[test]
+fn a_transaction_that_has_filled_the_disk_ends_although_there_is_no_room() {
+    for (protocol, commits) in [(V1, ABORT), (V2, COMMIT)] {
+        let disk = MemDisk::inline();
+        let server = Server::start_in_memory(&disk);
+        let client = &mut server.connect();
+        crate::apis::full_disk::create(client, "t");
+        client.create_topic("beside", 1);
+        let mut producer = Producer::start(&server, "p", protocol);
+        producer.send("beside", "one").unwrap();
+        disk.set_capacity(Some(12 << 20));
+        let mut written = 0;
+        // Ever smaller records, until the broker refuses one that is smaller than a marker.
+        for bytes in [100_000, 5000, 200, 1] {
+            let value = "v".repeat(bytes);
+            let refusal =
+                (0..1000).find_map(|_| producer.send("t", &value).inspect(|_| written += 1).err());
+            assert_eq!(refusal, Some(ErrorCode::KAFKA_STORAGE_ERROR));
+        }
+        assert!(written > 10, "{written} records");
+        assert!(read(client, "t", 0).is_empty());
+        producer.complete(commits);
+        let seen = (read(client, "t", 0).len(), read(client, "beside", 0).len());
+        assert_eq!(seen, if commits { (written, 1) } else { (0, 0) });
+        let end = i64::try_from(written).unwrap() + 1;
+        assert_eq!(ends(client, "t"), (end, end));
+    }
+}
+
+/// The protocol that clients are told to use.
+fn transaction_version(client: &mut Client) -> Option<i16> {
+    let features = client.ask(&api_versions("test", "1")).finalized_features;
+    features
+        .iter()
+        .find(|it| it.name == "transaction.version")
+        .map(|it| it.max_version_level)
+}
+
+#[test]
+fn the_configuration_can_tell_clients_to_use_the_old_protocol() {
+    let server = Server::start_with(|config| config.cluster.transaction_version = 1);
+    let client = &mut server.connect();
+    assert_eq!(
+        update(client, "transaction.version", 2, false),
+        ErrorCode::INVALID_UPDATE_VERSION
+    );
+    assert_eq!(transaction_version(client), Some(1));
+}
+
+fn assert_no_transactions(server: &Server) {
+    let client = &mut server.connect();
+    assert_eq!((level(client), transaction_version(client)), (1, None));
+    let new = Identity::new("p");
+    let found = client.ask(&new.find_coordinator()).coordinators.remove(0);
+    assert_eq!(found.error_code, ErrorCode::INVALID_REQUEST);
+    assert!(
+        found
+            .error_message
+            .unwrap()
+            .contains("ottla cluster upgrade")
+    );
+    assert_eq!(
+        client.ask(&new.init()).error_code,
+        ErrorCode::INVALID_REQUEST
+    );
+    for protocol in [V1, V2] {
+        let mut producer = Producer::claiming(
+            server,
+            Identity {
+                id: 7000,
+                epoch: 0,
+                ..new.clone()
+            },
+            protocol,
+        );
+        assert_eq!(
+            producer.produce("codecs", "early"),
+            Err(ErrorCode::INVALID_TXN_STATE)
+        );
+    }
+}
+
+#[test]
+fn a_cluster_of_the_first_release_has_transactions_after_its_upgrade() {
+    let server = first_release();
+    let client = &mut server.connect();
+    let mut wanted = read(client, "codecs", 0);
+    assert_no_transactions(&server);
+    assert_eq!(update(client, LEVEL, 2, false), ErrorCode::NONE);
+    assert_eq!(transaction_version(client), Some(2));
+    for protocol in [V1, V2] {
+        let mut producer = Producer::start(&server, "p", protocol);
+        let offset = producer.send("codecs", "kept").unwrap();
+        producer.send_offset("codecs", offset).unwrap();
+        producer.end(COMMIT).unwrap();
+        producer.send("codecs", "aborted").unwrap();
+        producer.complete(ABORT);
+        wanted.push("kept".to_owned());
+        assert_eq!(read(client, "codecs", 0), wanted);
+        assert_eq!(committed(client, "codecs", true), Ok(offset));
+    }
+}
+
+#[test]
+fn a_users_topic_with_the_coordinators_name_blocks_the_upgrade_until_it_is_deleted() {
+    let server = first_release();
+    let client = &mut server.connect();
+    client.create_topic("__transaction_state", 1);
+    let refused = crate::support::cli::ottla(server.address(), &["cluster", "upgrade"], b"");
+    assert!(
+        !refused.status.success()
+            && String::from_utf8_lossy(&refused.stderr).contains("__transaction_state"),
+        "{refused:?}"
+    );
+    for validate_only in [true, false] {
+        assert_eq!(
+            update(client, LEVEL, 2, validate_only),
+            ErrorCode::FEATURE_UPDATE_FAILED
+        );
+    }
+    assert_no_transactions(&server);
+    delete_topic(client, "__transaction_state");
+    assert_eq!(update(client, LEVEL, 2, false), ErrorCode::NONE);
+    let mut producer = Producer::start(&server, "p", V2);
+    let offset = producer.send("codecs", "kept").unwrap();
+    producer.complete(COMMIT);
+    assert_eq!(read(client, "codecs", offset), ["kept"]);
+}

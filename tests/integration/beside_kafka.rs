@@ -1,0 +1,184 @@
+//! Compares Ottla with Apache Kafka 4.4.0: both get the same requests, and their answers are
+//! compared field by field.
+//!
+//! `cases/` holds the requests: every advertised version of each API, and the ways in which it
+//! fails. Kafka's answers are recorded in `recorded/`, one file for each group of cases, so that a
+//! run needs no JVM. It starts an Ottla in this process, sends it the same requests, and compares
+//! the answers. Before that, ids, times, addresses and leader epochs are replaced by what they
+//! stand for ([`answer`]). A difference fails the test unless [`differences`] lists it with a
+//! reason, and `docs/reference/compatibility.md` has a row for every reason.
+//!
+//! To record Kafka's answers again (Java 17 and Maven are needed), from a Kafka that has no topics
+//! yet:
+//!
+//! ```text
+//! KAFKA_VERSION=4.4.0 benches/kafka up --port 19492 --set group.initial.rebalance.delay.ms=0 \
+//!   --set group.consumer.assignment.interval.ms=0 --set group.consumer.assignor.offload.enable=false &&
+//!   OTTLA_RECORD=127.0.0.1:19492 cargo test --test integration beside_kafka::; benches/kafka down --port 19492
+//! ```
+//!
+//! The cases in `cases/secured/` go to a broker with users, ACLs and a listener of each kind
+//! ([`site`]). To record them:
+//!
+//! ```text
+//! OTTLA_RECORD_SECURED=19492 cargo test --test integration beside_kafka::a_secured_broker
+//! ```
+//!
+//! `OTTLA_CASES=<group>` runs (and records) one group of cases only.
+
+mod answer;
+mod cases;
+mod differences;
+mod ids;
+mod link;
+mod mapping;
+mod recording;
+mod run;
+mod site;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use differences::{DIFFERENCES, Findings, WHEN_SECURED};
+use ottla_protocol::api::ApiKey;
+use ottla_server::checks::checks;
+use recording::{Recording, Step};
+use site::Site;
+
+use crate::support::server::Server;
+
+/// Names the address of the Kafka whose answers are to be recorded.
+const RECORD: &str = "OTTLA_RECORD";
+/// Names the first port of a secured Kafka, which the test starts, records and stops.
+const RECORD_SECURED: &str = "OTTLA_RECORD_SECURED";
+
+fn recorded(group: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!(
+        "tests/integration/beside_kafka/recorded/{group}.txt"
+    ))
+}
+
+fn read_recorded(group: &str) -> Recording {
+    let path = recorded(group);
+    let text = std::fs::read_to_string(&path)
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    Recording::parse(&text)
+}
+
+#[test]
+fn every_answer_is_kafkas_but_for_the_differences_listed() {
+    if let Ok(address) = std::env::var(RECORD) {
+        let peer = run::Peer::new(address.parse().expect("an address"), run::Kind::Kafka);
+        peer.assert_fresh();
+        cases::run_all(peer, |group, recording| {
+            std::fs::write(recorded(group), recording.to_string()).unwrap()
+        });
+    }
+    // As in the Kafka that was recorded, groups do not wait for more members.
+    let server = Server::start_with(|config| config.groups.initial_rebalance_delay_ms = 0);
+    if let Some(only) = cases::only() {
+        assert!(
+            cases::groups().any(|group| group == only),
+            "no group of cases is called {only}"
+        );
+    }
+    let mut findings = Findings::new(DIFFERENCES);
+    let peer = run::Peer::new(server.address(), run::Kind::Ottla);
+    cases::run_all(peer, |group, ottla| {
+        findings.compare(group, &read_recorded(group), &ottla)
+    });
+    findings.assert_explained(cases::only().is_none());
+}
+
+#[test]
+fn a_secured_broker_allows_refuses_and_hides_what_kafka_does() {
+    if let Ok(port) = std::env::var(RECORD_SECURED) {
+        let kafka = Site::kafka(port.parse().expect("a port"));
+        for (group, recording) in cases::secured::run_all(&kafka) {
+            std::fs::write(recorded(group), recording.to_string()).unwrap();
+        }
+    }
+    let answers = cases::secured::run_all(&Site::ottla());
+    let mut findings = Findings::new(WHEN_SECURED);
+    answers
+        .iter()
+        .for_each(|(group, ottla)| findings.compare(group, &read_recorded(group), ottla));
+    findings.assert_explained(cases::only().is_none());
+    if cases::only().is_none() {
+        assert_a_stranger_gets_nothing(
+            &answers
+                .iter()
+                .flat_map(|(_, ottla)| &ottla.steps)
+                .collect::<Vec<_>>(),
+        );
+    }
+}
+
+/// Asserts that each version of each API with checks was sent by a client without rights, and gave
+/// it nothing.
+fn assert_a_stranger_gets_nothing(steps: &[&Step]) {
+    // Kafka has no responses to compare the admin API with; `security/admin_api.rs` checks its
+    // permissions.
+    for api in ApiKey::ALL
+        .iter()
+        .filter(|api| !api.is_extension() && !checks(**api).is_empty())
+    {
+        // These answer a stranger, but leave out what it may not see.
+        let emptied = match api {
+            ApiKey::ListGroups => Some(("groups", "none")),
+            ApiKey::ListTransactions => Some(("transaction_states", "none")),
+            ApiKey::DescribeLogDirs => Some(("results", "none")),
+            ApiKey::DescribeCluster => Some(("cluster_authorized_operations", "0")),
+            _ => None,
+        };
+        let is_nothing = |(path, value): (&String, &String)| match emptied {
+            Some(emptied) => emptied == (path.as_str(), value.as_str()),
+            None => value.ends_with("_AUTHORIZATION_FAILED"),
+        };
+        let name = format!("{api}: {}", cases::secured::NO_RIGHTS);
+        for version in api.spec().versions.clone() {
+            let answer = steps
+                .iter()
+                .find(|step| step.name == name)
+                .and_then(|step| step.answers.get(&version));
+            let answer =
+                answer.unwrap_or_else(|| panic!("there is no step {name:?} in version {version}"));
+            assert!(
+                answer.iter().any(is_nothing),
+                "{name}, version {version}: {answer:#?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn every_advertised_version_of_every_api_has_a_case() {
+    let mut asked = BTreeSet::new();
+    for group in cases::groups() {
+        asked.extend(read_recorded(group).versions());
+    }
+    let advertised = ApiKey::advertised()
+        .flat_map(|(api, versions)| versions.clone().map(move |v| (api.key(), v)));
+    let missing: Vec<_> = advertised
+        .filter(|version| !asked.contains(version))
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "(API, version) without a case: {missing:?}"
+    );
+}
+
+#[test]
+fn every_reason_stands_in_the_documentation_and_is_needed() {
+    let documented: BTreeSet<&str> =
+        differences::documented(include_str!("../../docs/reference/compatibility.md"));
+    let listed: BTreeSet<&str> = DIFFERENCES
+        .iter()
+        .chain(WHEN_SECURED)
+        .map(|difference| difference.reason)
+        .collect();
+    assert_eq!(
+        documented, listed,
+        "left: rows of docs/reference/compatibility.md, right: reasons in differences.rs"
+    );
+}

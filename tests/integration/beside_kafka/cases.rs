@@ -1,0 +1,88 @@
+//! The cases, by API, and their order: later groups see what earlier ones leave behind.
+
+mod alter;
+mod bytes;
+mod configs;
+mod consumer_groups;
+mod coordinators;
+mod features;
+mod fetch;
+mod group_offsets;
+mod groups;
+mod kit;
+mod metadata;
+mod moves;
+mod offsets;
+mod produce;
+mod quorum;
+pub mod secured;
+mod security;
+mod sessions;
+mod topics;
+mod transaction_kit;
+mod transaction_offsets;
+mod transaction_records;
+mod transaction_states;
+mod transactions;
+mod versions;
+
+use crate::beside_kafka::recording::Recording;
+use crate::beside_kafka::run::{Peer, Run};
+
+type Group = (&'static str, fn(&mut Run));
+
+/// Every group: the name of its recording, and its cases.
+const GROUPS: &[Group] = &[
+    ("api_versions", versions::cases),
+    ("security", security::cases),
+    // Before all others that create topics: it asks for all topics.
+    ("metadata", metadata::cases),
+    ("bytes", bytes::cases),
+    ("produce", produce::cases),
+    ("idempotence", produce::idempotence),
+    ("fetch", fetch::cases),
+    ("sessions", sessions::cases),
+    ("offsets", offsets::cases),
+    ("topics", topics::cases),
+    ("moves", moves::cases),
+    ("quorum", quorum::cases),
+    ("features", features::cases),
+    ("configs", configs::cases),
+    ("alter", alter::cases),
+    // Last: Kafka creates internal topics for these.
+    ("coordinators", coordinators::cases),
+    ("groups", groups::cases),
+    ("group_offsets", group_offsets::cases),
+    ("consumer_groups", consumer_groups::cases),
+    ("transactions", transactions::cases),
+    ("transaction_states", transaction_states::cases),
+    ("transaction_records", transaction_records::cases),
+    ("transaction_offsets", transaction_offsets::cases),
+];
+
+pub fn groups() -> impl Iterator<Item = &'static str> {
+    GROUPS
+        .iter()
+        .map(|(name, _)| *name)
+        .chain(secured::groups())
+}
+
+/// The only group to run, if one is named.
+pub fn only() -> Option<String> {
+    std::env::var("OTTLA_CASES").ok()
+}
+
+/// Whether this group is to run.
+fn is_wanted(group: &str) -> bool {
+    only().is_none_or(|only| only == group)
+}
+
+/// Runs all cases against an open broker without topics, and passes on its answers, group by group.
+pub fn run_all(peer: Peer, mut take: impl FnMut(&'static str, Recording)) {
+    let mut run = Run::new(peer);
+    kit::warm_up(&mut run);
+    for (name, cases) in GROUPS.iter().filter(|(name, _)| is_wanted(name)) {
+        cases(&mut run);
+        take(name, run.take_recording());
+    }
+}

@@ -1,0 +1,20 @@
+//! Tests that run a whole broker, in this process or as the real binary. They share one binary to
+//! save build time.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod apis;
+mod beside_kafka;
+mod codec;
+mod codec_oracle;
+mod data;
+mod dev;
+mod embedded;
+mod hostile;
+mod man;
+mod proto;
+mod rdkafka_client;
+mod reference;
+mod released_paths;
+mod security;
+mod support;

@@ -1,0 +1,34 @@
+//! The code of the protocol between brokers is generated and committed, so that a build needs no
+//! generator. This test says whether it is current. After a change of the `.proto` files,
+//! `OTTLA_WRITE_PROTO=1 cargo test --test integration proto::` writes it anew.
+
+use std::fs;
+use std::path::Path;
+
+#[test]
+fn the_generated_code_is_that_of_the_protocol() {
+    let proto = Path::new(env!("CARGO_MANIFEST_DIR")).join("proto");
+    let files = protox::compile([proto.join("ottla/broker/v1/broker.proto")], [&proto])
+        .expect("the protocol is valid");
+    let mut prost = tonic_prost_build::Config::new();
+    // Records are slices of the buffer that they came in.
+    prost.bytes(["."]);
+    let out = tempfile::tempdir().expect("a directory");
+    let generator = tonic_prost_build::configure()
+        .build_transport(false)
+        .out_dir(out.path());
+    generator
+        .compile_fds_with_config(files, prost)
+        .expect("code is generated");
+    let name = "ottla.broker.v1.rs";
+    let generated = fs::read_to_string(out.path().join(name)).expect("the package's file");
+    let committed = proto.join(name);
+    if std::env::var_os("OTTLA_WRITE_PROTO").is_some() {
+        fs::write(&committed, &generated).expect("written");
+    }
+    let is_current = fs::read_to_string(&committed).is_ok_and(|committed| committed == generated);
+    assert!(
+        is_current,
+        "run `OTTLA_WRITE_PROTO=1 cargo test --test integration proto::`"
+    );
+}

@@ -1,0 +1,389 @@
+//! ACLs and their switch: many of them, bad names, restarts, and a cluster of the first release.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use ottla_base::ids::TopicId;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::extension::LEVEL_FEATURE;
+use ottla_protocol::messages::create_acls::AclCreation;
+use ottla_protocol::messages::delete_acls::DeleteAclsFilter;
+use ottla_protocol::messages::update_features::FeatureUpdateKey;
+use ottla_protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteAclsRequest,
+    DescribeClientQuotasRequest, FetchRequest, FindCoordinatorRequest, UpdateFeaturesRequest,
+};
+use ottla_state::access::Operation::{Alter, AlterConfigs, Read, Write};
+use ottla_state::access::ResourceType::{Cluster, Group, Topic};
+use ottla_state::access::{CLUSTER_NAME, Pattern, Permission, Quota, ScramHash};
+use ottla_state::metadata::ClusterVersion;
+use ottla_state::metadata::configs::{DECLARE_LOST, DRAIN};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::security::kit::{admin, password, plain, until, user};
+use crate::security::requests::{
+    ANY, FETCH, OK, acl, add_user, allow, count_acls, create_acls, delete_user, enforce, fetch,
+    is_unrestricted, set_broker_config, set_password, set_quota,
+};
+use crate::security::site::{NO_ADMIN, SASL, Site, builder_of, first_release};
+use crate::support::client::Client;
+
+const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+
+#[test]
+fn among_ten_thousand_acls_the_right_one_decides() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut admin = admin(broker.address());
+    add_user(&mut admin, "ann");
+    let prefixed = |name: &str| AclCreation {
+        resource_pattern_type: Pattern::Prefixed.code(),
+        ..acl("ann", Write, Topic, name)
+    };
+    let many = |count| {
+        (0..count)
+            .map(|number| prefixed(&format!("team-{number}.")))
+            .collect()
+    };
+    assert_eq!(
+        create_acls(&mut admin, many(10_001)),
+        [ErrorCode::POLICY_VIOLATION; 10_001]
+    );
+    assert_eq!(create_acls(&mut admin, many(10_000)), [OK; 10_000]);
+    let deny = |name, host: &str| AclCreation {
+        permission_type: Permission::Deny.code(),
+        host: host.into(),
+        ..acl("*", Write, Topic, name)
+    };
+    assert_eq!(
+        create_acls(
+            &mut admin,
+            vec![
+                deny("team-7.here", "127.0.0.0/8"),
+                deny("team-7.far", "10.0.0.0/8")
+            ]
+        ),
+        [OK; 2]
+    );
+    assert_eq!(count_acls(&mut admin), 10_002);
+
+    let mut ann = user(broker.address(), "ann");
+    let topics = [
+        ("team-9999.a", Ok(0)),
+        ("team-10000.a", Err(DENIED)),
+        ("team-7.far", Ok(0)),
+        ("team-7.here", Err(DENIED)),
+    ];
+    for (topic, outcome) in topics {
+        admin.create_topic(topic, 1);
+        assert_eq!(ann.try_produce(topic, 0, 1, 1), outcome, "{topic}");
+    }
+    let filters = vec![DeleteAclsFilter {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: Some("User:ann".into()),
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    }];
+    assert_eq!(
+        admin.ask(&DeleteAclsRequest { filters }).filter_results[0]
+            .matching_acls
+            .len(),
+        10_000
+    );
+    assert_eq!(
+        ann.try_produce("team-9999.a", 0, 1, 1),
+        Err(DENIED),
+        "also on a connection that was open"
+    );
+}
+
+#[test]
+fn names_with_control_characters_or_beyond_the_limit_are_not_stored() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut admin = admin(broker.address());
+    for name in [
+        "ann\nbob",
+        "ann\0",
+        "\x1b[2J",
+        "\u{85}",
+        &"\x01".repeat(1024),
+        &"a".repeat(32_000),
+    ] {
+        let host = AclCreation {
+            host: name.into(),
+            ..acl("ann", Read, Topic, "t")
+        };
+        let acls = vec![
+            acl(name, Read, Topic, "t"),
+            acl("ann", Read, Group, name),
+            host,
+        ];
+        assert_eq!(
+            create_acls(&mut admin, acls),
+            [ErrorCode::INVALID_REQUEST; 3]
+        );
+        assert_eq!(
+            set_password(&mut admin, name, ScramHash::Sha256, "x"),
+            ErrorCode::UNACCEPTABLE_CREDENTIAL
+        );
+        assert_eq!(
+            set_quota(
+                &mut admin,
+                ("client-id", name),
+                Quota::FetchedBytes,
+                Some(1.0)
+            ),
+            ErrorCode::INVALID_REQUEST
+        );
+    }
+    assert_eq!(count_acls(&mut admin), 0);
+}
+
+#[test]
+fn the_switch_refuses_until_a_user_who_can_sign_in_may_change_acls() {
+    let site = Site::new();
+    let file = "[kafka]\nlisten = \"127.0.0.1:0\"\n[[kafka.listener]]\nlisten = \
+                \"127.0.0.1:0\"\nprotocol = \"SASL_PLAINTEXT\"";
+    let broker = builder_of(site.config(file, &[NO_ADMIN])).start();
+    let closed = SocketAddr::from((
+        [127, 0, 0, 1],
+        broker.context().listeners[1].advertised.port,
+    ));
+    let mut stranger = broker.connect();
+    assert_eq!(enforce(&mut stranger, true), ErrorCode::POLICY_VIOLATION);
+    allow(&mut stranger, "ann", Alter, Cluster, CLUSTER_NAME);
+    assert_eq!(
+        enforce(&mut stranger, true),
+        ErrorCode::POLICY_VIOLATION,
+        "ann has no password"
+    );
+    add_user(&mut stranger, "bob");
+    allow(&mut stranger, "bob", AlterConfigs, Cluster, CLUSTER_NAME);
+    assert_eq!(
+        enforce(&mut user(closed, "bob"), true),
+        ErrorCode::POLICY_VIOLATION,
+        "bob may change no ACLs"
+    );
+    assert!(is_unrestricted(&mut stranger));
+
+    add_user(&mut stranger, "ann");
+    assert_eq!(enforce(&mut stranger, true), OK);
+    assert!(
+        !is_unrestricted(&mut stranger),
+        "also on a connection that was open"
+    );
+    for client in [&mut stranger, &mut user(closed, "bob")] {
+        assert_eq!(
+            enforce(client, false),
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+        );
+    }
+    let mut ann = user(closed, "ann");
+    allow(&mut ann, "ann", AlterConfigs, Cluster, CLUSTER_NAME);
+    assert_eq!(enforce(&mut ann, false), OK);
+    assert!(is_unrestricted(&mut stranger));
+}
+
+#[test]
+fn users_acls_quotas_and_the_switch_outlast_a_kill_and_a_stop() {
+    let site = Site::new();
+    let mut broker = site.process(&[SASL]);
+    let address = broker.address();
+    let mut first = admin(address);
+    first.create_topic("hers", 1);
+    add_user(&mut first, "ann");
+    add_user(&mut first, "gone");
+    delete_user(&mut first, "gone");
+    allow(&mut first, "ann", Write, Topic, "hers");
+    assert_eq!(
+        set_quota(
+            &mut first,
+            ("user", "ann"),
+            Quota::FetchedBytes,
+            Some(1234.0)
+        ),
+        OK
+    );
+
+    for (is_killed, is_enforced) in [(true, true), (false, true), (true, false), (false, false)] {
+        assert_eq!(enforce(&mut admin(address), is_enforced), OK);
+        if !is_killed {
+            kill_process(
+                Pid::from_raw(broker.id().try_into().unwrap()).unwrap(),
+                Signal::TERM,
+            )
+            .unwrap();
+            assert!(broker.wait().success());
+        }
+        broker.kill_and_restart();
+        let mut ann = user(address, "ann");
+        assert_eq!(is_unrestricted(&mut ann), !is_enforced);
+        assert_ne!(ann.try_produce("hers", 0, 1, 1), Err(DENIED));
+        assert!(plain(&mut broker.connect(), "gone", &password("gone")).is_err());
+        let quotas = admin(address)
+            .ask(&DescribeClientQuotasRequest::default())
+            .entries
+            .unwrap();
+        assert_eq!(
+            quotas
+                .iter()
+                .map(|entry| entry.values[0].value)
+                .collect::<Vec<_>>(),
+            [1234.0]
+        );
+    }
+}
+
+/// Sends heartbeats until the member is told of more topics than `known`, and returns them.
+fn topics_assigned(
+    client: &mut Client,
+    beat: &mut ConsumerGroupHeartbeatRequest,
+    known: usize,
+) -> BTreeSet<TopicId> {
+    until("the member has more topics", || {
+        let told = client.ask(&*beat);
+        assert!(
+            told.error_code == OK || told.error_code.is_retriable(),
+            "{told:?}"
+        );
+        beat.member_epoch = beat.member_epoch.max(told.member_epoch);
+        beat.topic_partitions = Some(told.assignment?.topic_partitions);
+        let topics: BTreeSet<_> = beat
+            .topic_partitions
+            .iter()
+            .flatten()
+            .map(|topic| topic.topic_id)
+            .collect();
+        (topics.len() > known).then_some(topics)
+    })
+}
+
+#[test]
+fn an_expression_is_assigned_a_topic_only_once_its_member_may_know_of_it() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut admin = admin(broker.address());
+    let (seen, hidden) = (
+        admin.create_topic("orders-seen", 1),
+        admin.create_topic("orders-hidden", 1),
+    );
+    add_user(&mut admin, "ann");
+    allow(&mut admin, "ann", Read, Group, "readers");
+    allow(&mut admin, "ann", Read, Topic, "orders-seen");
+    let mut ann = user(broker.address(), "ann");
+    let find = FindCoordinatorRequest {
+        coordinator_keys: vec!["readers".into()],
+        ..Default::default()
+    };
+    until("the group has a coordinator", || {
+        (ann.ask(&find).coordinators[0].error_code == OK).then_some(())
+    });
+    let mut beat = ConsumerGroupHeartbeatRequest {
+        group_id: "readers".into(),
+        member_id: "member".into(),
+        rebalance_timeout_ms: 30_000,
+        subscribed_topic_names: Some(Vec::new()),
+        subscribed_topic_regex: Some("orders-.*".into()),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    assert_eq!(topics_assigned(&mut ann, &mut beat, 0), [seen].into());
+    let described = ann.ask(&ConsumerGroupDescribeRequest {
+        group_ids: vec!["readers".into()],
+        ..Default::default()
+    });
+    assert_eq!(
+        described.groups[0].error_code, OK,
+        "a refusal would tell that a hidden topic matches"
+    );
+
+    allow(&mut admin, "ann", Read, Topic, "orders-hidden");
+    assert_eq!(
+        topics_assigned(&mut ann, &mut beat, 1),
+        [seen, hidden].into()
+    );
+}
+
+#[test]
+fn the_right_to_change_configs_neither_drains_a_broker_nor_gives_it_up() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut admin = admin(broker.address());
+    add_user(&mut admin, "ann");
+    allow(&mut admin, "ann", AlterConfigs, Cluster, CLUSTER_NAME);
+    let mut ann = user(broker.address(), "ann");
+    assert_eq!(
+        set_broker_config(&mut ann, "", "log.retention.ms", "86400000"),
+        OK
+    );
+    for config in [DRAIN, DECLARE_LOST] {
+        assert_eq!(
+            set_broker_config(&mut ann, "1", config, "true"),
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+        );
+    }
+}
+
+#[test]
+fn long_names_of_a_client_without_rights_are_not_kept_and_do_not_spoil_its_answer() {
+    let site = Site::new();
+    let broker = site.server(&[]);
+    let (mut stranger, long) = (broker.connect(), "n".repeat(32_767));
+    let response = stranger.ask_in(
+        FETCH,
+        &FetchRequest {
+            session_epoch: 0,
+            ..fetch(&long, 0)
+        },
+    );
+    assert_eq!(
+        (
+            response.session_id,
+            response.responses[0].partitions[0].error_code
+        ),
+        (0, DENIED)
+    );
+    assert_eq!(
+        set_broker_config(&mut stranger, &long, DRAIN, "true"),
+        ErrorCode::INVALID_REQUEST
+    );
+}
+
+#[test]
+fn a_cluster_of_the_first_release_has_no_users_before_its_upgrade_and_stays_open_after_it() {
+    let site = Site::new();
+    let broker = site.builder(&[SASL]).copy_of(&first_release()).start();
+    let mut admin = admin(broker.address());
+    let refusals = [
+        set_password(&mut admin, "ann", ScramHash::Sha256, "early"),
+        create_acls(&mut admin, vec![acl("ann", Read, Topic, "codecs")])[0],
+        set_quota(&mut admin, ("user", "ann"), Quota::FetchedBytes, Some(1.0)),
+        enforce(&mut admin, true),
+    ];
+    assert_eq!(refusals, [ErrorCode::UNSUPPORTED_VERSION; 4]);
+
+    let level = ClusterVersion::SECURITY.0.try_into().unwrap();
+    let feature_updates = vec![FeatureUpdateKey {
+        feature: LEVEL_FEATURE.into(),
+        max_version_level: level,
+        ..Default::default()
+    }];
+    assert_eq!(
+        admin
+            .ask(&UpdateFeaturesRequest {
+                feature_updates,
+                ..Default::default()
+            })
+            .error_code,
+        OK
+    );
+    add_user(&mut admin, "ann");
+    let mut ann = user(broker.address(), "ann");
+    assert!(is_unrestricted(&mut ann), "an upgrade locks no client out");
+    assert_eq!(enforce(&mut admin, true), OK);
+    assert!(!is_unrestricted(&mut ann));
+}

@@ -1,0 +1,8 @@
+//! What several test suites need: a broker, connections to it, and `ottla` commands.
+
+pub mod cli;
+pub mod client;
+pub mod connection;
+pub mod process;
+pub mod server;
+pub mod transactional;

@@ -1,0 +1,222 @@
+//! A broker as users run it: the real binary, in a process of its own.
+
+use std::io::{BufRead, BufReader, Read};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use super::client::Client;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_ottla");
+/// How long a test waits for a line of the log.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A running `ottla serve`, which is killed when it is dropped. If the test has failed, the end of
+/// its log is shown.
+pub struct Process {
+    launch: Launch,
+    child: Child,
+    address: SocketAddr,
+    log: Mutex<Log>,
+}
+
+impl Process {
+    /// Starts a broker on a free port, without an admin port, and with these settings, like
+    /// `LIMITS_CONNECTIONS`.
+    pub fn start(settings: &[(&str, &str)]) -> Self {
+        Self::launch(None, settings)
+    }
+
+    /// Starts a broker that may have so many open files, and cannot raise that limit.
+    pub fn start_with_descriptors(limit: u32, settings: &[(&str, &str)]) -> Self {
+        Self::launch(Some(limit), settings)
+    }
+
+    fn launch(descriptors: Option<u32>, settings: &[(&str, &str)]) -> Self {
+        let settings = settings
+            .iter()
+            .map(|(key, value)| (format!("OTTLA_{key}"), (*value).to_owned()))
+            .collect();
+        let launch = Launch {
+            descriptors,
+            settings,
+            data: tempfile::tempdir().unwrap(),
+        };
+        let (child, address, coming) = launch.run("127.0.0.1:0");
+        Self {
+            launch,
+            child,
+            address,
+            log: Mutex::new(Log {
+                lines: Vec::new(),
+                coming,
+            }),
+        }
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub fn connect(&self) -> Client {
+        Client::connect(self.address)
+    }
+
+    pub fn data_dir(&self) -> PathBuf {
+        self.launch.data_dir()
+    }
+
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Kills the broker, and starts it again with the same settings, directory and address.
+    pub fn kill_and_restart(&mut self) {
+        self.kill();
+        let (child, _, coming) = self.launch.run(&self.address.to_string());
+        self.child = child;
+        self.log().coming = coming;
+    }
+
+    /// Waits until the broker ends by itself.
+    pub fn wait(&mut self) -> ExitStatus {
+        self.child.wait().unwrap()
+    }
+
+    /// Returns the first line of the log that has all of `parts`. Waits until there is one.
+    pub fn wait_for_line(&self, parts: &[&str]) -> String {
+        let has_all = |line: &String| parts.iter().all(|part| line.contains(part));
+        let (mut log, until) = (self.log(), Instant::now() + PATIENCE);
+        if let Some(line) = log.lines.iter().find(|line| has_all(line)) {
+            return line.clone();
+        }
+        loop {
+            let line = log
+                .coming
+                .recv_timeout(until.saturating_duration_since(Instant::now()));
+            let line =
+                line.unwrap_or_else(|error| panic!("the log has no line with {parts:?}: {error}"));
+            log.lines.push(line.clone());
+            if has_all(&line) {
+                return line;
+            }
+        }
+    }
+
+    /// Returns the lines logged so far that have `part`.
+    pub fn lines_with(&self, part: &str) -> Vec<String> {
+        let log = &mut *self.log();
+        log.lines.extend(log.coming.try_iter());
+        log.lines
+            .iter()
+            .filter(|line| line.contains(part))
+            .cloned()
+            .collect()
+    }
+
+    /// Kills the broker if it still runs, and reads its log to the end.
+    fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        let log = &mut *self.log();
+        log.lines.extend(log.coming.iter());
+    }
+
+    fn log(&self) -> MutexGuard<'_, Log> {
+        // After a test has failed under the lock, the lines are still shown.
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+        if std::thread::panicking() {
+            let lines = &self.log().lines;
+            eprintln!(
+                "the broker's last words:\n{}",
+                lines[lines.len().saturating_sub(30)..].join("\n")
+            );
+        }
+    }
+}
+
+/// What the broker has logged, over all its restarts.
+struct Log {
+    lines: Vec<String>,
+    coming: Receiver<String>,
+}
+
+/// How the broker is started, each time.
+struct Launch {
+    descriptors: Option<u32>,
+    settings: Vec<(String, String)>,
+    data: TempDir,
+}
+
+impl Launch {
+    fn data_dir(&self) -> PathBuf {
+        self.data.path().join("data")
+    }
+
+    /// Starts the broker and waits until it is ready. Returns its address and its log, too.
+    fn run(&self, listen: &str) -> (Child, SocketAddr, Receiver<String>) {
+        let mut command = Command::new(BINARY);
+        if let Some(limit) = self.descriptors {
+            command = Command::new("sh");
+            command.args([
+                "-c",
+                "ulimit -n \"$1\" && shift && exec \"$@\"",
+                "sh",
+                &limit.to_string(),
+                BINARY,
+            ]);
+        }
+        command
+            .arg("serve")
+            .arg("--data-dir")
+            .arg(self.data_dir())
+            .args(["--listen", listen]);
+        command
+            .env("OTTLA_ADMIN_LISTEN", "")
+            .envs(self.settings.iter().cloned());
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        let log = lines(child.stderr.take().unwrap());
+        let ready = lines(child.stdout.take().unwrap())
+            .recv()
+            .unwrap_or_default();
+        let Some(address) = ready
+            .split(' ')
+            .find_map(|field| field.strip_prefix("kafka="))
+        else {
+            let _ = child.kill();
+            let _ = child.wait();
+            panic!(
+                "the broker is not ready: {ready}\n{}",
+                log.iter().collect::<Vec<_>>().join("\n")
+            );
+        };
+        (child, address.parse().unwrap(), log)
+    }
+}
+
+/// The lines of a stream, as they come.
+pub fn lines(stream: impl Read + Send + 'static) -> Receiver<String> {
+    let (tell, told) = channel();
+    let lines = BufReader::new(stream).lines();
+    std::thread::spawn(move || {
+        lines
+            .map_while(Result::ok)
+            .try_for_each(|line| tell.send(line))
+    });
+    told
+}

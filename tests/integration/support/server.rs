@@ -1,0 +1,224 @@
+//! A broker in this process.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_base::clock::SystemClock;
+use ottla_base::flaws::Flaws;
+use ottla_broker::{Broker, BrokerError, Env};
+use ottla_config::{Config, HostPort};
+use ottla_coordinator::CoordinatorFaultHook;
+use ottla_flush::FatalHook;
+use ottla_flush::flusher::Fatal;
+use ottla_log::disk::Disk;
+use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
+use ottla_net::TokioNetwork;
+use ottla_server::Context;
+use ottla_state::groups::shard::GroupShard;
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+use tokio::sync::Notify;
+
+use super::client::Client;
+
+/// A broker that runs until it is dropped, which asserts that it stops cleanly.
+pub struct Server {
+    running: Option<(Runtime, Broker)>,
+    _data: TempDir,
+}
+
+impl Server {
+    /// Starts a broker that keeps records for ever: those of the tests are from 1970.
+    pub fn start() -> Self {
+        Self::start_with(|config| config.topics.retention_ms = None)
+    }
+
+    /// Starts a broker whose configuration is the default one but for what `adjust` changes.
+    pub fn start_with(adjust: impl FnOnce(&mut Config)) -> Self {
+        Self::builder().config(adjust).start()
+    }
+
+    pub fn builder() -> Builder {
+        let data = tempfile::tempdir().unwrap();
+        let mut config = Config::default();
+        config.broker.data_dir = data.path().join("data");
+        config.kafka.listen = HostPort::new("127.0.0.1", 0);
+        config.admin.listen = None;
+        let fatal = Arc::new(|fatal: Fatal| panic!("{}", fatal.reason));
+        Builder {
+            config,
+            data,
+            disk: None,
+            boot_id: "boot".to_owned(),
+            fatal,
+            tamper: None,
+        }
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.broker().kafka_address()
+    }
+
+    /// The admin port's address. The test must have configured one.
+    pub fn admin_address(&self) -> SocketAddr {
+        self.broker()
+            .admin_address()
+            .expect("the test has configured an admin port")
+    }
+
+    pub fn connect(&self) -> Client {
+        Client::connect(self.address())
+    }
+
+    /// The broker's inside: its metrics, the controller, its replicas.
+    pub fn context(&self) -> &Arc<Context> {
+        self.broker().context()
+    }
+
+    /// What `/metrics` shows.
+    pub fn metrics(&self) -> String {
+        self.context().metrics.encode()
+    }
+
+    /// Runs a future on the broker's runtime.
+    pub fn block_on<F: Future>(&self, future: F) -> F::Output {
+        self.running().0.block_on(future)
+    }
+
+    /// Ends the broker without a clean stop.
+    pub fn kill(mut self) {
+        let (runtime, broker) = self.running.take().expect("it runs");
+        drop(broker);
+        runtime.shutdown_background();
+    }
+
+    fn running(&self) -> &(Runtime, Broker) {
+        self.running
+            .as_ref()
+            .expect("it runs until it is killed or dropped")
+    }
+
+    fn broker(&self) -> &Broker {
+        &self.running().1
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let Some((runtime, broker)) = self.running.take() else {
+            return;
+        };
+        let stopped = runtime.block_on(broker.stop());
+        if !std::thread::panicking() {
+            stopped.unwrap();
+        }
+    }
+}
+
+/// How a broker is to be started: on files in a temporary directory, on a free port, without an
+/// admin port, and with the default configuration, unless a test says otherwise.
+pub struct Builder {
+    config: Config,
+    data: TempDir,
+    disk: Option<MemDisk>,
+    boot_id: String,
+    fatal: FatalHook,
+    tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
+}
+
+impl Builder {
+    pub fn config(mut self, adjust: impl FnOnce(&mut Config)) -> Self {
+        adjust(&mut self.config);
+        self
+    }
+
+    /// Starts on a disk in memory, which the test may fill or fail.
+    pub fn disk(mut self, disk: &MemDisk) -> Self {
+        self.disk = Some(disk.clone());
+        self
+    }
+
+    /// Starts on a copy of a data directory.
+    pub fn copy_of(self, data: &Path) -> Self {
+        copy(data, &self.config.broker.data_dir);
+        self
+    }
+
+    pub fn boot_id(mut self, id: &str) -> Self {
+        id.clone_into(&mut self.boot_id);
+        self
+    }
+
+    /// Says what happens on an error that would end the process. Without it, the error is a panic.
+    pub fn fatal(mut self, hook: impl Fn(Fatal) + Send + Sync + 'static) -> Self {
+        self.fatal = Arc::new(hook);
+        self
+    }
+
+    /// Puts `tamper` between the coordinators and what they commit.
+    pub fn tamper(mut self, tamper: Arc<dyn CoordinatorFaultHook<GroupShard>>) -> Self {
+        self.tamper = Some(tamper);
+        self
+    }
+
+    pub fn start(self) -> Server {
+        self.try_start().unwrap()
+    }
+
+    pub fn try_start(self) -> Result<Server, BrokerError> {
+        let disk: Arc<dyn Disk> = match self.disk {
+            Some(disk) => Arc::new(disk),
+            None => Arc::new(
+                MmapDisk::open(self.config.broker.data_dir.clone(), MmapOptions::default())
+                    .unwrap(),
+            ),
+        };
+        let (ended, fatal) = (Arc::new(Notify::new()), self.fatal);
+        let end = Arc::clone(&ended);
+        let env = Env {
+            disk,
+            network: Arc::new(TokioNetwork),
+            clock: Arc::new(SystemClock),
+            seed: 7,
+            boot_id: self.boot_id,
+            fatal: Arc::new(move |reason| {
+                fatal(reason);
+                end.notify_one();
+            }),
+            tamper: self.tamper,
+            flaws: Flaws::NONE,
+        };
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()
+            .unwrap();
+        let broker = runtime.block_on(async {
+            tokio::select! {
+                biased;
+                started = Broker::start(self.config, env) => started,
+                // The process would be gone. In this one, the start may wait for ever.
+                () = ended.notified() => Err(BrokerError::Cluster("the broker has ended itself".to_owned())),
+            }
+        })?;
+        Ok(Server {
+            running: Some((runtime, broker)),
+            _data: self.data,
+        })
+    }
+}
+
+/// Copies a directory with all that is in it.
+pub fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let to = to.join(entry.file_name());
+        if entry.file_type().unwrap().is_dir() {
+            copy(&entry.path(), &to);
+        } else {
+            std::fs::copy(entry.path(), to).unwrap();
+        }
+    }
+}

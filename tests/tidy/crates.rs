@@ -1,0 +1,139 @@
+//! Rules for the crates' manifests. The compiler enforces the dependencies that they declare.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use super::PURE;
+
+/// The dependencies of each crate, without dev-dependencies, by the name of its directory.
+pub type Crates = BTreeMap<String, BTreeSet<String>>;
+
+const GRAPH_PAGE: &str = "docs/internals/architecture.md";
+
+pub fn read(root: &Path) -> Crates {
+    let manifest = |name: String| {
+        let text = fs::read_to_string(root.join("src").join(&name).join("Cargo.toml")).ok()?;
+        Some((name, keys(&text, "[dependencies]")))
+    };
+    super::names_in(&root.join("src"))
+        .into_iter()
+        .filter_map(manifest)
+        .collect()
+}
+
+/// Returns the first part of each key in a section of a manifest.
+fn keys(manifest: &str, section: &str) -> BTreeSet<String> {
+    let lines = manifest
+        .lines()
+        .skip_while(|line| *line != section)
+        .skip(1)
+        .take_while(|line| !line.starts_with('['));
+    let names = lines.filter_map(|line| line.split(['.', ' ']).next());
+    names
+        .filter(|name| name.starts_with(char::is_alphabetic))
+        .map(str::to_owned)
+        .collect()
+}
+
+pub fn violations(root: &Path, crates: &Crates) -> Vec<String> {
+    let mut found = forbidden_dependencies(crates);
+    let workspace =
+        fs::read_to_string(root.join("Cargo.toml")).expect("the workspace has a manifest");
+    for name in crates
+        .keys()
+        .filter(|name| !workspace.contains(&format!("    \"src/{name}\",")) && *name != "test-deps")
+    {
+        found.push(format!("Cargo.toml: add src/{name} to default-members"));
+    }
+    for library in keys(&workspace, "[workspace.dependencies]") {
+        if !library.starts_with("ottla-")
+            && !library.starts_with("tikv-")
+            && !crates["test-deps"].contains(&library)
+        {
+            found.push(format!("src/test-deps/Cargo.toml: add {library}"));
+        }
+    }
+    let graph = graph(crates);
+    if !fs::read_to_string(root.join(GRAPH_PAGE)).is_ok_and(|page| page.contains(&graph)) {
+        found.push(format!("{GRAPH_PAGE} must contain this graph:\n{graph}"));
+    }
+    found
+}
+
+/// Pure crates have no runtime and no randomness, even indirectly, and only `raft` uses openraft.
+fn forbidden_dependencies(crates: &Crates) -> Vec<String> {
+    let is_pure = |name: &str| name == "base" || PURE.contains(&name);
+    let mut found = Vec::new();
+    for (name, dependencies) in crates.iter().filter(|(name, _)| *name != "test-deps") {
+        for dependency in dependencies {
+            let is_impure = match dependency.strip_prefix("ottla-") {
+                Some(ours) => !is_pure(ours),
+                None => ["tokio", "rand", "getrandom"]
+                    .iter()
+                    .any(|library| dependency.starts_with(library)),
+            };
+            if (is_pure(name) && is_impure)
+                || (name != "raft" && dependency.starts_with("openraft"))
+            {
+                found.push(format!(
+                    "src/{name}/Cargo.toml: must not depend on {dependency}"
+                ));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn a_runtime_in_a_pure_crate_and_openraft_outside_raft_are_found() {
+    let count = |name: &str, dependency: &str| {
+        let manifest = format!(
+            "[dependencies]\n{dependency}.workspace = true\n[dev-dependencies]\ntokio = \"1\""
+        );
+        forbidden_dependencies(&[(name.to_owned(), keys(&manifest, "[dependencies]"))].into()).len()
+    };
+    assert_eq!(
+        [
+            count("log", "tokio"),
+            count("state", "ottla-net"),
+            count("base", "rand"),
+            count("server", "openraft")
+        ],
+        [1; 4]
+    );
+    assert_eq!(
+        [
+            count("log", "ottla-base"),
+            count("server", "tokio"),
+            count("raft", "openraft")
+        ],
+        [0; 3]
+    );
+}
+
+fn own_dependencies<'a>(crates: &'a Crates, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    crates[name]
+        .iter()
+        .filter_map(|dependency| dependency.strip_prefix("ottla-"))
+}
+
+fn depends_on(crates: &Crates, from: &str, to: &str) -> bool {
+    own_dependencies(crates, from).any(|next| next == to || depends_on(crates, next, to))
+}
+
+/// Returns the Mermaid edges between the crates, without those that a longer path implies.
+fn graph(crates: &Crates) -> String {
+    let mut lines = String::new();
+    for name in crates.keys().filter(|name| *name != "test-deps") {
+        let is_implied =
+            |to: &&str| own_dependencies(crates, name).any(|via| depends_on(crates, via, to));
+        let direct: Vec<_> = own_dependencies(crates, name)
+            .filter(|to| !is_implied(to))
+            .collect();
+        if !direct.is_empty() {
+            lines += &format!("  {name} --> {}\n", direct.join(" & "));
+        }
+    }
+    lines
+}

@@ -1,0 +1,717 @@
+//! Checks the repository's rules that the compiler cannot, and reports each line that breaks one.
+//!
+//! The rules search for words in source text whose comments and literals are blanked. Each rule is
+//! followed by a test with a sample that it must catch.
+
+mod circles;
+mod code;
+mod crates;
+mod logged;
+mod used;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use code::{Source, functions, path_heads, words};
+
+// These limits are backstops. Split a file when it has two jobs, long before it reaches them.
+const FILE_LINES_MAX: usize = 1_200;
+const FUNCTION_LINES_MAX: usize = 150;
+
+/// Files longer than [`FILE_LINES_MAX`], with their exact length.
+const LONG_FILES: &[(&str, usize)] = &[];
+/// Functions longer than [`FUNCTION_LINES_MAX`]: file, name, exact length.
+const LONG_FUNCTIONS: &[(&str, &str, usize)] = &[];
+
+/// Crates without a runtime, a clock, randomness or threads.
+const PURE: &[&str] = &["protocol", "log", "state"];
+/// Words that a pure crate must not use, and what to do instead. `crates.rs` checks its
+/// dependencies.
+const IMPURE_WORDS: &[(&str, &str)] = &[
+    ("new_v4", "pass ids as arguments"),
+    ("RandomState", "hashing is seeded at random: use a BTreeMap"),
+];
+/// Words that a pure crate may have in its tests only.
+const IMPURE_WORDS_OUTSIDE_TESTS: &[(&str, &str)] = &[
+    ("SystemTime::now", "time comes in as an argument"),
+    ("Instant::now", "time comes in as an argument"),
+    ("std::thread", "only log/disk/mmap/lanes.rs has threads"),
+    ("thread::spawn", "only log/disk/mmap/lanes.rs has threads"),
+];
+/// Files that may use the system's locks: what builds ours on them, threads that wait for work
+/// under one, openraft's channels, and the tests' disk, in which no threads are to be interleaved.
+const LOCK_PLACES: &[&str] = &[
+    "base/sync.rs",
+    "base/sync/",
+    "raft/runtime/watch.rs",
+    "log/disk/mmap/lanes.rs",
+    "log/disk/mem_disk.rs",
+    "log/disk/mem_disk/",
+];
+/// The only file with `unsafe`.
+const UNSAFE_PLACE: &str = "log/disk/mmap/map.rs";
+/// The only file of a pure crate that starts threads.
+const THREAD_PLACE: &str = "log/disk/mmap/lanes.rs";
+/// Files that may ask the system for the time. All others ask the runtime, whose clock a simulation
+/// controls.
+const CLOCK_PLACES: &[&str] = &[
+    "admin/",
+    "base/clock.rs",
+    "bench/",
+    "cli/",
+    "client/",
+    "command/",
+    "console/",
+];
+/// Where a task may be spawned outside a `JoinSet`: file and why it cannot be lost.
+const SPAWN_PLACES: &[(&str, &str)] = &[
+    (
+        "broker/lib.rs",
+        "the listener's handle is kept and awaited by Broker::stop",
+    ),
+    (
+        "broker/registration.rs",
+        "the port for other brokers is kept, and aborted with it",
+    ),
+    (
+        "raft/cluster_kit.rs",
+        "tests: aborted with the broker that they play",
+    ),
+    (
+        "raft/core.rs",
+        "wakes a core, whether or not a caller waits; a stop waits for it",
+    ),
+    (
+        "client/pipeline.rs",
+        "ends with its connection, once its handle is dropped",
+    ),
+    (
+        "flush/flusher.rs",
+        "sleeps for half a minute at most, and keeps nothing alive meanwhile",
+    ),
+    (
+        "raft/node/state.rs",
+        "one call into a group's core, which ends with the core",
+    ),
+    (
+        "raft/transport/channel.rs",
+        "makes a connection within a timeout, and drives it until it closes",
+    ),
+    (
+        "raft/transport/link.rs",
+        "carries a stream, and is aborted with it",
+    ),
+    (
+        "raft/transport/service.rs",
+        "ends with the peer's stream or the answer of the group's core",
+    ),
+    (
+        "controller/handle.rs",
+        "one proposal, which must hold the order of changes whether or not a caller waits; ends \
+         with the group's core",
+    ),
+];
+
+/// What stands at the repository's top level, besides dot-files and what `.gitignore` names.
+const TOP_LEVEL_ALWAYS: &[&str] = &[
+    "Cargo.toml",
+    "Cargo.lock",
+    "src",
+    "tests",
+    "config",
+    "docs",
+    "README.md",
+    "LICENSE",
+];
+const TOP_LEVEL_MAYBE: &[&str] = &["proto", "benches"];
+
+#[test]
+fn the_tree_is_tidy() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let sources = read_sources(&root.join("src"));
+    assert!(
+        sources.iter().any(|source| source.path == "lib.rs"),
+        "src/lib.rs is read"
+    );
+    let mut found = Vec::new();
+    for source in &sources {
+        found.extend(impure_words(source));
+        found.extend(unsafe_outside_its_file(source));
+        found.extend(system_clock(source));
+        found.extend(system_locks(source));
+        found.extend(unbiased_select(source));
+        found.extend(leftovers(source));
+        found.extend(planted_flaws(source));
+        found.extend(detached_tasks(source, SPAWN_PLACES));
+        found.extend(test_names(source));
+        found.extend(used::dead_paths(
+            root,
+            &format!("src/{}", source.path),
+            &comments(&source.text),
+        ));
+    }
+    found.extend(file_lengths(&sources, LONG_FILES));
+    found.extend(function_lengths(&sources, LONG_FUNCTIONS));
+    found.extend(dead_files(&sources));
+    let crates = crates::read(root);
+    found.extend(crates::violations(root, &crates));
+    found.extend(circles::circles(
+        &sources,
+        &crates.keys().map(String::as_str).collect::<Vec<_>>(),
+    ));
+    found.extend(used::unread_keys(&sources));
+    found.extend(used::unused_metrics(&sources));
+    for document in documents(root) {
+        let text = fs::read_to_string(root.join(&document)).expect("documents are UTF-8");
+        found.extend(used::dead_paths(root, &document, &text));
+    }
+    let page = fs::read_to_string(root.join(logged::PAGE)).expect("the page is readable");
+    found.extend(logged::unexplained(&sources, &page));
+    found.extend(logged::dead_sections(&page, |name| {
+        fs::read_to_string(root.join("docs/guides").join(name)).unwrap_or_default()
+    }));
+    let gitignore = fs::read_to_string(root.join(".gitignore")).expect(".gitignore is readable");
+    found.extend(top_level(&names_in(root), &gitignore));
+    assert!(
+        found.is_empty(),
+        "{} untidy:\n{}",
+        found.len(),
+        found.join("\n")
+    );
+}
+
+/// The text with all lines blanked but comments.
+fn comments(text: &str) -> String {
+    let comment = |line: &str| {
+        if line.trim_start().starts_with("//") {
+            line.to_owned()
+        } else {
+            String::new()
+        }
+    };
+    text.lines().map(|line| comment(line) + "\n").collect()
+}
+
+// ----
+// rules ----------------------------------------------------------------------------------------------------------
+
+/// Pure crates have no runtime, no clock, no randomness and no threads.
+fn impure_words(source: &Source) -> Vec<String> {
+    if !source.is_pure() {
+        return Vec::new();
+    }
+    let mut found = Vec::new();
+    for (word, instead) in IMPURE_WORDS {
+        for position in words(&source.code, word) {
+            found.push(source.at(position, &format!("`{word}` in a pure crate: {instead}")));
+        }
+    }
+    for (word, instead) in IMPURE_WORDS_OUTSIDE_TESTS {
+        for position in words(&source.shipped, word) {
+            if source.path != THREAD_PLACE {
+                found.push(source.at(position, &format!("`{word}` in a pure crate: {instead}")));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn a_pure_room_with_a_runtime_a_clock_a_draw_or_a_thread_is_found() {
+    for bad in [
+        "let t = std::time::Instant::now();",
+        "let t = SystemTime::now();",
+        "use std::thread;",
+        "let id = Uuid::new_v4();",
+    ] {
+        assert_eq!(
+            impure_words(&Source::new("state/metadata.rs", bad)).len(),
+            1,
+            "{bad}"
+        );
+        assert!(
+            impure_words(&Source::new("server/mod.rs", bad)).is_empty(),
+            "{bad}"
+        );
+    }
+    let test = "fn f() {}\n#[cfg(test)]\nmod tests { fn g() { std::thread::yield_now(); } }";
+    assert!(
+        impure_words(&Source::new("log/journal.rs", test)).is_empty(),
+        "tests may"
+    );
+    assert!(impure_words(&Source::new(THREAD_PLACE, "use std::thread;")).is_empty());
+    assert!(
+        impure_words(&Source::new("log/index.rs", "let brand = operand;")).is_empty(),
+        "whole words only"
+    );
+}
+
+/// `unsafe` stands in one file.
+fn unsafe_outside_its_file(source: &Source) -> Vec<String> {
+    let positions = if source.path == UNSAFE_PLACE {
+        Vec::new()
+    } else {
+        words(&source.code, "unsafe")
+    };
+    positions
+        .into_iter()
+        .map(|position| source.at(position, "`unsafe` stands in log/disk/mmap/map.rs only"))
+        .collect()
+}
+
+#[test]
+fn unsafe_outside_its_file_is_found() {
+    let bad = "fn f(p: *const u8) -> u8 { unsafe { *p } }";
+    assert_eq!(
+        unsafe_outside_its_file(&Source::new("log/segment.rs", bad)).len(),
+        1
+    );
+    assert!(unsafe_outside_its_file(&Source::new(UNSAFE_PLACE, bad)).is_empty());
+    assert!(
+        unsafe_outside_its_file(&Source::new("lib.rs", "#![deny(unsafe_code)] // unsafe"))
+            .is_empty()
+    );
+}
+
+/// Other crates ask the runtime for the time: a simulation controls it.
+fn system_clock(source: &Source) -> Vec<String> {
+    if source.is_pure() || source.is_in(CLOCK_PLACES) {
+        return Vec::new();
+    }
+    let all = ["SystemTime::now", "std::time::Instant"];
+    let positions = all.iter().flat_map(|word| words(&source.shipped, word));
+    positions
+        .map(|position| source.at(position, "ask the runtime's clock (tokio::time) or Env's"))
+        .collect()
+}
+
+#[test]
+fn the_system_clock_in_the_shell_is_found() {
+    for bad in [
+        "use std::time::Instant;",
+        "let t = std::time::SystemTime::now();",
+    ] {
+        assert_eq!(
+            system_clock(&Source::new("server/connection.rs", bad)).len(),
+            1,
+            "{bad}"
+        );
+        assert!(
+            system_clock(&Source::new("cli/bench.rs", bad)).is_empty(),
+            "{bad}"
+        );
+    }
+    assert!(system_clock(&Source::new("raft/flusher.rs", "use tokio::time::Instant;")).is_empty());
+}
+
+/// Threads take locks in one order, which only the locks of `sync` check.
+fn system_locks(source: &Source) -> Vec<String> {
+    if source.is_in(LOCK_PLACES) {
+        return Vec::new();
+    }
+    let mut found = Vec::new();
+    for position in words(&source.shipped, "std::sync::") {
+        for name in path_heads(&source.shipped[position + "std::sync::".len()..]) {
+            if matches!(name.as_str(), "Mutex" | "RwLock") {
+                found.push(source.at(
+                    position,
+                    "take the locks of crate::sync, which stand in one order",
+                ));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn a_lock_outside_the_order_is_found() {
+    for bad in ["use std::sync::{Arc, Mutex};", "x: std::sync::RwLock<u8>,"] {
+        assert_eq!(
+            system_locks(&Source::new("replica/set.rs", bad)).len(),
+            1,
+            "{bad}"
+        );
+        assert!(
+            system_locks(&Source::new("base/sync.rs", bad)).is_empty(),
+            "{bad}"
+        );
+    }
+    assert!(system_locks(&Source::new("replica/set.rs", "use std::sync::Arc;")).is_empty());
+}
+
+/// A broker that ships has no flaw that a simulation plants to test its checks.
+fn planted_flaws(source: &Source) -> Vec<String> {
+    let positions = if source.path == "base/flaws.rs" {
+        Vec::new()
+    } else {
+        words(&source.shipped, "Flaws::plant")
+    };
+    positions
+        .into_iter()
+        .map(|position| source.at(position, "only a simulation plants flaws"))
+        .collect()
+}
+
+#[test]
+fn a_planted_flaw_is_found() {
+    let bad = "let env = Env { flaws: Flaws::plant(Flaw::AckBeforeSync), ..env };";
+    assert_eq!(planted_flaws(&Source::new("cli/serve.rs", bad)).len(), 1);
+    assert!(planted_flaws(&Source::new("cli/serve.rs", "flaws: Flaws::NONE")).is_empty());
+    let test =
+        "fn f() {}\n#[cfg(test)]\nmod tests { fn g() { Flaws::plant(Flaw::AckBeforeSync); } }";
+    assert!(
+        planted_flaws(&Source::new("raft/node/mod.rs", test)).is_empty(),
+        "tests may"
+    );
+}
+
+/// A `select!` that polls in random order would make two simulations of one seed differ.
+fn unbiased_select(source: &Source) -> Vec<String> {
+    let mut found = Vec::new();
+    for position in words(&source.code, "select!") {
+        let body = source.code[position + "select!".len()..].trim_start();
+        let first = body.get(1..).unwrap_or_default().trim_start();
+        if !first.starts_with("biased;") {
+            found.push(source.at(position, "`select!` without `biased;`"));
+        }
+    }
+    found
+}
+
+#[test]
+fn a_select_that_is_not_biased_is_found() {
+    let bad = "tokio::select! {\n  a = x => {}\n}";
+    assert_eq!(unbiased_select(&Source::new("server/mod.rs", bad)).len(), 1);
+    let good = "tokio::select! {\n  // why\n  biased;\n  a = x => {}\n}";
+    assert!(unbiased_select(&Source::new("server/mod.rs", good)).is_empty());
+}
+
+/// Unfinished work does not land.
+fn leftovers(source: &Source) -> Vec<String> {
+    let in_code = ["todo!", "unimplemented!", "dbg!"]
+        .iter()
+        .flat_map(|word| words(&source.code, word));
+    let anywhere = ["FIXME", "XXX", "TODO"]
+        .iter()
+        .flat_map(|word| words(&source.text, word));
+    in_code
+        .chain(anywhere)
+        .map(|position| source.at(position, "unfinished work"))
+        .collect()
+}
+
+#[test]
+fn unfinished_work_is_found() {
+    for bad in [
+        "fn f() { todo!() }",
+        "unimplemented!();",
+        "dbg!(x);",
+        "// FIXME: later",
+        "/// XXX",
+    ] {
+        assert_eq!(leftovers(&Source::new("log/mod.rs", bad)).len(), 1, "{bad}");
+    }
+    assert!(
+        leftovers(&Source::new(
+            "log/mod.rs",
+            "// the word todo! in a comment is fine"
+        ))
+        .is_empty()
+    );
+}
+
+/// Tasks belong to a `JoinSet`, so that no task outlives its owner and no panic is lost.
+fn detached_tasks(source: &Source, places: &[(&str, &str)]) -> Vec<String> {
+    if places.iter().any(|(place, _)| source.path == *place) {
+        return Vec::new();
+    }
+    let all = ["tokio::spawn", "task::spawn", "task::spawn_local"];
+    let positions = all.iter().flat_map(|word| words(&source.shipped, word));
+    positions
+        .map(|position| {
+            source.at(
+                position,
+                "a detached task: use a JoinSet, or name it in SPAWN_PLACES",
+            )
+        })
+        .collect()
+}
+
+#[test]
+fn a_detached_task_is_found() {
+    for bad in ["tokio::spawn(async {});", "task::spawn(f());"] {
+        assert_eq!(
+            detached_tasks(&Source::new("server/mod.rs", bad), &[]).len(),
+            1,
+            "{bad}"
+        );
+        assert!(
+            detached_tasks(
+                &Source::new("server/mod.rs", bad),
+                &[("server/mod.rs", "joined")]
+            )
+            .is_empty()
+        );
+    }
+    assert!(detached_tasks(&Source::new("server/mod.rs", "tasks.spawn(f());"), &[]).is_empty());
+}
+
+/// Test names are sentences.
+fn test_names(source: &Source) -> Vec<String> {
+    let positions = source
+        .code
+        .match_indices("fn test_")
+        .map(|(position, _)| position);
+    positions
+        .map(|position| source.at(position, "a test's name is a sentence, without `test_`"))
+        .collect()
+}
+
+#[test]
+fn a_test_named_test_is_found() {
+    assert_eq!(
+        test_names(&Source::new("ids.rs", "#[test]\nfn test_ids() {}")).len(),
+        1
+    );
+}
+
+/// Files are at most [`FILE_LINES_MAX`] lines long, exceptions exactly as long as listed.
+fn file_lengths(sources: &[Source], exceptions: &[(&str, usize)]) -> Vec<String> {
+    let present = sources
+        .iter()
+        .map(|source| (source.path.clone(), source.text.lines().count()));
+    let listed = exceptions
+        .iter()
+        .map(|(path, lines)| ((*path).to_owned(), *lines))
+        .collect();
+    ratchet("LONG_FILES", FILE_LINES_MAX, present.collect(), &listed)
+}
+
+#[test]
+fn a_file_that_is_too_long_or_a_stale_exception_is_found() {
+    let long = Source::new("log/a.rs", &"\n".repeat(FILE_LINES_MAX + 1));
+    let sources = [long, Source::new("log/b.rs", "")];
+    assert!(file_lengths(&sources, &[])[0].contains("1201 lines"));
+    assert!(file_lengths(&sources, &[("log/a.rs", 1201)]).is_empty());
+    assert!(file_lengths(&sources, &[("log/a.rs", 1205)])[0].contains("shrunk"));
+    assert_eq!(
+        file_lengths(&sources, &[("log/a.rs", 1201), ("log/b.rs", 1300)]).len(),
+        1
+    );
+    assert_eq!(
+        file_lengths(&sources, &[("log/a.rs", 1201), ("log/gone.rs", 1300)]).len(),
+        1
+    );
+}
+
+/// Functions are at most [`FUNCTION_LINES_MAX`] lines long, exceptions exactly as long as listed.
+fn function_lengths(sources: &[Source], exceptions: &[(&str, &str, usize)]) -> Vec<String> {
+    let mut present = BTreeMap::new();
+    for source in sources {
+        for (name, lines) in functions(&source.code) {
+            let longest = present
+                .entry(format!("{}: fn {name}", source.path))
+                .or_insert(0);
+            *longest = lines.max(*longest);
+        }
+    }
+    let listed = exceptions
+        .iter()
+        .map(|(path, name, lines)| (format!("{path}: fn {name}"), *lines))
+        .collect();
+    ratchet("LONG_FUNCTIONS", FUNCTION_LINES_MAX, present, &listed)
+}
+
+#[test]
+fn a_function_that_is_too_long_is_found() {
+    let body = "    let s = \"}\"; // }\n".repeat(FUNCTION_LINES_MAX - 1);
+    let sample = format!(
+        "trait T {{ fn declared(&self, n: [u8; 3]); }}\nimpl T for X {{\n  fn long() {{\n{body}  \
+         }}\n}}"
+    );
+    let sources = [Source::new("log/a.rs", &sample)];
+    let found = function_lengths(&sources, &[]);
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert!(
+        found[0].contains("log/a.rs: fn long: 151 lines"),
+        "{found:?}"
+    );
+    assert!(function_lengths(&sources, &[("log/a.rs", "long", 151)]).is_empty());
+    assert_eq!(
+        function_lengths(&sources, &[("log/a.rs", "long", 160)]).len(),
+        1
+    );
+}
+
+/// A file that no `mod` line names is not compiled.
+fn dead_files(sources: &[Source]) -> Vec<String> {
+    let mut found = Vec::new();
+    for source in sources {
+        let path = source.path.trim_end_matches(".rs");
+        let (directory, module) = path.rsplit_once('/').unwrap_or(("", path));
+        if matches!(module, "lib" | "main" | "build") {
+            continue;
+        }
+        let parents = [
+            format!("{directory}.rs"),
+            format!("{directory}/lib.rs")
+                .trim_start_matches('/')
+                .to_owned(),
+        ];
+        let declaration = format!("mod {module};");
+        if !sources.iter().any(|other| {
+            parents.contains(&other.path) && !words(&other.code, &declaration).is_empty()
+        }) {
+            found.push(format!(
+                "src/{}: no `{declaration}` names this file",
+                source.path
+            ));
+        }
+    }
+    found
+}
+
+#[test]
+fn a_file_outside_the_module_tree_is_found() {
+    let tree = |root: &str| {
+        [
+            Source::new("log/lib.rs", root),
+            Source::new("log/entry.rs", "#[cfg(test)] mod tests;"),
+            Source::new("log/entry/tests.rs", ""),
+        ]
+    };
+    assert!(dead_files(&tree("mod entry;")).is_empty());
+    assert_eq!(
+        dead_files(&tree("")),
+        ["src/log/entry.rs: no `mod entry;` names this file"]
+    );
+}
+
+/// The top level is as `docs/internals/architecture.md` says.
+fn top_level(names: &[String], gitignore: &str) -> Vec<String> {
+    let ignored = |name: &str| gitignore.lines().any(|line| line.trim_matches('/') == name);
+    let known = |name: &str| TOP_LEVEL_ALWAYS.contains(&name) || TOP_LEVEL_MAYBE.contains(&name);
+    let mut found = Vec::new();
+    for name in names
+        .iter()
+        .filter(|name| !name.starts_with('.') && !known(name) && !ignored(name))
+    {
+        found.push(format!("{name}: has no place at the top level"));
+    }
+    for name in TOP_LEVEL_ALWAYS
+        .iter()
+        .filter(|name| !names.iter().any(|present| present == *name))
+    {
+        found.push(format!("{name}: missing at the top level"));
+    }
+    found
+}
+
+#[test]
+fn a_stray_or_missing_top_level_entry_is_found() {
+    let mut names: Vec<String> = TOP_LEVEL_ALWAYS
+        .iter()
+        .map(|name| (*name).to_owned())
+        .collect();
+    names.extend([".git".to_owned(), "target".to_owned()]);
+    assert!(top_level(&names, "/target\n").is_empty());
+    names.push("build.rs".to_owned());
+    assert_eq!(
+        top_level(&names, "/target\n"),
+        ["build.rs: has no place at the top level"]
+    );
+    assert_eq!(top_level(&names[1..], "/target\n").len(), 2);
+}
+
+// ----
+// reading --------------------------------------------------------------------------------------------------------
+
+fn read_sources(src: &Path) -> Vec<Source> {
+    let mut files = Vec::new();
+    walk(src, "rs", &mut files);
+    files.sort();
+    let read = |file: &PathBuf| {
+        let text = fs::read_to_string(file).expect("sources are UTF-8");
+        let path = file
+            .strip_prefix(src)
+            .expect("walked from src")
+            .to_str()
+            .expect("names are UTF-8");
+        Source::new(&path.replace('\\', "/"), &text)
+    };
+    files.iter().map(read).collect()
+}
+
+/// Paths of README and of what is in `docs/`, from the top.
+fn documents(root: &Path) -> Vec<String> {
+    let mut files = vec![root.join("README.md")];
+    walk(&root.join("docs"), "md", &mut files);
+    let name = |file: &PathBuf| {
+        file.strip_prefix(root)
+            .expect("walked from the top")
+            .to_string_lossy()
+            .into_owned()
+    };
+    files.iter().map(name).collect()
+}
+
+fn walk(directory: &Path, extension: &str, files: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).expect("a directory of the repository is readable") {
+        let path = entry
+            .expect("an entry of the repository is readable")
+            .path();
+        if path.is_dir() {
+            walk(&path, extension, files);
+        } else if path.extension().is_some_and(|present| present == extension) {
+            files.push(path);
+        }
+    }
+}
+
+fn names_in(root: &Path) -> Vec<String> {
+    let entries = fs::read_dir(root).expect("the repository is readable");
+    entries
+        .map(|entry| {
+            entry
+                .expect("an entry is readable")
+                .file_name()
+                .to_string_lossy()
+                .into_owned()
+        })
+        .collect()
+}
+
+/// Compares sizes with their limit and the list of exceptions.
+fn ratchet(
+    list: &str,
+    limit: usize,
+    present: BTreeMap<String, usize>,
+    listed: &BTreeMap<String, usize>,
+) -> Vec<String> {
+    let mut found = Vec::new();
+    for (what, lines) in &present {
+        match listed.get(what) {
+            None if *lines > limit => found.push(format!(
+                "src/{what}: {lines} lines, at most {limit}: split it"
+            )),
+            Some(before) if lines > before => found.push(format!(
+                "src/{what}: {lines} lines, has grown from {before}"
+            )),
+            Some(_) if *lines <= limit => {
+                found.push(format!("src/{what}: needs no entry in {list} any more"))
+            }
+            Some(before) if lines < before => {
+                found.push(format!("src/{what}: has shrunk: write {lines} into {list}"))
+            }
+            _ => {}
+        }
+    }
+    found.extend(
+        listed
+            .keys()
+            .filter(|what| !present.contains_key(*what))
+            .map(|what| format!("{list}: no {what}")),
+    );
+    found
+}
