@@ -14,7 +14,6 @@ use ottla_command::connect::{
 use ottla_command::exit::Exit;
 use ottla_command::json::with_deprecated_keys;
 use ottla_command::{connect, value};
-use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaDeclareBrokerLostRequest};
 use ottla_state::metadata::configs::DECLARE_LOST;
@@ -156,29 +155,33 @@ async fn declare_lost(
     args: &Args,
     validate_only: bool,
 ) -> Result<(), Failure> {
-    let timeout = client.timeout();
-    let connection = client.any().await?;
-    if connection.version(ApiKey::OttlaDeclareBrokerLost).is_ok() {
-        for &broker_id in &args.lost {
-            let response = connection
-                .call(
-                    &OttlaDeclareBrokerLostRequest {
-                        broker_id,
-                        validate_only,
-                    },
-                    timeout,
-                )
-                .await?;
-            let what = format!("declaring broker {broker_id} lost");
-            ClientError::check(
-                &what,
-                response.error_code,
-                response.error_message.as_deref(),
-            )?;
-        }
-        return Ok(());
+    for &broker_id in &args.lost {
+        // The controller is the broker best placed to tell whether the lost one is still running.
+        let request = OttlaDeclareBrokerLostRequest {
+            broker_id,
+            validate_only,
+        };
+        let response = match client.call_controller(&request).await {
+            Err(ClientError::Version { .. }) => {
+                return declare_lost_by_config(client, args, validate_only).await;
+            }
+            response => response?,
+        };
+        let what = format!("declaring broker {broker_id} lost");
+        ClientError::check(
+            &what,
+            response.error_code,
+            response.error_message.as_deref(),
+        )?;
     }
+    Ok(())
+}
 
+async fn declare_lost_by_config(
+    client: &mut Client,
+    args: &Args,
+    validate_only: bool,
+) -> Result<(), Failure> {
     // A 0.1.0 broker takes the request as a pseudo-config.
     let resource = |broker: &i32| AlterConfigsResource {
         resource_type: BROKER_RESOURCE,
