@@ -34,8 +34,7 @@ pub fn init(log: &Log) {
     drop(set);
 }
 
-/// Log targets of the 0.1.0 releases, without `ottla::`, whose code has moved. More specific
-/// targets come first.
+/// Log targets of the 0.1.0 releases, without `ottla::`, whose code has moved.
 const MOVED_TARGETS: &[(&str, &str)] = &[
     ("admin", "ottla_http::admin"),
     ("broker::membership", "ottla_broker::registration"),
@@ -43,6 +42,7 @@ const MOVED_TARGETS: &[(&str, &str)] = &[
     ("cli::watchdog", "ottla_broker::watchdog"),
     ("cluster", "ottla_rpc"),
     ("machine", "ottla_state"),
+    ("raft::disk_full", "ottla_flush::disk_full"),
     ("raft::flusher", "ottla_flush::flusher"),
     ("server::sign_in", "ottla_server::authentication"),
 ];
@@ -50,20 +50,24 @@ const MOVED_TARGETS: &[(&str, &str)] = &[
 /// Translates targets such as `ottla::raft` into crate names, so that an existing `log.level` keeps
 /// working.
 fn with_crate_targets(filter: &str) -> String {
-    let translate = |directive: &str| {
-        let Some(path) = directive.strip_prefix("ottla::") else {
-            return directive.to_owned();
+    let mut directives = Vec::new();
+    for directive in filter.split(',') {
+        let Some(rest) = directive.strip_prefix("ottla::") else {
+            directives.push(directive.to_owned());
+            continue;
         };
+        let (path, level) = rest.split_at(rest.find('=').unwrap_or(rest.len()));
         let moved = MOVED_TARGETS
             .iter()
-            .find_map(|(old, new)| Some(format!("{new}{}", path.strip_prefix(old)?)));
-        moved.unwrap_or_else(|| format!("ottla_{path}"))
-    };
-    filter
-        .split(',')
-        .map(translate)
-        .collect::<Vec<_>>()
-        .join(",")
+            .find_map(|(old, new)| Some(format!("{new}{}", rest.strip_prefix(old)?)));
+        directives.push(moved.unwrap_or_else(|| format!("ottla_{rest}")));
+        // A directive also covered the submodules that are now in other crates.
+        let below = MOVED_TARGETS
+            .iter()
+            .filter(|(old, _)| old.starts_with(&format!("{path}::")));
+        directives.extend(below.map(|(_, new)| format!("{new}{level}")));
+    }
+    directives.join(",")
 }
 
 #[cfg(test)]
@@ -77,7 +81,8 @@ mod tests {
         );
         assert_eq!(
             filter,
-            "info,ottla_raft=debug,ottla_rpc::port=off,ottla_log=warn,ottla=info"
+            "info,ottla_raft=debug,ottla_flush::disk_full=debug,ottla_flush::flusher=debug,\
+             ottla_rpc::port=off,ottla_log=warn,ottla=info"
         );
     }
 }
