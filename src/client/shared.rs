@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use ottla_base::sync::Mutex;
@@ -33,6 +34,8 @@ struct Inner {
     bootstrap: Vec<Arc<Pool>>,
     /// The brokers of the latest metadata, by id.
     brokers: Mutex<BTreeMap<i32, Arc<Pool>>>,
+    /// The broker that was last asked for metadata.
+    last_queried: AtomicI32,
 }
 
 impl SharedClient {
@@ -60,6 +63,7 @@ impl SharedClient {
             timeout,
             bootstrap,
             brokers: Mutex::default(),
+            last_queried: AtomicI32::new(-1),
         }));
         client.metadata(Some(&[])).await?;
         Ok(client)
@@ -85,12 +89,9 @@ impl SharedClient {
         };
 
         let mut errors = Vec::new();
-        let mut last_broker = None;
-        let mut bootstrap = self.0.bootstrap.iter().cloned();
-        while let Some(pool) = self
-            .next_broker(&mut last_broker)
-            .or_else(|| bootstrap.next())
-        {
+        let known = self.0.brokers.lock().len();
+        let brokers = std::iter::from_fn(|| self.next_broker()).take(known);
+        for pool in brokers.chain(self.0.bootstrap.iter().cloned()) {
             match pool.call(&request).await {
                 Ok(response) => {
                     self.update_brokers(&response);
@@ -139,18 +140,16 @@ impl SharedClient {
         pool.ok_or_else(unknown)?.call(request).await
     }
 
-    /// Returns the broker with the next id after `last`, and advances `last`.
-    fn next_broker(&self, last: &mut Option<i32>) -> Option<Arc<Pool>> {
-        let first = last.map_or(Some(i32::MIN), |id| id.checked_add(1))?;
-        let (id, pool) = self
-            .0
-            .brokers
-            .lock()
-            .range(first..)
+    /// Returns the brokers in rotation across calls, so that one hung broker does not delay all.
+    fn next_broker(&self) -> Option<Arc<Pool>> {
+        let brokers = self.0.brokers.lock();
+        let last = self.0.last_queried.load(Ordering::Relaxed);
+        let (id, pool) = brokers
+            .range(last.saturating_add(1)..)
             .next()
-            .map(|(id, pool)| (*id, Arc::clone(pool)))?;
-        *last = Some(id);
-        Some(pool)
+            .or(brokers.first_key_value())?;
+        self.0.last_queried.store(*id, Ordering::Relaxed);
+        Some(Arc::clone(pool))
     }
 
     /// Keeps the connections of brokers whose address has not changed.
