@@ -23,6 +23,7 @@ pub async fn describe_broker(
     request: OttlaDescribeBrokerRequest,
 ) -> OttlaDescribeBrokerResponse {
     if let Err(error_code) = call.check_cluster(Operation::DescribeConfigs) {
+        count_error(call, error_code);
         return OttlaDescribeBrokerResponse {
             error_code,
             ..Default::default()
@@ -70,6 +71,7 @@ pub async fn describe_group_lag(
     request: OttlaDescribeGroupLagRequest,
 ) -> OttlaDescribeGroupLagResponse {
     if let Err(error_code) = call.check_cluster(Operation::DescribeConfigs) {
+        count_error(call, error_code);
         return OttlaDescribeGroupLagResponse {
             error_code,
             ..Default::default()
@@ -107,6 +109,7 @@ pub async fn describe_compaction(
         .check_topic(Operation::DescribeConfigs, &request.topic)
         .and_then(exists)
     {
+        count_error(call, error_code);
         return OttlaDescribeCompactionResponse {
             error_code,
             ..Default::default()
@@ -142,7 +145,7 @@ pub async fn compact_topic(
         .map_err(denied);
     let result =
         allowed.and_then(|()| compaction::request_compaction(&call.context, &request.topic, false));
-    let (error_code, error_message) = error_fields(result);
+    let (error_code, error_message) = alter::into_result(call, result);
     OttlaCompactTopicResponse {
         error_code,
         error_message,
@@ -162,7 +165,7 @@ pub async fn declare_broker_lost(
         Ok(()) => declare_lost(call, BrokerId(request.broker_id), request.validate_only).await,
         Err(code) => Err(denied(code)),
     };
-    let (error_code, error_message) = error_fields(result);
+    let (error_code, error_message) = alter::into_result(call, result);
     OttlaDeclareBrokerLostResponse {
         error_code,
         error_message,
@@ -200,11 +203,8 @@ fn denied(code: ErrorCode) -> (ErrorCode, String) {
     (code, code.meaning().to_owned())
 }
 
-fn error_fields(result: AdminResult) -> (ErrorCode, Option<Text>) {
-    result.map_or_else(
-        |(code, message)| (code, Some(message.into())),
-        |()| (ErrorCode::NONE, None),
-    )
+fn count_error(call: &Call, code: ErrorCode) {
+    call.context.metrics.error(call.header.api.key(), code.0);
 }
 
 fn signed(value: u64) -> i64 {
