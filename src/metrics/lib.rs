@@ -698,7 +698,11 @@ mod tests {
         metrics.connections_open.inc();
         metrics.partitions_offline.set(4);
         for line in [
-            "ottla_build_info{version=\"0.1.0\"} 1",
+            concat!(
+                "ottla_build_info{version=\"",
+                env!("CARGO_PKG_VERSION"),
+                "\"} 1"
+            ),
             "ottla_produce_duplicate_batches_total 1",
             "ottla_produce_batches_total 1",
             "ottla_produce_records_bytes_total 61",
@@ -710,6 +714,7 @@ mod tests {
             "ottla_kafka_received_bytes_total 70",
             "ottla_kafka_sent_bytes_total 8",
             "ottla_log_start_moves_total 0",
+            "ottla_log_start_offset_advances_total 0",
             "ottla_log_storage_full_total 0",
             "ottla_log_corrupt_ranges_total 0",
             "ottla_partitions_online 0",

@@ -54,7 +54,7 @@ impl Source {
 }
 
 fn is_test_file(path: &str) -> bool {
-    path.ends_with("_tests.rs")
+    path.ends_with("/test_kit.rs")
         || path.ends_with("interleavings.rs")
         || path.ends_with("tests.rs")
         || path.split('/').any(|part| part == "tests")

@@ -244,9 +244,9 @@ mod tests {
 
     #[test]
     fn a_librdkafka_clients_file_has_no_escapes() {
-        let text = "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=ann\\
-                    nsasl.password=a\\nb#\nssl.ca.location=probe\nssl.certificate.location=/c\\
-                    nssl.key.location=/k\n";
+        let text = "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=ann\n\
+                    sasl.password=a\\nb#\nssl.ca.location=probe\nssl.certificate.location=/c\n\
+                    ssl.key.location=/k\n";
         let profile = parse(text).unwrap();
         assert_eq!(
             (profile.protocol, profile.mechanism),
