@@ -27,7 +27,7 @@ pub fn explore(run: impl Fn() + Send + Sync + Clone + 'static) {
     });
 }
 
-/// Calls `check`, which must create and use locks only inside shuttle's `check_*` functions.
+/// Runs a closure that starts shuttle's scheduler itself. All locks it creates belong to shuttle.
 pub fn with_scheduler(check: impl FnOnce()) {
     struct Reset;
 

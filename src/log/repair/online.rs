@@ -142,8 +142,8 @@ impl Log {
         }
     }
 
-    /// Records corruption that a reader found at `at`, making the range as small as possible.
-    /// Blocks.
+    /// Marks the smallest possible range around the position `at` as corrupt, after a reader found
+    /// a bad entry there. Performs blocking I/O.
     pub(crate) fn record_corruption(
         &self,
         segment: &Arc<Segment>,

@@ -270,7 +270,7 @@ fn a_vote_is_not_saved_before_what_was_appended_is_durable() {
     );
     of_log();
     assert!(parts.log.state().flushed.is_some());
-    // `save_vote` waits for the log's next flush, which has nothing to sync.
+    // Run the held jobs: `save_vote` waits for a flush even though no data is left to sync.
     std::mem::take(&mut *held.lock())
         .into_iter()
         .for_each(|job| job());

@@ -418,7 +418,7 @@ impl ClusterMetadata {
         Ok(())
     }
 
-    /// Decides each topic of a `CreatePartitions` request separately, in the same way as
+    /// Accepts or rejects each topic of a `CreatePartitions` request separately, like
     /// [`ClusterMetadata::decide_create_topics`].
     #[must_use]
     pub fn decide_create_partitions(
