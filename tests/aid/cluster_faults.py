@@ -64,7 +64,7 @@ def three_brokers(machine: Machine) -> None:
 
     own = machine.must("--version").split()[1]
     older = "0" * (len(own) - 4) + ".0.1"
-    relay = other_version(machine, nodes[2], f'"{own}"'.encode(), f'"{older}"'.encode())
+    relay = other_version(machine, nodes[2], own.encode(), older.encode())
     nodes[2].write(keys[2] | {"kafka.advertise": relay})
     brokers[2].prefix = machine.shim(ahead_seconds=10)
     brokers[2].start()
