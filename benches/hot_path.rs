@@ -1,8 +1,8 @@
-//! What a produce and a fetch cost inside the process: to decode and check a request, append a
-//! batch, and find records.
+//! Measures the in-process cost of produce and fetch: decoding and validating a request, appending
+//! a batch, and looking up records.
 //!
-//! `cargo bench --bench hot_path` runs it. No sync is timed: `ottla bench` shows what the device
-//! takes.
+//! Run it with `cargo bench --bench hot_path`. Syncs are not timed; use `ottla bench` to measure
+//! the device.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -29,10 +29,10 @@ const PARTITION: PartitionId = PartitionId {
     partition: PartitionIndex(0),
 };
 const FETCH_BYTES: usize = 1 << 20;
-/// Appended before the log is made anew, so that the bench measures memory and not the disk's size.
+/// The log is re-created after this many bytes, so that disk size does not affect the benchmark.
 const LOG_BYTES_MAX: u64 = 256 << 20;
 
-/// Records as services write them: names repeat, numbers do not.
+/// Builds typical service events, with repeating names and varying numbers.
 fn events(codec: Compression, bytes: usize) -> Bytes {
     let (mut builder, mut word) = (BatchBuilder::new(codec), 0x9e37_79b9_7f4a_7c15_u64);
     while builder.size_bytes() < bytes {

@@ -1,5 +1,5 @@
-//! How fast librdkafka (the crate `rdkafka`) writes to a broker: one producer, 1 KB records that do
-//! not compress, acks=all.
+//! Measures the produce throughput of librdkafka (the `rdkafka` crate): one producer,
+//! incompressible 1 KB records, acks=all.
 //!
 //! `cargo bench --bench librdkafka -- --bootstrap 127.0.0.1:9092 [--topic T] [--seconds N]
 //! [--warmup N]` prints one line of JSON.
@@ -33,7 +33,7 @@ impl ProducerContext for Counts {
     }
 }
 
-/// Fills a record with noise that no other record has.
+/// Fills a record with unique pseudorandom bytes.
 fn fill(record: &mut [u8; RECORD_BYTES], state: &mut u64) {
     for word in record.chunks_exact_mut(8) {
         *state ^= *state << 13;

@@ -1,4 +1,4 @@
-//! What each API answers: one broker in this process, asked over a socket by our own codec.
+//! Tests each API against one in-process broker, over a socket and with Ottla's own codec.
 
 mod compaction;
 mod configs;

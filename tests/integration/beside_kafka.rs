@@ -1,15 +1,15 @@
-//! Compares Ottla with Apache Kafka 4.4.0: both get the same requests, and their answers are
-//! compared field by field.
+//! Compares Ottla with Apache Kafka 4.4.0 by sending both the same requests and comparing the
+//! responses field by field.
 //!
-//! `cases/` holds the requests: every advertised version of each API, and the ways in which it
-//! fails. Kafka's answers are recorded in `recorded/`, one file for each group of cases, so that a
-//! run needs no JVM. It starts an Ottla in this process, sends it the same requests, and compares
-//! the answers. Before that, ids, times, addresses and leader epochs are replaced by what they
-//! stand for ([`answer`]). A difference fails the test unless [`differences`] lists it with a
-//! reason, and `docs/reference/compatibility.md` has a row for every reason.
+//! `cases/` holds the requests, covering every advertised version of each API and its error cases.
+//! Kafka's responses are recorded in `recorded/`, one file per group of cases, so the test needs no
+//! JVM. The test starts Ottla in-process, sends the same requests, and compares the responses after
+//! normalizing ids, timestamps, addresses and leader epochs ([`answer`]). A difference fails the
+//! test unless [`differences`] lists it with a reason, and `docs/reference/compatibility.md` has a
+//! row for every reason.
 //!
-//! To record Kafka's answers again (Java 17 and Maven are needed), from a Kafka that has no topics
-//! yet:
+//! To record Kafka's responses again, use a Kafka broker without topics (requires Java 17 and
+//! Maven):
 //!
 //! ```text
 //! KAFKA_VERSION=4.4.0 benches/kafka up --port 19492 --set group.initial.rebalance.delay.ms=0 \
@@ -47,9 +47,10 @@ use site::Site;
 
 use crate::support::server::Server;
 
-/// Names the address of the Kafka whose answers are to be recorded.
+/// The environment variable with the address of the Kafka broker to record.
 const RECORD: &str = "OTTLA_RECORD";
-/// Names the first port of a secured Kafka, which the test starts, records and stops.
+/// The environment variable with the first port of a secured Kafka broker, which the test starts,
+/// records and stops.
 const RECORD_SECURED: &str = "OTTLA_RECORD_SECURED";
 
 fn recorded(group: &str) -> PathBuf {
@@ -114,8 +115,8 @@ fn a_secured_broker_allows_refuses_and_hides_what_kafka_does() {
     }
 }
 
-/// Asserts that each version of each API with checks was sent by a client without rights, and gave
-/// it nothing.
+/// Asserts that every version of every API that requires authorization was sent by a client without
+/// permissions, and that the client got no access.
 fn assert_a_stranger_gets_nothing(steps: &[&Step]) {
     // Kafka has no responses to compare the admin API with; `security/admin_api.rs` checks its
     // permissions.
@@ -123,7 +124,7 @@ fn assert_a_stranger_gets_nothing(steps: &[&Step]) {
         .iter()
         .filter(|api| !api.is_extension() && !checks(**api).is_empty())
     {
-        // These answer a stranger, but leave out what it may not see.
+        // These APIs respond to an unauthorized client but omit the resources that it may not see.
         let emptied = match api {
             ApiKey::ListGroups => Some(("groups", "none")),
             ApiKey::ListTransactions => Some(("transaction_states", "none")),

@@ -1,5 +1,5 @@
-//! Properties of every message of the codec at every version: what is written reads back, and no
-//! bytes do harm.
+//! Property tests for every message and version: encoding round-trips, and arbitrary bytes are
+//! decoded safely.
 
 pub mod debug;
 mod every;
@@ -61,7 +61,7 @@ fn only_a_metadata_request_for_all_topics_has_a_version_that_cannot_say_its_defa
     assert_eq!(cannot.0, [("MetadataRequest", 0)]);
 }
 
-/// The first few bodies from the generator that are short enough to be tried at every byte.
+/// Returns the first few generated bodies that are short enough to test at every byte position.
 fn short_bodies<M: Message>(version: i16) -> impl Iterator<Item = Bytes> {
     (0..)
         .map(move |seed| body(&generate::<M>(seed, version), version))
@@ -114,7 +114,7 @@ impl Visit for Damaged {
                         place..bytes.len().min(place + hostile.len()),
                         hostile.iter().copied(),
                     );
-                    // Every vector's memory is charged to the reader's allowance before it is made.
+                    // Each vector is charged to the reader's memory budget before it is allocated.
                     let allowance = 1024 + damaged.len() * 256;
                     let read = M::read(&mut Reader::new(Bytes::from(damaged), allowance), at);
                     assert_ne!(
@@ -140,7 +140,8 @@ impl Visit for Junk {
     fn message<M: Message>(&mut self, version: i16) {
         let mut generator = Generator::new::<M>(7, version);
         for _ in 0..500 {
-            // Small bytes get further than random ones: they are believable counts and tags.
+            // Small byte values are plausible counts and tags, so decoding gets further than with
+            // random bytes.
             let junk: Vec<u8> = (0..generator.below(80))
                 .map(|_| {
                     if generator.below(3) == 0 {

@@ -14,7 +14,7 @@ use crate::support::cli;
 use crate::support::process::lines;
 
 const PATIENCE: Duration = Duration::from_secs(120);
-/// How far above a broker's port for clients its two others are.
+/// The offsets of a broker's two other ports from its client port.
 const PORT_OFFSETS: [u16; 2] = [100, 552];
 
 /// A running `ottla dev` that is ready.
@@ -35,7 +35,8 @@ impl Dev {
     }
 
     fn start_in(home: tempfile::TempDir, number: u16, arguments: &[&str]) -> Self {
-        // Another process may take a port before the broker does. Then other ports are tried.
+        // Another process may bind a port before the broker does. In that case, retry with other
+        // ports.
         for port in free_ports(number).take(10) {
             let mut process = command(&home, number, port, arguments).spawn().unwrap();
             let said = lines(process.stdout.take().unwrap());
@@ -118,7 +119,7 @@ impl Dev {
         }
     }
 
-    /// Sends the command a signal and waits for its end.
+    /// Sends a signal to the command and waits for it to exit.
     fn end(&mut self, signal: Signal) -> ExitStatus {
         let pid = Pid::from_raw(i32::try_from(self.process.id()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
@@ -174,8 +175,7 @@ fn command(home: &tempfile::TempDir, number: u16, port: u16, arguments: &[&str])
     command
 }
 
-/// First ports from which on all ports of so many brokers are free; below those that the system
-/// assigns by itself.
+/// Returns base ports, below the ephemeral range, for which all ports of `number` brokers are free.
 fn free_ports(number: u16) -> impl Iterator<Item = u16> {
     // Tests that run at the same time begin at different ports, or they would choose the same ones.
     static LOOKS: AtomicU16 = AtomicU16::new(0);
@@ -219,8 +219,8 @@ fn interrupted_members_leave_nothing_uncommitted(dev: &Dev) {
     );
 }
 
-/// `topic create`, `cluster status` and the log warn that two replicas take no writes while one is
-/// away.
+/// `topic create`, `cluster status` and the log warn that a topic with two replicas rejects writes
+/// while one is offline.
 fn two_replicas_are_warned_of(dev: &Dev) {
     let create = [
         "topic",
@@ -324,7 +324,7 @@ fn three_brokers_share_topics_outlive_one_of_them_and_end_with_ctrl_c() {
 
     let ended = dev.end(Signal::INT);
     assert_eq!(ended.code(), Some(0), "{}", dev.logged());
-    // The command has waited for them.
+    // The command waited for the brokers to exit.
     assert!(
         dev.pids.iter().all(|pid| !is_running(*pid)),
         "{:?}",

@@ -1,6 +1,6 @@
-//! The code of the protocol between brokers is generated and committed, so that a build needs no
-//! generator. This test says whether it is current. After a change of the `.proto` files,
-//! `OTTLA_WRITE_PROTO=1 cargo test --test integration proto::` writes it anew.
+//! Checks that the generated inter-broker protocol code is up to date. The code is committed so
+//! that a build needs no generator. After changing the `.proto` files, regenerate it with
+//! `OTTLA_WRITE_PROTO=1 cargo test --test integration proto::`.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The real binary, driven by librdkafka: what a user of it notices.
+//! Tests the real binary with librdkafka clients.
 //!
 //! Each test starts a broker of its own on a free port and an empty directory, and kills it at the
 //! end.
@@ -410,7 +410,7 @@ fn read_together(members: &[&BaseConsumer], count: usize) -> Vec<Vec<Place>> {
     got
 }
 
-/// Polls all members in turn until each is assigned so many partitions.
+/// Polls the members in turn until each has `partitions` partitions assigned.
 fn await_assignments(members: &[&BaseConsumer], partitions: usize) {
     let until = Instant::now() + PATIENCE;
     while members

@@ -1,8 +1,8 @@
-//! Each guard of a closed broker, met by a client that lacks the right: TLS, logins, ACLs, quotas
-//! and the audit log.
+//! Tests each protection of a secured broker with an unauthorized client: TLS, authentication,
+//! ACLs, quotas and the audit log.
 //!
-//! Beside each refusal stands a client that has the right and is served. Tests that read the log
-//! run the real binary.
+//! Each rejection is paired with an authorized client that succeeds. Tests that read the log run
+//! the real binary.
 
 mod admin_api;
 mod before_login;

@@ -1,5 +1,5 @@
-//! Bugs that the checks must catch. Each breaks a rule of durability, in the disk or the
-//! configuration of the broker.
+//! Planted bugs that the checks must catch. Each violates a durability rule, either in the disk or
+//! in the broker's configuration.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ pub enum Bug {
     AckBeforeSync,
     /// After a roll only the newest segment is synced, not the one before it.
     OnlyNewestFileSynced,
-    /// What recovery read past the last flushed mark counts as durable without a sync.
+    /// Data that recovery read past the last flushed mark is treated as durable without a sync.
     RecoveredTailNotSynced,
 }
 
@@ -128,8 +128,8 @@ impl Disk for BuggyDisk {
     }
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let recovers = self.bug == Bug::RecoveredTailNotSynced && !self.appended.has(dir);
-        // A partition's directory lies two levels below `topics`. Its segments' names are part of
-        // what recovery read.
+        // A partition directory is two levels below `topics`. Its directory entries are part of the
+        // recovered state, so the bug skips this sync too.
         let is_partition = dir.starts_with("topics/") && dir.matches('/').count() == 2;
         if recovers && is_partition {
             Ok(())

@@ -23,7 +23,7 @@ pub struct Client {
     reply_time_max: Duration,
 }
 
-/// The connection is lost, or a reply is of no use. The client connects again.
+/// The connection was lost, or a response was unusable. The client must reconnect.
 #[derive(Debug)]
 pub struct Lost;
 
@@ -33,7 +33,7 @@ impl Client {
         Self::connect_as(history, "simulation").await
     }
 
-    /// As [`Self::connect`], with `name` as the client id.
+    /// Connects to [`BROKER`] with `name` as the client id, and retries until it succeeds.
     pub async fn connect_as(history: &Shared, name: &str) -> Self {
         loop {
             if let Ok(stream) = turmoil::net::TcpStream::connect((BROKER, PORT)).await {
@@ -43,7 +43,7 @@ impl Client {
         }
     }
 
-    /// As [`Self::connect_to`], with `name` as the client id.
+    /// Connects to `host` like [`Self::connect_to`], with `name` as the client id.
     pub async fn connect_to_as(
         history: &Shared,
         host: &str,
@@ -57,8 +57,8 @@ impl Client {
         })
     }
 
-    /// Connects to one of several brokers. The connection and each reply may take as long as
-    /// `patience`.
+    /// Connects to the broker on `host`. `patience` is the timeout for connecting and for each
+    /// response.
     pub async fn connect_to(
         history: &Shared,
         host: &str,
@@ -67,7 +67,7 @@ impl Client {
         let stream =
             tokio::time::timeout(patience, turmoil::net::TcpStream::connect((host, PORT))).await;
         let Ok(Ok(stream)) = stream else {
-            // As clients do: a broker that is down refuses at once.
+            // Back off like a real client, because a broker that is down refuses immediately.
             tokio::time::sleep(Duration::from_millis(20)).await;
             return Err(Lost);
         };

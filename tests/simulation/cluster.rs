@@ -1,9 +1,10 @@
-//! Three brokers in a deterministic simulation: faults strike brokers and the links between them,
-//! and clients look on.
+//! Deterministic simulation of three brokers. Faults are injected into the brokers and the links
+//! between them while clients check the responses.
 //!
-//! A run follows from a seed and a kind of faults, from which its fault schedule is drawn. In the
-//! end all faults are undone. Then every acknowledged record must be on every replica, once and in
-//! order, and no client may have got a stale answer. `OTTLA_SIM_SEEDS` sets the seeds.
+//! A run is determined by a seed and a fault kind, from which its fault schedule is generated.
+//! After all faults are healed, every acknowledged record must be on every replica, exactly once
+//! and in order, and no client may have received a stale response. `OTTLA_SIM_SEEDS` sets the
+//! seeds.
 
 mod bugs;
 pub mod clients;
@@ -38,7 +39,7 @@ use tokio::task::JoinSet;
 use crate::history::Shared;
 use crate::tuning::Activity;
 
-/// Simulated time that a run may take beside its fault schedule.
+/// The simulated time that a run may take in addition to its fault schedule.
 const CALM_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -47,21 +48,21 @@ struct Plan {
     fault_steps: Vec<Step>,
     value_bytes: usize,
     partitions: i32,
-    /// Whether faults begin when the brokers start, and not only when the topic exists.
+    /// Whether faults begin at broker startup instead of after the topic is created.
     is_early: bool,
     /// The bug that is planted in every broker.
     flaw: Option<Flaw>,
-    /// Violations that end the run as soon as clients have seen one.
+    /// The ids of the violations that end the run as soon as a client observes one.
     ends_at: &'static [&'static str],
-    /// Configs of the topic beside `segment.bytes`.
+    /// The topic configs to set in addition to `segment.bytes`.
     configs: &'static [(&'static str, &'static str)],
-    /// How long clients wait for a reply.
+    /// The client request timeout.
     patience: Duration,
     /// How long producers wait before each batch.
     rest: Duration,
-    /// Whether producers have lulls, and a large batch now and then.
+    /// Whether producers pause periodically and occasionally send a large batch.
     is_uneven: bool,
-    /// How many producers each partition has.
+    /// The number of producers per partition.
     producers: u64,
     /// Whether producers look up the leader again before each batch.
     asks_anew: bool,
@@ -69,15 +70,15 @@ struct Plan {
     trims: bool,
     /// Whether a client keeps reassigning replicas.
     moves: bool,
-    /// Whether clients keep asking each broker for the leaders.
+    /// Whether clients keep polling each broker for the partition leaders.
     tells: bool,
-    /// Whether acknowledged records may be lost, because the faults are more than the topic's
-    /// durability can bear.
+    /// Whether acknowledged records may be lost, because the faults exceed what the topic's
+    /// durability setting tolerates.
     may_lose: bool,
 }
 
 impl Plan {
-    /// A plan without a planted bug, and without optional clients.
+    /// Creates a plan with no planted bug and no optional clients.
     fn new(seed: u64, fault_steps: Vec<Step>) -> Self {
         Self {
             seed,
@@ -101,7 +102,7 @@ impl Plan {
     }
 }
 
-/// Violations that lost records cause. A run that may lose acknowledged records may have them.
+/// The violations caused by lost records. They are ignored in runs that set `may_lose`.
 const LOSSES: &[&str] = &[
     "lost-write",
     "unseen",
@@ -129,7 +130,7 @@ struct Outcome {
     activity: Activity,
 }
 
-/// Simulated time, for the brokers' log lines.
+/// Timestamps the brokers' log lines with simulated time.
 struct SimTime;
 
 impl tracing_subscriber::fmt::time::FormatTime for SimTime {
@@ -141,14 +142,14 @@ impl tracing_subscriber::fmt::time::FormatTime for SimTime {
     }
 }
 
-/// Shows the brokers' log lines if `OTTLA_SIM_LOG` has a filter for them (`ottla=debug`).
+/// Enables broker logging if `OTTLA_SIM_LOG` is set to a filter, such as `ottla=debug`.
 pub fn listen() {
     if let Ok(filter) = std::env::var("OTTLA_SIM_LOG") {
         let shown = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_ansi(false)
             .with_timer(SimTime);
-        // Fails if an earlier run of this process has done so.
+        // This fails if an earlier run in this process has already installed the subscriber.
         drop(shown.try_init());
     }
 }
@@ -308,7 +309,8 @@ async fn drive(stage: &ClientContext, plan: &Plan) {
         let have_diverged = why.contains("replica-divergence");
         stage.evidence.lock().waits_for = Some(why);
         if have_diverged {
-            // They will hardly become equal, and each comparison reads their whole logs.
+            // Diverged replicas are unlikely to converge, and each comparison reads their entire
+            // logs, so back off.
             tokio::time::sleep(Duration::from_secs(5)).await;
         }
         clients::pause().await;

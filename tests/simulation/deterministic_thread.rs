@@ -1,11 +1,11 @@
-//! A thread on which the system's clock and randomness are the simulation's.
+//! Runs code on a thread whose system clock and randomness come from the simulation.
 //!
-//! A run must follow from its seed alone. The brokers take time and randomness from their
-//! environment, but libraries below them ask the system: how long ago a stream was reset (h2),
-//! which task to wake first (tokio's watch channels), how to hash. All of them end in
-//! `clock_gettime` or `getrandom`. This process defines both functions in place of the C library's.
-//! On a sealed thread they answer from the simulation, on every other thread from the system. Each
-//! run has a new thread, because libraries keep random state per thread.
+//! A run must depend only on its seed. Brokers take time and randomness from their environment, but
+//! libraries query the OS: h2 for the time since a stream reset, tokio's watch channels for the
+//! wake order, and hash maps for their keys. All of these call `clock_gettime` or `getrandom`, so
+//! this process overrides both libc functions. They return simulated values on a sealed
+//! (deterministic) thread, and real values on all other threads. Each run gets a new thread,
+//! because libraries keep random state per thread.
 
 #![allow(unsafe_code)]
 
@@ -29,7 +29,7 @@ thread_local! {
     static SEAL: Cell<Option<Seal>> = const { Cell::new(None) };
 }
 
-/// Runs `work` on a new thread that is sealed with `seed`.
+/// Runs `work` on a new thread with a simulated clock and with randomness seeded by `seed`.
 pub fn run<T: Send>(seed: u64, work: impl FnOnce() -> T + Send) -> T {
     let sealed = || {
         SEAL.set(Some(Seal {
@@ -78,22 +78,22 @@ fn time(id: i32) -> Option<Time> {
     })
 }
 
-/// Replaces the C library's function.
+/// Overrides libc's `clock_gettime`.
 ///
 /// # Safety
-/// `out` is a `timespec` of the caller's.
+/// `out` must point to a writable `timespec`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(id: i32, out: *mut Time) -> i32 {
     let Some(time) = time(id) else { return -1 };
-    // SAFETY: as above; `Time` is laid out as a `timespec` of a 64-bit Linux.
+    // SAFETY: the caller passes a writable `timespec`, and `Time` has its layout on 64-bit Linux.
     unsafe { out.write(time) };
     0
 }
 
-/// Replaces the C library's function.
+/// Overrides libc's `getrandom`.
 ///
 /// # Safety
-/// `out` has room for `length` bytes.
+/// `out` must be valid for writes of `length` bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(out: *mut u8, length: usize, flags: u32) -> isize {
     let mut bytes = vec![0; length];
@@ -111,7 +111,7 @@ unsafe extern "C" fn getrandom(out: *mut u8, length: usize, flags: u32) -> isize
             Err(_) => return -1,
         },
     };
-    // SAFETY: as above, and `drawn` is at most `length`.
+    // SAFETY: the caller provides `length` writable bytes, and `drawn` is at most `length`.
     unsafe { out.copy_from_nonoverlapping(bytes.as_ptr(), drawn) };
     isize::try_from(drawn).expect("a buffer's length")
 }

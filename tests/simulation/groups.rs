@@ -1,18 +1,18 @@
-//! Consumer groups on one simulated broker: faults strike members and the broker, and clients check
-//! the results.
+//! Simulates consumer groups on one broker, injects faults into the members and the broker, and
+//! checks what clients observe.
 //!
-//! A run has three phases: *churn*, in which everything happens at once; *quiet*, in which nothing
-//! gives a group a reason to rebalance, so that none may; and churn again. After each, every group
-//! must come to rest, with all partitions assigned and its offsets moving.
+//! A run has three phases: *churn*, with concurrent membership changes and faults; *quiet*, with
+//! only events that must not cause a rebalance; and churn again. After each phase, every group must
+//! stabilize, with all partitions assigned and its committed offsets advancing.
 //!
-//! - [`scenario`]: what happens in a run.
+//! - [`scenario`]: the sequence of events in a run.
 //! - [`group_set`]: the groups of a run, and which protocols their members speak.
-//! - [`member`]: what members of both protocols have in common; [`classic`] and [`consumer`] are
+//! - [`member`]: code shared by members of both protocols; [`classic`] and [`consumer`] implement
 //!   the protocols.
 //! - [`others`]: clients that are not members.
-//! - [`events`]: what clients saw; [`holds`]: which member had what, and when; [`anew`]: when
-//!   epochs began anew; [`check`]: finds violations in these.
-//! - [`bugs`]: what the checks must catch.
+//! - [`events`]: client observations; [`holds`]: partition ownership over time; [`anew`]: epoch
+//!   restarts; [`check`]: finds violations in all three.
+//! - [`bugs`]: planted bugs that the checks must catch.
 
 mod anew;
 pub mod bugs;
@@ -64,18 +64,18 @@ const REBALANCE: Duration = Duration::from_millis(1_000);
 const HEARTBEAT: Duration = Duration::from_millis(100);
 /// How often each group's committed offsets are read.
 const OBSERVED_EVERY: Duration = Duration::from_millis(25);
-/// Simulated time within which groups must come to rest when nothing more happens to them.
+/// The simulated time within which groups must stabilize after the last event.
 const REST_TIME_MAX: Duration = Duration::from_secs(8);
 /// Simulated time after which a run that has not finished is stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// What the clients of one run share.
+/// State shared by the clients of one run.
 #[derive(Clone)]
 pub struct GroupContext {
-    /// What was sent and received.
+    /// The history of requests and responses.
     pub wire: Shared,
     pub log: Log,
-    /// Stands between the clients and the coordinators.
+    /// The fault-injecting proxy between the clients and the coordinators.
     pub front: Arc<CoordinatorProxy>,
     /// The broker, if there is only one.
     pub broker: Option<SimBroker>,
@@ -83,7 +83,7 @@ pub struct GroupContext {
     pub cluster: Option<SimCluster>,
 }
 
-/// The random draws of a run.
+/// The seeded random number generator of a run.
 struct Rng(u64);
 
 impl Rng {
@@ -126,7 +126,7 @@ struct Outcome {
     activity: Activity,
 }
 
-/// Runs a simulation, which follows from its seed alone.
+/// Runs a simulation whose outcome depends only on its seed.
 fn run(seed: u64, cast: GroupSet, bug: Option<Bug>) -> Outcome {
     crate::deterministic_thread::run(seed, || play(seed, cast, bug))
 }

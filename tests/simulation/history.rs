@@ -1,13 +1,13 @@
-//! What clients saw of records and offsets, and the checks of it. Violations carry the ids of
-//! `docs/internals/invariants.md`.
+//! Records the values and offsets that clients observed, and checks them. Violations carry the ids
+//! from `docs/internals/invariants.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ottla_protocol::batch::crc32c;
 
-/// Adds bytes to a hash, by their CRC: unoptimised, a loop over them would take much of a run's
-/// time.
+/// Mixes the CRC of `bytes` into `hash`. A per-byte loop would take much of a run's time in an
+/// unoptimized build.
 pub fn hashed(hash: u64, bytes: &[u8]) -> u64 {
     (hash ^ u64::from(crc32c(&[bytes]))).wrapping_mul(0x0100_0000_01b3)
 }
@@ -25,7 +25,7 @@ impl Shared {
 /// A position: partition and offset.
 pub type Position = (i32, i64);
 
-/// What clients saw.
+/// The observations of all clients in a run.
 #[derive(Default)]
 pub struct History {
     /// Values that producers sent, with their partitions, in the order of sending.
@@ -34,19 +34,18 @@ pub struct History {
     pub acked: Vec<(Position, String)>,
     /// Values that readers saw, with their positions, in the order of reading.
     pub polled: Vec<(Position, String)>,
-    /// What the final read, after all faults, found at each position.
+    /// The value at each position in the final read, after all faults.
     pub last_read: BTreeMap<Position, String>,
-    /// The highest high watermark that clients saw of each partition.
+    /// The highest high watermark that clients observed for each partition.
     pub high_watermarks: BTreeMap<i32, i64>,
-    /// Violations: high watermarks that fell.
+    /// Violations in which a high watermark moved backward.
     pub regressions: Vec<String>,
     /// Where the log of each partition started at the final read; 0 if missing.
     pub log_starts: BTreeMap<i32, i64>,
-    /// How many batches were sent again. Clients cannot see which of them the broker recognised as
-    /// duplicates.
+    /// The number of retried batches. Clients cannot see which ones the broker deduplicated.
     pub resent: u64,
     wire_hash: u64,
-    /// Messages that crossed the wire.
+    /// The number of messages sent and received.
     pub wire_events: u64,
 }
 
@@ -62,7 +61,7 @@ impl History {
         self.wire_hash
     }
 
-    /// Records a high watermark from a reply, and a violation if it fell.
+    /// Records a high watermark from a response, and a violation if it moved backward.
     pub fn high_watermark(&mut self, partition: i32, high_watermark: i64) {
         let highest = self
             .high_watermarks
@@ -82,7 +81,8 @@ impl History {
             .is_some_and(|start| offset < *start)
     }
 
-    /// Returns the positions that had two values. This needs no final read.
+    /// Returns a violation for each position at which clients saw two different values. Does not
+    /// require the final read.
     pub fn contradictions(&self) -> Vec<String> {
         let mut known: BTreeMap<Position, &String> = BTreeMap::new();
         let mut found = Vec::new();

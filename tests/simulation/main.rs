@@ -1,9 +1,10 @@
-//! One broker in a deterministic simulation: the shipped code, on a disk that loses what was not
-//! synced.
+//! Deterministic simulation of one broker: the production code runs on a disk that loses unsynced
+//! writes.
 //!
-//! A run follows from a seed and a list of faults. The checks see only what clients saw, and must
+//! A seed and a list of faults determine a run. The checks use only client observations, and must
 //! catch planted bugs. `OTTLA_SIM_SEEDS` sets the seeds of random runs. `groups` adds consumer
-//! groups, `cluster` has three brokers, and `transactions` runs transactional clients on those.
+//! groups, `cluster` runs three brokers, and `transactions` runs transactional clients against
+//! three brokers.
 
 mod bugs;
 mod client;
@@ -38,15 +39,15 @@ struct Plan {
     seed: u64,
     batches: usize,
     value_bytes: usize,
-    /// Whether producers have lulls, and most of their batches are small.
+    /// Whether producers pause periodically and send mostly small batches.
     is_uneven: bool,
-    /// Whether batches arrive one by one, while a slow disk keeps the first of them waiting.
+    /// Whether batches arrive one at a time while a slow disk delays the first one.
     trickles: bool,
     tuning: Tuning,
-    /// One for each process of the broker, in order. The last process has none.
+    /// One fault for each broker process, in order. The last process runs without a fault.
     faults: Vec<FaultAt>,
-    /// Whether producers end at the last fault. After a loss they would retry in vain, and nothing
-    /// would be read.
+    /// Whether producers stop at the last fault. After data loss they would otherwise retry
+    /// forever, and the final read would never run.
     ends_early: bool,
     bug: Option<Bug>,
     flaw: Option<Flaw>,
@@ -166,8 +167,8 @@ async fn drive(history: &Shared, plan: &Plan, broker: &SimBroker) {
     workload::read_all(history, TOPIC).await;
 }
 
-/// Runs a plan and checks that nothing was wrong. If the run ends before its last fault, it gets
-/// more to do.
+/// Runs a plan and asserts that there are no violations. If the run ends before its last fault,
+/// repeats it with twice as many batches.
 fn check(plan: &Plan) -> Outcome {
     let mut plan = plan.clone();
     for _ in 0..3 {
@@ -206,7 +207,7 @@ pub fn seeds(default: u64) -> std::ops::Range<u64> {
     }
 }
 
-/// Draws a number smaller than `below`, and advances `state`.
+/// Returns a random number less than `below`, and advances `state`.
 pub fn draw(state: &mut u64, below: u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
@@ -260,8 +261,8 @@ fn power_cut_at_every_operation_loses_nothing_acknowledged() {
     );
     assert!(ops >= 300, "only {ops} operations to cut at");
     for op in 0..ops {
-        // The fault shifts the run's timing. A late cut may come after the last operation, and
-        // strike nothing.
+        // The fault shifts the run's timing, so a late power cut may fall after the last operation
+        // and never trigger.
         let outcome = run(&Plan {
             faults: vec![FaultAt::Power(op)],
             ..plan.clone()
@@ -299,8 +300,8 @@ fn random_power_cuts_and_kills_over_longer_runs_lose_nothing() {
 fn a_kill_then_a_restart_then_a_power_cut_loses_nothing() {
     for seed in seeds(12) {
         let mut state = seed.wrapping_mul(31) + 5;
-        // The second process soon loses power: it must have synced what recovery read from the page
-        // cache.
+        // The second process loses power early, so it must already have synced the data that
+        // recovery read from the page cache.
         let faults = vec![
             FaultAt::Kill(60 + draw(&mut state, 100)),
             FaultAt::Power(5 + draw(&mut state, 60)),
@@ -319,8 +320,7 @@ fn a_kill_then_a_restart_then_a_power_cut_loses_nothing() {
 fn seeds_until_caught(bug: Bug, batches: usize, faults: impl Fn(&mut u64) -> Vec<FaultAt>) -> u64 {
     for seed in 0..100 {
         let mut state = seed + 1;
-        // The total number of bytes does not depend on the number of batches: some six segments of
-        // each partition.
+        // Keep the total size independent of the batch count: about six segments per partition.
         let value_bytes = 2_400_000 / batches;
         let plan = Plan {
             batches,
@@ -331,7 +331,7 @@ fn seeds_until_caught(bug: Bug, batches: usize, faults: impl Fn(&mut u64) -> Vec
             faults: faults(&mut state),
             ..Plan::new(seed)
         };
-        // The broker's own assertions, and its refusals to start, count as caught too.
+        // A failed assertion in the broker, or a refusal to start, also counts as catching the bug.
         match std::panic::catch_unwind(|| run(&plan)) {
             Err(_) => return seed + 1,
             Ok(outcome) if !outcome.violations.is_empty() => {
@@ -399,8 +399,8 @@ fn not_syncing_the_recovered_tail_is_caught() {
     );
 }
 
-/// Runs seeds with a bug in the write-ahead log until clients miss a record. That seed must be
-/// clean without the bug.
+/// Runs seeds with a planted WAL bug until an acknowledged record is lost. The same seed must pass
+/// without the bug.
 fn wal_flaw_caught(flaw: Flaw, wal_file_bytes: u64, value_bytes: usize) {
     let tuning = tuning(wal_file_bytes, Duration::ZERO);
     for seed in 0..100 {
@@ -420,7 +420,7 @@ fn wal_flaw_caught(flaw: Flaw, wal_file_bytes: u64, value_bytes: usize) {
         })
         .violations;
         let has = |id: &str| violations.iter().any(|violation| violation.starts_with(id));
-        // A run that is stuck has no last read, and misses every record.
+        // A stuck run never does the final read, so it reports every record as lost.
         if has("lost-write") && !has("availability-gap") {
             check(&sound);
             println!(

@@ -1,5 +1,5 @@
-//! turmoil's network as the broker's [`Network`]. It hashes what brokers read, and can stall links
-//! between hosts.
+//! Implements the broker's [`Network`] on turmoil. Hashes the bytes that brokers read, and can
+//! stall links between hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,27 +11,27 @@ use std::task::{Context, Poll, Waker};
 use ottla_net::{BoxFuture, Connection, Listener, Network};
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// The network as one host uses it.
+/// One host's view of the simulated network.
 pub struct SimNetwork {
     /// The host's name.
     pub me: String,
     pub wires: Links,
 }
 
-/// What all hosts of one run share: a hash over what brokers read, and the stalled links.
+/// Network state shared by all hosts: a hash of the bytes that brokers read, and the stalled links.
 #[derive(Clone, Default)]
 pub struct Links(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     hash: u64,
-    /// Links, from sender to receiver, whose data arrives only later, as when packets are lost and
-    /// sent again.
+    /// Stalled links as (sender, receiver). Their data is delayed, as if packets were lost and
+    /// retransmitted.
     stalled: BTreeSet<(String, String)>,
     waiting: Vec<Waker>,
     /// Reads that had to wait for a stalled link.
     held_up: u64,
-    /// Addresses that lead to other ones for new connections, and how many connections went there.
+    /// Address redirections for new connections. `misdirected` counts the redirected connections.
     stale_names: BTreeMap<String, String>,
     misdirected: u64,
 }
@@ -51,18 +51,18 @@ impl Links {
         self.lock().held_up
     }
 
-    /// Has new connections to the address `name` go to the address `to`, until
-    /// [`Self::correct_names`].
+    /// Redirects new connections from address `name` to address `to`, until [`Self::correct_names`]
+    /// is called.
     pub fn misdirect(&self, name: String, to: String) {
         self.lock().stale_names.insert(name, to);
     }
 
-    /// Connections that were made meanwhile stay where they lead.
+    /// Removes all redirections. Connections that were already redirected stay open.
     pub fn correct_names(&self) {
         self.lock().stale_names.clear();
     }
 
-    /// Returns how many connections have reached another host than the intended one.
+    /// Returns the number of connections that were redirected to the wrong host.
     pub fn misdirected(&self) -> u64 {
         self.lock().misdirected
     }
@@ -72,7 +72,7 @@ impl Links {
         self.lock().stalled.insert((from.to_owned(), to.to_owned()));
     }
 
-    /// Delivers what [`Self::stall`] has held back.
+    /// Resumes a link and delivers the data that [`Self::stall`] held back.
     pub fn flow(&self, from: &str, to: &str) {
         let mut state = self.lock();
         state.stalled.remove(&(from.to_owned(), to.to_owned()));
@@ -139,7 +139,7 @@ fn split(stream: turmoil::net::TcpStream, peer: SocketAddr, me: &str, wires: &Li
 }
 
 impl Listener for SimListener {
-    /// Does nothing: the listener is open since it was bound, and connections wait for the first
+    /// Does nothing: the listener is open once it is bound, and connections queue until the first
     /// accept.
     fn open(&self) -> io::Result<()> {
         Ok(())

@@ -8,7 +8,7 @@ thread_local! {
     static SEEN: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Records the panics of this thread from now on, and forgets those of earlier runs.
+/// Starts recording this thread's panics, and clears those of earlier runs.
 pub fn watch() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

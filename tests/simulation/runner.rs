@@ -8,8 +8,7 @@ use std::time::Duration;
 use crate::deterministic_thread;
 use crate::sim_broker::{BROKER, SimBroker};
 
-/// Task ids are counted for the whole process, so that runs at the same time would influence each
-/// other.
+/// Serializes runs. Task ids are process-wide, so concurrent runs would affect each other.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// How a run ended.
@@ -63,7 +62,7 @@ pub fn simulate(
     ended
 }
 
-/// Waits until no other run is under way, and aligns task ids so that every run begins alike.
+/// Waits until no other run is active, and aligns task ids so that every run starts identically.
 pub fn alone() -> MutexGuard<'static, ()> {
     let alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     align_task_ids();

@@ -22,11 +22,11 @@ use crate::bugs::{Bug, BuggyDisk};
 use crate::network::{Links, SimNetwork};
 use crate::tuning::{self, Activity, ActivityCounter};
 
-/// The host name of a broker that is alone.
+/// The broker's host name in single-broker runs.
 pub const BROKER: &str = "broker";
 /// The port for clients.
 pub const PORT: u16 = 9092;
-/// How long a disk job takes in simulated time: long enough for several messages, which then share
+/// The simulated duration of a disk job. It is long enough for several messages to arrive and share
 /// the next sync.
 const DISK_LATENCY: Duration = Duration::from_micros(2_500);
 
@@ -42,29 +42,28 @@ impl Clock for SimClock {
     }
 }
 
-/// A fault that ends the broker's process, with the number of the disk operation at which it
-/// strikes.
+/// A fault that ends the broker process, with the number of the disk operation that triggers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultAt {
     /// The power is cut during this operation.
     Power(u64),
     /// The process is killed when the disk reaches this operation.
     Kill(u64),
-    /// The process is told to stop when the disk reaches this operation, and stops cleanly.
+    /// The process shuts down cleanly when the disk reaches this operation.
     Stop(u64),
 }
 
-/// Something that a running broker is made to do.
+/// An action that a test triggers on a running broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerAction {
-    /// It transfers the partitions that it leads to the broker with this index.
+    /// Transfers leadership of the broker's partitions to the broker with this index.
     Transfer(usize),
-    /// The Raft cores of the partitions that it leads stop.
+    /// Stops the Raft cores of the partitions that the broker leads.
     StopCores,
 }
 
 impl BrokerAction {
-    /// Does it, and returns for how many partitions.
+    /// Performs the action and returns the number of affected partitions.
     async fn run(self, running: &Context) -> u64 {
         let mut done = 0;
         for replica in running.replicas.open() {
@@ -92,7 +91,7 @@ impl BrokerAction {
     }
 }
 
-/// What the current process still has to do, and for how many partitions it has done something.
+/// The current process's pending actions, and the number of partitions affected so far.
 #[derive(Default)]
 struct Deeds {
     wanted: Mutex<VecDeque<BrokerAction>>,
@@ -124,7 +123,7 @@ impl Deeds {
 pub enum ProcessEnd {
     /// The power was cut.
     Power,
-    /// The process was killed, or ended by itself. The page cache stays.
+    /// The process was killed or exited. The page cache survives.
     Process,
 }
 
@@ -145,7 +144,7 @@ struct State {
     /// The ids of the clusters that the broker has belonged to.
     clusters: BTreeSet<String>,
     disk: MemDisk,
-    /// How fast the disk is, also after it was replaced.
+    /// The disk's latency settings, which survive a disk replacement.
     device: Device,
     bug: Option<Bug>,
     flaws: Flaws,
@@ -155,7 +154,7 @@ struct State {
     lives: u64,
     boots: u64,
     fatal: Option<String>,
-    /// Whether a sync is to fail, which ends the process.
+    /// Whether a sync failure was injected, which will end the process.
     sync_fails: bool,
     start_errors: Vec<String>,
     adjust: Adjust,
@@ -164,7 +163,7 @@ struct State {
     armed: Option<FaultAt>,
     planned: VecDeque<FaultAt>,
     struck: usize,
-    /// Tells the current process to stop, and whether it has stopped.
+    /// Signals the current process to stop. `has_stopped` is set once it has stopped.
     stop: Arc<Notify>,
     has_stopped: bool,
     deeds: Arc<Deeds>,
@@ -173,9 +172,9 @@ struct State {
 /// How long the jobs of a disk take.
 #[derive(Clone, Default)]
 struct Device {
-    /// In microseconds; 0 for [`DISK_LATENCY`].
+    /// The job latency in microseconds, or 0 for [`DISK_LATENCY`].
     latency: Arc<AtomicU64>,
-    /// Jobs that ran with another latency than [`DISK_LATENCY`].
+    /// The number of jobs that ran with a latency other than [`DISK_LATENCY`].
     slowed: Arc<AtomicU64>,
 }
 
@@ -185,7 +184,7 @@ impl Device {
         MemDisk::with_defer(Arc::new(move |lane, job| device.defer(lane, job))).seeded(seed)
     }
 
-    /// Runs a disk job after the latency, on the host that asked for it.
+    /// Runs a disk job after the latency, on the host that submitted it.
     fn defer(&self, _lane: Lane, job: Job) {
         let latency = match self.latency.load(Ordering::Relaxed) {
             0 => DISK_LATENCY,
@@ -202,12 +201,12 @@ impl Device {
 }
 
 impl SimBroker {
-    /// A single broker with an empty disk.
+    /// Creates a single broker with an empty disk.
     pub fn new(seed: u64) -> Self {
         Self::named(BROKER, seed, Links::default())
     }
 
-    /// One broker of several, on the host `name`.
+    /// Creates one broker of a cluster, on the host `name`.
     pub fn named(name: &str, seed: u64, wires: Links) -> Self {
         let device = Device::default();
         let state = State {
@@ -247,7 +246,7 @@ impl SimBroker {
             .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Plants a bug around the broker, in every later process.
+    /// Plants a bug in the disk or configuration of every later broker process.
     pub fn plant(&self, bug: Bug) {
         let mut state = self.lock();
         match bug {
@@ -270,7 +269,7 @@ impl SimBroker {
         self.lock().flaws = Flaws::plant(flaw);
     }
 
-    /// Gives every later process this tuning, in place of the one that the seed draws.
+    /// Overrides the seed's random tuning for every later process.
     pub fn tune(&self, tuning: Tuning) {
         self.lock().tuning = tuning;
     }
@@ -300,7 +299,7 @@ impl SimBroker {
         state.disk.fail_sync_at(next + next % 3);
     }
 
-    /// Makes the current process do something.
+    /// Queues an action for the current process.
     pub fn order(&self, deed: BrokerAction) {
         let deeds = Arc::clone(&self.lock().deeds);
         deeds
@@ -311,7 +310,7 @@ impl SimBroker {
         deeds.changed.notify_one();
     }
 
-    /// Returns for how many partitions the current process has done something.
+    /// Returns the number of partitions affected by the current process's actions.
     pub fn deeds_done(&self) -> u64 {
         self.lock().deeds.done.load(Ordering::Relaxed)
     }
@@ -324,8 +323,7 @@ impl SimBroker {
         self.lock().seed
     }
 
-    /// Sets how every later process changes its configuration, and what stands between its
-    /// coordinators and their logs.
+    /// Sets the configuration override and the coordinator fault hook for every later process.
     pub fn configure(
         &self,
         adjust: impl Fn(&mut Config) + Send + Sync + 'static,
@@ -367,12 +365,12 @@ impl SimBroker {
         self.lock().arm(fault);
     }
 
-    /// Returns how many faults have struck.
+    /// Returns the number of faults that have triggered.
     pub fn struck(&self) -> usize {
         self.lock().struck
     }
 
-    /// Returns why processes did not start, power cuts aside, or did not stop when told to.
+    /// Returns the errors of processes that failed to start (except after a power cut) or to stop.
     pub fn start_errors(&self) -> Vec<String> {
         self.lock().start_errors.clone()
     }
@@ -401,7 +399,7 @@ impl SimBroker {
         state.has_stopped.then_some(ProcessEnd::Process)
     }
 
-    /// Prepares what the next process finds, after the host was crashed.
+    /// Prepares the disk and state for the next process, after the host was crashed.
     pub fn prepare_restart(&self, end: ProcessEnd) {
         let mut state = self.lock();
         (state.fatal, state.running, state.sync_fails) = (None, None, false);

@@ -1,9 +1,9 @@
-//! Transactions on three brokers: producers of V1 and V2 commit, abort and are fenced, while
-//! readers look on.
+//! Simulates transactions on three brokers: V1 and V2 producers commit, abort and get fenced while
+//! consumers read.
 //!
-//! A run has a fault schedule and a script for its producers: `random` draws both from the seed,
-//! `bugs` has directed ones. The readers and the checks are the same in all runs, and know only
-//! what clients sent and were told.
+//! A run has a fault schedule and a producer script. `random` generates both from the seed, and
+//! `bugs` has targeted ones. All runs use the same readers and checks, which see only the clients'
+//! requests and responses.
 
 mod bugs;
 pub mod connections;
@@ -60,12 +60,12 @@ struct Outcome {
     activity: Activity,
 }
 
-/// What the producers of a run do.
+/// The producer workload of a run.
 trait Script: AsyncFn(&Context) + Copy + Send + 'static {}
 
 impl<S: AsyncFn(&Context) + Copy + Send + 'static> Script for S {}
 
-/// Runs a plan, and checks that nothing was wrong.
+/// Runs a plan and asserts that there are no violations.
 fn check(plan: &Plan, script: impl Script) -> Outcome {
     let outcome = run(plan, script);
     let first: Vec<_> = outcome.violations.iter().take(8).collect();

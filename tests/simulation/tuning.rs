@@ -1,5 +1,4 @@
-//! Sizes and times under which the write-ahead log is recycled and groups rest all the time, and
-//! counts that show it.
+//! Tuning that makes WAL recycling and hibernation frequent, and counters that verify both occur.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,14 +16,14 @@ use crate::draw;
 /// A flush with a value of this size syncs its segment.
 pub const LARGE_VALUE_BYTES: usize = 33 << 10;
 const _: () = assert!(LARGE_VALUE_BYTES as u64 > ottla_log::SMALL_FLUSH_BYTES);
-/// Frames of the write-ahead log begin at multiples of this.
+/// WAL frames are aligned to this size.
 pub const BLOCK_BYTES: u64 = 4096;
-/// The most processes that share the frames of a short run. Each may end before its first file is
-/// full.
+/// The maximum number of processes that write WAL frames in a short run. Each may end before its
+/// first file is full.
 const PROCESSES_MAX: u64 = 12;
-/// Where a file of the write-ahead log has its epoch.
+/// The byte offset of the epoch in a WAL file.
 const EPOCH_AT: u64 = 8;
-/// How often replicas are looked at. A shorter rest may not be counted.
+/// The interval at which replicas are polled. A shorter hibernation may go uncounted.
 const LOOK_EVERY: Duration = Duration::from_millis(13);
 
 pub fn tuning(wal_file_bytes: u64, rest_after: Duration) -> Tuning {
@@ -33,8 +32,8 @@ pub fn tuning(wal_file_bytes: u64, rest_after: Duration) -> Tuning {
     tuning
 }
 
-/// Returns a seed's tuning. Of eleven seeds, one does without the write-ahead log, and one runs as
-/// brokers ship.
+/// Returns the tuning for a seed. One seed in eleven disables the WAL, and one uses the production
+/// defaults.
 pub fn drawn(seed: u64) -> Tuning {
     let mut state = seed ^ 0x7e57;
     let rest_after = Duration::from_millis(10 * draw(&mut state, 4));
@@ -45,13 +44,13 @@ pub fn drawn(seed: u64) -> Tuning {
     }
 }
 
-/// What brokers were seen to do, over all their processes.
+/// Observed broker activity, summed over all processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Activity {
-    /// Frames of the write-ahead log, and how often one of its files was emptied to be used again.
+    /// The number of WAL frames written. `recycled` counts how often a WAL file was reused.
     pub frames: u64,
     pub recycled: u64,
-    /// Rests that have ended, by what the replica was meanwhile.
+    /// The number of wake-ups from hibernation, by the replica's role while it hibernated.
     pub leaders_woken: u64,
     pub followers_woken: u64,
 }
@@ -66,8 +65,7 @@ impl Activity {
         }
     }
 
-    /// Checks that the write-ahead log was used and recycled, as far as the seed's tuning is meant
-    /// to have it.
+    /// Asserts that the WAL was used and recycled, if the seed's tuning calls for it.
     pub fn check_wal(self, seed: u64) {
         let bytes = drawn(seed).wal_file_bytes;
         assert_eq!(self.frames > 0, bytes > 0, "seed {seed}: {self:?}");
@@ -78,7 +76,8 @@ impl Activity {
         );
     }
 
-    /// Checks the same for the rests of leaders and, with several brokers, of followers.
+    /// Asserts that leaders and, with several brokers, followers hibernated and woke, if the seed's
+    /// tuning calls for it.
     pub fn check_rests(self, seed: u64, brokers: usize) {
         let have_woken = self.leaders_woken > 0 && (brokers == 1 || self.followers_woken > 0);
         let rests_late = drawn(seed).rest_after == Tuning::default().rest_after;
@@ -98,8 +97,8 @@ impl ActivityCounter {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts the syncs of one process's write-ahead log, and skips none. A file's first sync opens
-    /// it.
+    /// Counts one process's WAL syncs, without skipping any. A file's first sync only opens the
+    /// file and is not counted.
     pub fn watch_disk(&self, disk: &MemDisk) {
         let (this, epochs) = (self.clone(), Mutex::new([None; wal::FILES.len()]));
         disk.skip_syncs(move |disk, path| {
@@ -120,9 +119,9 @@ impl ActivityCounter {
         });
     }
 
-    /// Counts the replicas of one process that wake, forever.
+    /// Counts the replicas of one process that wake from hibernation. Never returns.
     pub async fn watch_replicas(&self, running: &Context) {
-        // Those that rest, and whether they lead.
+        // Maps each hibernating replica to whether it is the leader.
         let mut resting: BTreeMap<PartitionId, bool> = BTreeMap::new();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;

@@ -1,5 +1,4 @@
-//! What the simulated clients do: idempotent producers that send again after every loss, and
-//! readers.
+//! The simulated clients: readers, and idempotent producers that retry after every lost connection.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -34,11 +33,12 @@ pub const TOPIC: Topic = Topic {
 };
 /// Batches that a producer has in flight: Kafka's limit for idempotent producers.
 const IN_FLIGHT: usize = 5;
-/// Of an uneven producer's batches, one in so many has values of the full size. The others fit the
-/// write-ahead log.
+/// An uneven producer sends full-size values once per this many batches. Its other batches are
+/// small enough for the WAL.
 const LARGE_EVERY: usize = 11;
 const SMALL_VALUE_BYTES: usize = 2_000;
-/// After so many batches it is silent for long enough that its partition rests.
+/// An uneven producer pauses once per this many batches, long enough for its partition to
+/// hibernate.
 const LULL_EVERY: usize = 25;
 const LULL: Duration = Duration::from_millis(80);
 const VERSION_PRODUCE: i16 = 8;
@@ -78,8 +78,8 @@ pub async fn create_topic(history: &Shared, topic: Topic) {
     }
 }
 
-/// Returns whether the broker knows the topic. It must know one whose creation was acknowledged
-/// (`metadata-lost`).
+/// Returns whether the topic exists on the broker. A topic whose creation was acknowledged must
+/// exist (`metadata-lost`).
 pub async fn topic_exists(history: &Shared, topic: Topic) -> bool {
     loop {
         let mut client = Client::connect(history).await;
@@ -106,16 +106,16 @@ struct Batch {
 
 /// An idempotent producer that writes `batches` batches to one partition.
 pub struct IdempotentProducer {
-    /// Its name, with which each value begins.
+    /// The producer's name, which prefixes each value.
     pub name: String,
     pub topic: Topic,
     pub partition: i32,
     pub batches: usize,
     /// The size of each value: large enough for segments to roll.
     pub value_bytes: usize,
-    /// How long it waits before each batch.
+    /// The delay before each batch.
     pub rest: Duration,
-    /// Whether it has lulls, and most of its batches are small.
+    /// Whether the producer pauses periodically and sends mostly small batches.
     pub is_uneven: bool,
 }
 
@@ -242,8 +242,8 @@ impl IdempotentProducer {
             .receive::<ProduceRequest>(VERSION_PRODUCE, correlation)
             .await?;
         let partition = &response.responses[0].partition_responses[0];
-        // After a refused batch, later ones are out of sequence: all unacknowledged ones are sent
-        // again, in order.
+        // After a rejected batch, later batches are out of sequence, so the producer resends all
+        // unacknowledged batches in order.
         if partition.error_code == ErrorCode::NONE {
             Ok(partition.base_offset)
         } else {
@@ -268,7 +268,7 @@ async fn producer_id(history: &Shared) -> (i64, i16) {
     }
 }
 
-/// What one fetch of a partition returned.
+/// The result of one fetch from a partition.
 struct Fetched {
     values: Vec<(i64, String)>,
     next_offset: i64,

@@ -1,5 +1,5 @@
-//! Files of one crate that name each other in a circle: to understand one of them, a reader needs
-//! them all.
+//! Detects dependency cycles between the files of a crate. A reader needs every file in a cycle to
+//! understand any of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use super::code::{Source, words};
 /// The files of a crate by their modules, such as `crate::disk`.
 type Modules<'a> = BTreeMap<String, &'a Source>;
 
-/// Returns one circle for each of the crates that has any.
+/// Returns one cycle for each crate that has any.
 pub fn circles(sources: &[Source], crates: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     for room in crates {
@@ -47,8 +47,8 @@ fn parent(module: &str) -> &str {
         .map_or(module, |(parent, _)| parent)
 }
 
-/// The modules that a file names. Children that it only passes on by `pub use` do not count: it is
-/// their index.
+/// Returns the modules that a file references, excluding children that it only re-exports with `pub
+/// use`.
 fn named(module: &str, source: &Source, modules: &Modules) -> BTreeSet<String> {
     let children = modules
         .keys()
@@ -85,8 +85,8 @@ fn named(module: &str, source: &Source, modules: &Modules) -> BTreeSet<String> {
     found
 }
 
-/// Adds the paths that `text` goes on with, one or those of a `{...}` tree, to `found`. Returns the
-/// text behind them.
+/// Adds the path or `{...}` tree of paths at the start of `text` to `found`. Returns the remaining
+/// text.
 fn expand<'a>(text: &'a str, start: &str, found: &mut Vec<String>) -> &'a str {
     let text = text.trim_start();
     if let Some(mut rest) = text.strip_prefix('{') {
@@ -124,9 +124,9 @@ fn containing<'a>(path: &'a str, modules: &Modules) -> Option<&'a str> {
     }
 }
 
-/// Follows the names from module to module until one comes again.
+/// Follows references between modules until a module repeats.
 fn circle(mut named: BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
-    // A module that names none of those left is in no circle.
+    // A module that references none of the remaining modules is not in a cycle.
     while let Some(end) = named
         .iter()
         .find(|(_, others)| !others.iter().any(|other| named.contains_key(other)))

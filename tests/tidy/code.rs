@@ -1,5 +1,5 @@
-//! A source file as the rules see it: code without comments and strings, what ships without tests,
-//! words, functions.
+//! Views of a source file for the rules: code without comments and strings, non-test code, words
+//! and functions.
 
 use super::PURE;
 
@@ -7,11 +7,11 @@ use super::PURE;
 pub struct Source {
     /// Relative to `src/`, with `/`.
     pub path: String,
-    /// As it stands on disk.
+    /// The unmodified file contents.
     pub text: String,
     /// With comments, strings and characters blanked; lines keep their numbers.
     pub code: String,
-    /// `code` with items under `#[cfg(test)]` blanked too; all blank in a test file.
+    /// `code` with `#[cfg(test)]` items also blanked. Entirely blank for a test file.
     pub shipped: String,
 }
 
@@ -60,7 +60,7 @@ fn is_test_file(path: &str) -> bool {
         || path.split('/').any(|part| part == "tests")
 }
 
-/// Positions at which `word` stands as a whole word.
+/// Returns the positions of whole-word matches of `word`.
 pub fn words(code: &str, word: &str) -> Vec<usize> {
     let continues = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
     let open_end = continues(word.chars().next_back());
@@ -169,7 +169,7 @@ fn blank_test_items(code: &str) -> String {
     shipped
 }
 
-/// `text` with spaces for everything but line ends between two positions.
+/// Replaces everything except newlines between two positions with spaces.
 fn blank(text: &str, from: usize, to: usize) -> String {
     let spaces = text[from..to]
         .bytes()
@@ -260,7 +260,7 @@ fn string(rest: &str, before: Option<char>) -> Option<usize> {
     Some(rest.len())
 }
 
-/// The length of the character literal that `rest` starts with; a lifetime is none.
+/// Returns the length of the character literal at the start of `rest`, or `None` for a lifetime.
 fn character(rest: &str) -> Option<usize> {
     let inside = rest.strip_prefix('\'')?;
     let first = inside.chars().next()?;

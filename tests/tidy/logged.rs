@@ -1,8 +1,7 @@
-//! The page for troubleshooting has each message that is logged as WARN or ERROR, and no other.
+//! Checks that the troubleshooting page lists exactly the messages logged at WARN or ERROR.
 //!
-//! A row of a table headed `Message` has the whole message, or its beginning and ` ...` if no other
-//! one begins so. A row of a table headed `Reason` has parts of the text of errors. Each row of
-//! these has a cause and a cure.
+//! A row in a `Message` table holds the whole message, or a unique prefix followed by ` ...`. A row
+//! in a `Reason` table holds fragments of error text. Every row gives a cause and a fix.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +9,10 @@ use super::code::{Source, words};
 
 pub const PAGE: &str = "docs/guides/troubleshooting.md";
 
-/// One place that logs.
+/// A logging call site.
 struct Logged {
     level: &'static str,
-    /// With the placeholders of its format string.
+    /// The message, including its format placeholders.
     message: String,
     place: String,
 }
@@ -116,8 +115,7 @@ fn rows(page: &str) -> Vec<Row<'_>> {
     rows
 }
 
-/// The places of a file that log as WARN or ERROR. Those that cannot be told from the text are
-/// added to `found`.
+/// Returns a file's WARN and ERROR call sites. Calls that cannot be parsed are reported in `found`.
 fn logged(source: &Source, found: &mut Vec<String>) -> Vec<Logged> {
     for position in ["warn as", "error as", "event as"]
         .iter()
@@ -158,7 +156,7 @@ fn logged(source: &Source, found: &mut Vec<String>) -> Vec<Logged> {
                     .into_iter()
                     .find(is_given)
             });
-            // A literal is all blank in the code.
+            // String literals are blanked in the code view.
             let message = arguments
                 .iter()
                 .find(|(code, text)| code.is_empty() && text.contains('"'));
@@ -204,7 +202,7 @@ fn arguments(source: &Source, after: usize) -> Vec<(&str, &str)> {
     arguments
 }
 
-/// What a string literal says. Comments may stand before it.
+/// Returns the contents of a string literal, skipping leading comments.
 fn literal(text: &str) -> String {
     let text = without_comments(text);
     let quoted = text
@@ -213,7 +211,7 @@ fn literal(text: &str) -> String {
     quoted.map_or("", |(inner, _)| inner).replace("\\\"", "\"")
 }
 
-/// The lines that are no comments, with those joined that a string continues over.
+/// Removes comment lines and joins the lines of continued strings.
 fn without_comments(text: &str) -> String {
     let lines = text
         .lines()
@@ -222,12 +220,12 @@ fn without_comments(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n").replace("\\\n", "")
 }
 
-/// A file's code and strings, up to where only tests follow.
+/// Returns a file's code and strings, without the trailing tests.
 fn shipped_text(source: &Source) -> String {
     without_comments(&source.text[..source.shipped.trim_end().len()])
 }
 
-/// Each link to a section leads to one. `read` returns a document beside the page.
+/// Returns the links to sections that do not exist. `read` loads a document relative to the page.
 pub fn dead_sections(page: &str, read: impl Fn(&str) -> String) -> Vec<String> {
     let anchor = |heading: &str| {
         let kept = heading
@@ -257,7 +255,7 @@ pub fn dead_sections(page: &str, read: impl Fn(&str) -> String) -> Vec<String> {
         .collect()
 }
 
-/// What the rule finds in one file and one table of messages.
+/// Runs the rule on one file and one message table.
 fn check(code: &str, rows: &str) -> Vec<String> {
     unexplained(
         &[Source::new("a.rs", code)],

@@ -39,8 +39,8 @@ const IMPURE_WORDS_OUTSIDE_TESTS: &[(&str, &str)] = &[
     ("std::thread", "only log/disk/mmap/lanes.rs has threads"),
     ("thread::spawn", "only log/disk/mmap/lanes.rs has threads"),
 ];
-/// Files that may use the system's locks: what builds ours on them, threads that wait for work
-/// under one, openraft's channels, and the tests' disk, in which no threads are to be interleaved.
+/// Files that may use system locks: our lock wrappers, threads that wait for work under a lock,
+/// openraft's channels, and the test disk, in which threads must not be interleaved.
 const LOCK_PLACES: &[&str] = &[
     "base/sync.rs",
     "base/sync/",
@@ -49,12 +49,12 @@ const LOCK_PLACES: &[&str] = &[
     "log/disk/mem_disk.rs",
     "log/disk/mem_disk/",
 ];
-/// The only file with `unsafe`.
+/// The only file that may use `unsafe`.
 const UNSAFE_PLACE: &str = "log/disk/mmap/map.rs";
 /// The only file of a pure crate that starts threads.
 const THREAD_PLACE: &str = "log/disk/mmap/lanes.rs";
-/// Files that may ask the system for the time. All others ask the runtime, whose clock a simulation
-/// controls.
+/// Files that may read the system clock. All others use the runtime's clock, which simulations
+/// control.
 const CLOCK_PLACES: &[&str] = &[
     "admin/",
     "base/clock.rs",
@@ -64,7 +64,7 @@ const CLOCK_PLACES: &[&str] = &[
     "command/",
     "console/",
 ];
-/// Where a task may be spawned outside a `JoinSet`: file and why it cannot be lost.
+/// Files that may spawn a task outside a `JoinSet`, each with the reason why the task cannot leak.
 const SPAWN_PLACES: &[(&str, &str)] = &[
     (
         "broker/lib.rs",
@@ -113,7 +113,7 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
     ),
 ];
 
-/// What stands at the repository's top level, besides dot-files and what `.gitignore` names.
+/// The allowed top-level entries, besides dotfiles and entries in `.gitignore`.
 const TOP_LEVEL_ALWAYS: &[&str] = &[
     "Cargo.toml",
     "Cargo.lock",
@@ -193,8 +193,7 @@ fn comments(text: &str) -> String {
     text.lines().map(|line| comment(line) + "\n").collect()
 }
 
-// ----
-// rules ----------------------------------------------------------------------------------------------------------
+// ---- rules ----
 
 /// Pure crates have no runtime, no clock, no randomness and no threads.
 fn impure_words(source: &Source) -> Vec<String> {
@@ -247,7 +246,7 @@ fn a_pure_room_with_a_runtime_a_clock_a_draw_or_a_thread_is_found() {
     );
 }
 
-/// `unsafe` stands in one file.
+/// Checks that `unsafe` appears in only one file.
 fn unsafe_outside_its_file(source: &Source) -> Vec<String> {
     let positions = if source.path == UNSAFE_PLACE {
         Vec::new()
@@ -274,7 +273,7 @@ fn unsafe_outside_its_file_is_found() {
     );
 }
 
-/// Other crates ask the runtime for the time: a simulation controls it.
+/// Checks that the other crates use the runtime's clock, which simulations control.
 fn system_clock(source: &Source) -> Vec<String> {
     if source.is_pure() || source.is_in(CLOCK_PLACES) {
         return Vec::new();
@@ -305,7 +304,7 @@ fn the_system_clock_in_the_shell_is_found() {
     assert!(system_clock(&Source::new("raft/flusher.rs", "use tokio::time::Instant;")).is_empty());
 }
 
-/// Threads take locks in one order, which only the locks of `sync` check.
+/// Checks that code uses the locks in `sync`, because only those verify the lock order.
 fn system_locks(source: &Source) -> Vec<String> {
     if source.is_in(LOCK_PLACES) {
         return Vec::new();
@@ -340,7 +339,8 @@ fn a_lock_outside_the_order_is_found() {
     assert!(system_locks(&Source::new("replica/set.rs", "use std::sync::Arc;")).is_empty());
 }
 
-/// A broker that ships has no flaw that a simulation plants to test its checks.
+/// Checks that production code enables none of the planted bugs that simulations use to test their
+/// checks.
 fn planted_flaws(source: &Source) -> Vec<String> {
     let positions = if source.path == "base/flaws.rs" {
         Vec::new()
@@ -387,7 +387,7 @@ fn a_select_that_is_not_biased_is_found() {
     assert!(unbiased_select(&Source::new("server/mod.rs", good)).is_empty());
 }
 
-/// Unfinished work does not land.
+/// Checks for markers of unfinished work.
 fn leftovers(source: &Source) -> Vec<String> {
     let in_code = ["todo!", "unimplemented!", "dbg!"]
         .iter()
@@ -624,8 +624,7 @@ fn a_stray_or_missing_top_level_entry_is_found() {
     assert_eq!(top_level(&names[1..], "/target\n").len(), 2);
 }
 
-// ----
-// reading --------------------------------------------------------------------------------------------------------
+// ---- reading ----
 
 fn read_sources(src: &Path) -> Vec<Source> {
     let mut files = Vec::new();
@@ -643,7 +642,7 @@ fn read_sources(src: &Path) -> Vec<Source> {
     files.iter().map(read).collect()
 }
 
-/// Paths of README and of what is in `docs/`, from the top.
+/// Returns the paths of the README and the files in `docs/`, relative to the repository root.
 fn documents(root: &Path) -> Vec<String> {
     let mut files = vec![root.join("README.md")];
     walk(&root.join("docs"), "md", &mut files);
@@ -682,7 +681,7 @@ fn names_in(root: &Path) -> Vec<String> {
         .collect()
 }
 
-/// Compares sizes with their limit and the list of exceptions.
+/// Checks sizes against their limit and the list of exceptions.
 fn ratchet(
     list: &str,
     limit: usize,

@@ -1,5 +1,5 @@
-//! Rules against what has no use: configuration keys that no code reads, metrics that no code
-//! updates, and paths in the documents that do not exist.
+//! Detects config keys that are never read, metrics that are never updated, and documented paths
+//! that do not exist.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,7 +8,8 @@ use super::code::{Source, words};
 
 /// Files that only show the configuration to clients. A key must be read elsewhere, too.
 const SHOWN_PLACES: &[&str] = &["config/", "server/configs.rs", "cli/config.rs"];
-/// Keys that are read through a method or a field of the configuration, whose users count.
+/// Keys that are read through a config method or field. A use of that method or field counts as a
+/// read.
 const READ_THROUGH: &[(&str, &str)] = &[
     ("kafka.listen", "kafka.all_listeners"),
     ("kafka.advertise", "kafka.all_listeners"),
@@ -150,8 +151,9 @@ fn a_metric_that_no_code_updates_is_found() {
     );
 }
 
-/// Each path in a document must exist: from the top, from `src/`, or from the document's own
-/// directory. Text in backquotes is a path if it begins with a name at the top or in `src/`.
+/// Checks that each path in a document exists relative to the repository root, `src/` or the
+/// document's directory. Text in backticks counts as a path if it starts with an entry of the root
+/// or of `src/`.
 pub fn dead_paths(root: &Path, name: &str, text: &str) -> Vec<String> {
     let heads: BTreeSet<String> = [root.to_owned(), root.join("src")]
         .iter()
@@ -196,7 +198,7 @@ pub fn dead_paths(root: &Path, name: &str, text: &str) -> Vec<String> {
     found
 }
 
-/// The lines with their numbers, but for those between fences, which are commands and drawings.
+/// Returns the numbered lines outside fenced code blocks, which hold commands and diagrams.
 fn outside_fences(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut is_fenced = false;
     (1..).zip(text.lines()).filter(move |(_, line)| {

@@ -1,5 +1,4 @@
-//! Compaction as an operator meets it: the topic's configs, `ottla topic compact` and
-//! `ottla topic describe`.
+//! Tests compaction through topic configs, `ottla topic compact` and `ottla topic describe`.
 
 use ottla_log::mem_disk::MemDisk;
 use ottla_protocol::compression::Compression;

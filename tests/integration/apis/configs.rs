@@ -50,7 +50,7 @@ fn config(client: &mut Client, resource_type: i8, name: &str, config: &str) -> (
     (found.value.unwrap().to_string(), found.config_source)
 }
 
-/// Changes single configs.
+/// Alters individual configs.
 pub fn alter(
     client: &mut Client,
     resource_type: i8,

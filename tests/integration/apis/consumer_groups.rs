@@ -35,7 +35,7 @@ pub fn find_coordinator(client: &mut Client) {
     );
 }
 
-/// A member, as its client knows it.
+/// The client-side state of a group member.
 #[derive(Clone, Default)]
 pub struct Member {
     pub id: &'static str,

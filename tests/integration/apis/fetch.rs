@@ -10,7 +10,7 @@ use ottla_protocol::messages::{DeleteTopicsRequest, FetchRequest, FetchResponse}
 
 use crate::apis::kit::Server;
 
-/// A fetch of one partition, with the topic's name or id, as the version has it.
+/// Builds a single-partition fetch, by topic name or id depending on the version.
 pub fn request(
     version: i16,
     topic: &str,

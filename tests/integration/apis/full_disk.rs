@@ -1,5 +1,5 @@
-//! A disk that fills up: the broker refuses produce with a code that clients retry, serves
-//! everything else, and accepts produce again by itself once it may delete records.
+//! Tests a full disk: the broker rejects produce requests with a retriable error, serves all other
+//! requests, and recovers automatically once it can delete records.
 
 use std::time::{Duration, Instant};
 
@@ -36,7 +36,7 @@ pub fn create(client: &mut Client, name: &str) -> TopicId {
     response.topics[0].topic_id
 }
 
-/// Produces until the broker refuses, and returns how many records it has stored.
+/// Produces until the broker rejects a write, and returns the number of stored records.
 fn fill(client: &mut Client, name: &str) -> i64 {
     for count in 0..1000 {
         match client.try_produce(name, 0, 1, BATCH_BYTES) {

@@ -37,7 +37,7 @@ fn output(server: &Server, args: &[&str]) -> String {
     output_text(server.address(), &[&["group"], args].concat(), b"")
 }
 
-/// Its lines, their columns one space apart.
+/// Returns the output lines of an `ottla group` command, with single spaces between columns.
 fn output_lines(server: &Server, args: &[&str]) -> Vec<String> {
     let text = output(server, args);
     text.lines()
@@ -365,7 +365,7 @@ fn members_of_both_protocols_in_one_group_are_told_apart() {
     );
 }
 
-/// Does what an operator can do to a group, first while it has a member, then after `leave`.
+/// Runs the admin commands on a group, first while it has a member and again after `leave`.
 fn operate(server: &Server, group: &str, leave: impl FnOnce()) {
     let header = "TOPIC PARTITION BEFORE AFTER";
     let dry = output_lines(server, &["reset", group, "--to", "end"]);

@@ -1,4 +1,4 @@
-//! What `/metrics` shows of consumer groups, read over HTTP as a monitoring system does.
+//! Tests the consumer group metrics by scraping `/metrics` over HTTP.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -15,7 +15,7 @@ use ottla_protocol::messages::*;
 
 use crate::apis::kit::{Client, Server};
 
-/// A version in which a new member joins with one request.
+/// A JoinGroup version in which a new member joins with one request.
 const JOIN_VERSION: i16 = 3;
 
 /// All samples, by name and labels.
@@ -77,7 +77,7 @@ fn scrape(server: &Server) -> Samples {
     stream.read_to_string(&mut answer).unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
-    // This reader does not join the chunks of a chunked answer.
+    // This reader does not support chunked responses.
     assert!(head.to_lowercase().contains("content-length"), "{head}");
     parse(body)
 }
@@ -90,7 +90,8 @@ fn one(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> Option<f64> {
     samples.get(&(name.to_owned(), labels)).copied()
 }
 
-/// Lag, largest lag of a partition, sum of committed offsets, and number of partitions with one.
+/// Returns the total lag, the maximum partition lag, the sum of committed offsets, and the number
+/// of partitions with a committed offset.
 fn lag_metrics(samples: &Samples, group: &str, topic: &str) -> Option<[f64; 4]> {
     let of = |name: &str| one(samples, name, &[("group", group), ("topic", topic)]);
     Some([

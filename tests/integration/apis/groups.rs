@@ -29,7 +29,7 @@ use crate::apis::kit::{Client, Server, topic};
 
 const GROUP: &str = "readers";
 const TOPIC: &str = "read";
-/// A version in which a new member joins with one request.
+/// A JoinGroup version in which a new member joins with one request.
 const JOIN_VERSION: i16 = 3;
 /// The last version of Fetch with topic names.
 const FETCH_VERSION: i16 = 12;
@@ -296,7 +296,7 @@ fn offsets_that_do_not_say_of_which_topic_they_are_go_with_it_soon() {
         generation_id: -1,
         ..Default::default()
     };
-    // With the retention time that a client may give, an offset is stored without its topic's id.
+    // A commit with a client-supplied retention time stores the offset without its topic id.
     let kept = OffsetCommitRequest {
         retention_time_ms: 3_600_000,
         ..commit(&nobody, 7)
@@ -332,9 +332,9 @@ fn a_stop_does_not_wait_for_members_that_wait() {
     };
     let before = received(&server);
     reader.send(FETCH_VERSION, &poll);
-    // The broker answers only what it has read.
+    // Wait until the broker has read the requests, because unread requests get no response.
     while received(&server) < before + 60 {}
-    // Dropping it asserts a clean stop.
+    // Dropping the server asserts a clean shutdown.
     drop(server);
     assert_ne!(
         other.receive::<JoinGroupResponse>(JOIN_VERSION).error_code,
@@ -357,7 +357,7 @@ fn received(server: &Server) -> u64 {
     line.rsplit(' ').next().unwrap().parse().unwrap()
 }
 
-/// Starts a broker with `tamper` between its coordinators and what they commit.
+/// Starts a broker with the fault hook `tamper` on its coordinators' commits.
 fn start_tampered(tamper: Arc<dyn CoordinatorFaultHook<GroupShard>>) -> Server {
     let adjust = |config: &mut Config| config.topics.retention_ms = None;
     Server::builder()
@@ -367,7 +367,7 @@ fn start_tampered(tamper: Arc<dyn CoordinatorFaultHook<GroupShard>>) -> Server {
         .start()
 }
 
-/// A bug that makes the first turn panic.
+/// A fault hook that panics in the coordinator's first round.
 #[derive(Default)]
 struct Bug(AtomicBool);
 
@@ -531,7 +531,7 @@ fn offsets_go_by_the_ids_of_topics() {
     assert_eq!(fetched(None), [], "it was the other topic's");
 }
 
-/// Gives every turn something to commit, which fails.
+/// A fault hook that adds a failing commit to every coordinator round.
 #[derive(Default)]
 struct CannotCommit(AtomicBool);
 
@@ -551,8 +551,8 @@ impl CoordinatorFaultHook<GroupShard> for CannotCommit {
     }
 }
 
-/// Java consumers up to 3.8 fail on `COORDINATOR_NOT_AVAILABLE` here. Java's admin clients retry
-/// ListGroups only on that code.
+/// Java consumers up to 3.8 fail on `COORDINATOR_NOT_AVAILABLE` here, while Java admin clients
+/// retry ListGroups only on that code.
 #[test]
 fn clients_ask_again_while_a_coordinator_cannot_answer() {
     let tamper = Arc::new(CannotCommit::default());

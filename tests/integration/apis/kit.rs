@@ -1,4 +1,4 @@
-//! How the tests of the APIs start a broker on a disk in memory, and what they do to its replicas.
+//! Helpers that start a broker on an in-memory disk and manipulate its replicas.
 
 use std::convert::Infallible;
 use std::net::TcpListener;

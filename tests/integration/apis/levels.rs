@@ -1,4 +1,5 @@
-//! The cluster's level: shown as a feature, raised by UpdateFeatures, and never lowered.
+//! Tests the cluster version, which is exposed as a feature, raised by UpdateFeatures, and never
+//! lowered.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::UpdateFeaturesRequest;
@@ -10,7 +11,7 @@ use crate::apis::released::first_release;
 
 pub const LEVEL: &str = "ottla.version";
 
-/// The cluster's present level.
+/// Returns the current cluster version.
 pub fn level(client: &mut Client) -> i16 {
     let request = api_versions("test", "1");
     let told = client.ask(&request);

@@ -29,7 +29,7 @@ pub fn partition_at(topic: &str, partition: i32, timestamp: i64) -> Vec<ListOffs
     }]
 }
 
-/// Offset, timestamp and leader epoch.
+/// Returns the offset, timestamp and leader epoch from a ListOffsets response.
 fn list_offset(
     client: &mut Client,
     version: i16,
@@ -65,7 +65,7 @@ pub fn delete(client: &mut Client, partition: i32, offset: i64) -> (i64, ErrorCo
     (result.low_watermark, result.error_code)
 }
 
-/// A batch as sarama sends it up to 1.45: its header lacks the largest timestamp.
+/// Builds a batch without a max timestamp in its header, as sarama does up to 1.45.
 fn without_largest_time(codec: Compression, times: &[i64]) -> bytes::Bytes {
     let mut builder = BatchBuilder::new(codec);
     times.iter().for_each(|time| {

@@ -1,5 +1,5 @@
-//! Page-cache topics over power cuts: a replica that may have lost records is replaced, and keeps
-//! what survived.
+//! Tests page-cache topics across power cuts. A replica that may have lost records is replaced and
+//! keeps the surviving records.
 
 use std::sync::Arc;
 
@@ -64,8 +64,8 @@ fn read_all(client: &mut Client, id: TopicId) -> i64 {
     }
 }
 
-/// A disk with records in a page-cache topic and in a durable one, and its broker, which still
-/// runs.
+/// Writes records to a page-cache topic and a durable topic. Returns the disk, the running broker
+/// and the topic ids.
 fn written(seed: u64) -> (MemDisk, Server, [TopicId; 2]) {
     let disk = MemDisk::inline().seeded(seed);
     let server = Server::start_page_cache(&disk, "first").unwrap();
@@ -171,7 +171,8 @@ fn a_page_cache_replica_is_another_one_after_a_failed_sync_whether_the_disk_take
         assert!(refused.is_err(), "not acknowledged: {refused:?}");
         server.kill();
 
-        // The boot id is the same: only the broker's own note tells the failed sync from a kill.
+        // The boot id is unchanged, so only the broker's own record distinguishes the failed sync
+        // from a kill.
         let server = Server::start_page_cache(&disk.crash_process(), "first").unwrap();
         let after = [cached, durable].map(|id| server.incarnation(id));
         assert!(
@@ -179,8 +180,7 @@ fn a_page_cache_replica_is_another_one_after_a_failed_sync_whether_the_disk_take
             "the page-cache replica was replaced; the device is dead: {is_dead}"
         );
         assert_eq!(after[1], before[1], "the durable one has forgotten nothing");
-        // The sync that failed was the write-ahead log's: the record without an answer is still in
-        // its segment.
+        // The failed sync was on the WAL, so the unacknowledged record is still in its segment.
         assert_eq!(read_all(&mut server.connect(), durable), RECORDS + 1);
     }
 }
@@ -194,7 +194,7 @@ fn what_a_replica_had_unsynced_when_it_was_opened_anew_is_synced_by_a_clean_stop
     let disk = disk.crash_process();
     let server = Server::start_page_cache(&disk, "first").unwrap();
     let mut client = server.connect();
-    // Several segments, of which only the last is written to later.
+    // Write several segments. Later writes go only to the last one.
     let mut write = |records: i64| {
         (0..records)
             .map(|_| client.produce("t", 0, 1, 100_000))
@@ -217,7 +217,7 @@ fn a_replica_is_replaced_although_the_power_goes_again_while_the_broker_starts()
     let before = server.incarnation(cached);
     written_to.cut_power_now();
     server.kill();
-    // The power goes later each time, until a start succeeds.
+    // Cut the power later in each iteration, until startup succeeds.
     for op in (1..).step_by(3) {
         let disk = written_to.after_power_cut();
         disk.cut_power_at(op);
@@ -225,8 +225,8 @@ fn a_replica_is_replaced_although_the_power_goes_again_while_the_broker_starts()
             server.kill();
         }
         let was_cut = disk.is_cut();
-        // The boot id is that of the interrupted start, which must have noted that the page cache
-        // was lost.
+        // Reuse the boot id of the interrupted startup, which must have recorded the loss of the
+        // page cache.
         let server = Server::start_page_cache(&disk.after_power_cut(), "second").unwrap();
         assert!(server.incarnation(cached) > before, "cut at operation {op}");
         let mut client = server.connect();
@@ -271,7 +271,7 @@ fn a_power_cut_is_noticed_although_the_record_of_the_last_life_had_to_be_repaire
     assert_eq!(read_all(&mut server.connect(), durable), RECORDS);
 }
 
-/// The file that says how the broker's last life ended.
+/// Reads the file that records how the broker's previous run ended.
 fn last_life(disk: &MemDisk) -> String {
     let mut bytes = [0; 200];
     let read = disk

@@ -108,7 +108,7 @@ fn lines_are_read_as_editors_save_them() {
     );
 }
 
-/// A member of the group `desk`, and what it prints.
+/// A consumer process in the group `desk`, and its output.
 struct ConsumeProcess {
     process: Child,
     lines: BufReader<std::process::ChildStdout>,
@@ -134,7 +134,7 @@ impl ConsumeProcess {
         kill_process(Pid::from_child(&self.process), signal).unwrap();
     }
 
-    /// Waits for the member's end; returns its status, and output that was not read yet.
+    /// Waits for the consumer to exit and returns its status and unread output.
     fn end(self) -> (ExitStatus, String) {
         let Self { process, mut lines } = self;
         let mut rest = String::new();
@@ -171,7 +171,7 @@ fn a_member_commits_what_it_printed_and_leaves_when_its_reader_has_seen_enough()
     output_text(server.address(), &["produce", "orders"], b"1\n2\n3\n");
     let mut reading = ConsumeProcess::start(&server, "orders");
     reading.expect(&["1", "2", "3"]);
-    // No further write shows the member that its pipe is closed.
+    // The consumer must detect the closed pipe without writing to it again.
     let ConsumeProcess { mut process, lines } = reading;
     drop(lines);
     assert!(process.wait().unwrap().success());

@@ -10,7 +10,7 @@ use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};
 use crate::apis::kit::{Client, Server};
 use crate::support::client::produce;
 
-/// How long a test waits for what must happen.
+/// The timeout for conditions that a test waits for.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn new_producer(client: &mut Client) -> i64 {
@@ -63,8 +63,8 @@ fn a_producer_that_was_idle_too_long_is_forgotten_and_may_go_on_anywhere() {
         Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
     );
     let (mut sequence, until) = (0, Instant::now() + PATIENCE);
-    // A refused batch does not prolong a producer's state. An unknown producer may begin at any
-    // sequence, as in Kafka.
+    // A rejected batch does not extend the lifetime of a producer's state. As in Kafka, an unknown
+    // producer may start at any sequence number.
     let went_on = loop {
         assert_eq!(
             send(&mut client, busy, sequence),

@@ -1,5 +1,5 @@
-//! What a decision of the controller costs a broker with many partitions: it checks only those that
-//! are concerned.
+//! Tests that a broker with many partitions reconciles only those affected by a controller
+//! decision.
 
 use ottla_log::disk::mem_disk::MemDisk;
 use ottla_protocol::error_code::ErrorCode;
@@ -35,7 +35,7 @@ fn create_and_delete(client: &mut Client) {
     }
 }
 
-/// Comparisons while topics are created and deleted beside many idle partitions.
+/// Counts the comparisons made while topics are created and deleted alongside many idle partitions.
 fn comparisons(server: &Server) -> u64 {
     let mut client = server.connect();
     client.create_topic("many", MANY);

@@ -1,5 +1,5 @@
-//! Data directories that `tests/golden/make` had released versions write: this version opens them
-//! completely.
+//! Tests that this version can fully read data directories written by released versions (see
+//! `tests/golden/make`).
 
 use std::path::Path;
 
@@ -87,7 +87,7 @@ fn committed(client: &mut Client) -> i64 {
     }
 }
 
-/// Checks that all that `tests/golden/make` has written is there, and can be continued.
+/// Checks that all data written by `tests/golden/make` is present and that writes can continue.
 fn check(client: &mut Client) {
     let metadata = client.ask(&MetadataRequest {
         topics: None,
@@ -151,7 +151,7 @@ fn open(directory: &Path) -> Server {
     Server::builder().copy_of(directory).config(adjust).start()
 }
 
-/// Starts a broker on a data directory of the first release: its cluster is at level 1.
+/// Starts a broker on a data directory from the first release (cluster version 1).
 pub fn first_release() -> Server {
     open(
         &Path::new(env!("CARGO_MANIFEST_DIR"))

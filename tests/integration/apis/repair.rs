@@ -1,5 +1,4 @@
-//! `ottla repair` on a broker's data: what it finds, what it takes out, and what clients see before
-//! and after.
+//! Tests what `ottla repair` detects and removes, and what clients see before and after.
 
 use std::sync::Arc;
 
@@ -262,7 +261,7 @@ fn the_controllers_log_is_not_cut_open_behind_its_checkpoint() {
     let server = Server::start_in_memory(&disk);
     let mut client = server.connect();
     client.create_topic("t", 1);
-    // The broker is killed: only its log tells of the topic's creation.
+    // Kill the broker, so that the topic's creation is recorded only in its log.
     let disk = disk.crash_process();
     std::mem::forget(server);
     assert!(

@@ -1,4 +1,4 @@
-//! The operator's commands against a closed broker: certificates, logins, users, ACLs and quotas.
+//! Tests the CLI against a secured broker: certificates, authentication, users, ACLs and quotas.
 
 use std::fs;
 use std::io::Write as _;
@@ -19,7 +19,7 @@ use crate::support::process::Process;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const ANN: &str = "--user ann --password-file ann.password";
-/// No profile: the tests' commands have that of `admin` otherwise.
+/// Selects an empty profile. By default, commands in these tests use the `admin` profile.
 const BARE: &str = "--profile bare.properties";
 
 /// A directory that `ottla cluster certs` has filled, in which commands run as `admin`.
@@ -69,7 +69,7 @@ impl Desk {
     }
 
     fn command(&self, line: &str) -> Command {
-        // Commands without a broker connect to none.
+        // Some commands run without a broker and never connect.
         let broker = self
             .broker
             .as_ref()
@@ -104,7 +104,7 @@ impl Desk {
         serde_json::from_str(&self.said(&format!("{line} --format json"))).unwrap()
     }
 
-    /// Checks that a command ends with this code and says this. Returns all that it says.
+    /// Asserts that a command exits with `code` and prints `part`. Returns the full message.
     fn refused(&self, line: &str, code: i32, part: &str) -> String {
         let output = self.command(line).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
@@ -410,7 +410,7 @@ fn a_consumer_with_a_token_outlasts_its_sessions() {
         .command("consume t --offset start --num 1 --token-file token")
         .spawn()
         .unwrap();
-    // Two logins open its connections.
+    // The command authenticates twice to open its connections.
     let logins = || {
         desk.read("audit")
             .lines()

@@ -1,4 +1,4 @@
-//! What an operator sees of `ottla serve`: what its log says at the default level, and how it ends.
+//! Tests the log output of `ottla serve` at the default level, and how the process exits.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;

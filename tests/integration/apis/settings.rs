@@ -169,8 +169,8 @@ fn a_topic_with_fewer_replicas_than_must_be_in_sync_takes_writes() {
     );
 }
 
-/// MirrorMaker 2 copies a topic's configs unless they are read-only. Kafka refuses all of them if
-/// it does not know one.
+/// MirrorMaker 2 copies a topic's configs unless they are read-only, and Kafka rejects the whole
+/// set if one config is unknown.
 #[test]
 fn configs_that_kafka_does_not_have_are_not_copied_and_can_be_set() {
     let server = Server::start();
@@ -200,7 +200,7 @@ fn configs_that_kafka_does_not_have_are_not_copied_and_can_be_set() {
     );
 }
 
-/// What `kafka-reassign-partitions --throttle` does before a move, and `--verify` after it.
+/// Mirrors `kafka-reassign-partitions`: `--throttle` before a reassignment and `--verify` after it.
 #[test]
 fn a_broker_takes_the_rates_of_a_throttled_move() {
     let server = Server::start();
@@ -241,7 +241,7 @@ fn a_broker_takes_the_rates_of_a_throttled_move() {
     }
 }
 
-/// Burrow asks for the topic when it starts, and fails without it.
+/// Burrow requests the offsets topic at startup and fails if it is missing.
 #[test]
 fn the_coordinators_topic_is_made_for_who_asks_for_it_by_name() {
     let server = Server::start_with(|config| config.topics.auto_create = false);

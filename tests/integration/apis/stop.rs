@@ -1,4 +1,4 @@
-//! What is left of a broker that has stopped, and its runtime with it, in a process that goes on.
+//! Checks for leaked resources after a broker and its runtime stop inside a running process.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use ottla_log::disk::mem_disk::MemDisk;
 
 use crate::apis::kit::Server;
 
-/// How long threads that were asked to end may take.
+/// The timeout for threads to exit after shutdown.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn stop(server: Server) {

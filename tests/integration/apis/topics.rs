@@ -289,7 +289,7 @@ fn a_topic_is_deleted_while_it_is_flushed_and_the_broker_goes_on() {
         topic,
         partition: PartitionIndex(0),
     });
-    // The first flush after a new segment also syncs the directory. The test holds it there.
+    // The first flush after a segment roll also syncs the directory. The test blocks that sync.
     let ((began, begun), (go_on, held)) = (channel(), channel::<()>());
     let (gate, synced) = (Mutex::new((began, held)), dir.clone());
     disk.skip_syncs(move |_, path| {
@@ -310,8 +310,8 @@ fn a_topic_is_deleted_while_it_is_flushed_and_the_broker_goes_on() {
             ..Default::default()
         },
     );
-    // Long enough for a broker that does not wait for the flush to remove the files. It must answer
-    // meanwhile.
+    // Run long enough for a broker that does not wait for the flush to delete the files. The broker
+    // must keep responding.
     for _ in 0..1000 {
         look_up(&mut client, None, false);
     }

@@ -1,5 +1,5 @@
-//! Transactions that are wide or abandoned, or whose topic, records or disk space go away; and the
-//! level for them.
+//! Tests transactions that span many partitions, are abandoned, or lose their topic, records or
+//! disk space. Also tests the cluster version that transactions require.
 
 use ottla_log::disk::mem_disk::MemDisk;
 use ottla_protocol::error_code::ErrorCode;
@@ -31,7 +31,7 @@ fn delete_topic(client: &mut Client, name: &str) {
 
 #[test]
 fn a_transaction_over_two_thousand_partitions_ends_in_each() {
-    // On files: the disk in memory is slow with thousands of them.
+    // Use real files, because the in-memory disk is slow with thousands of files.
     let server = Server::start();
     let client = &mut server.connect();
     let (topics, all): (Vec<_>, Vec<i32>) = (
@@ -301,7 +301,8 @@ fn a_transaction_that_has_filled_the_disk_ends_although_there_is_no_room() {
         producer.send("beside", "one").unwrap();
         disk.set_capacity(Some(12 << 20));
         let mut written = 0;
-        // Ever smaller records, until the broker refuses one that is smaller than a marker.
+        // Write ever smaller records, until the broker rejects one that is smaller than a
+        // transaction marker.
         for bytes in [100_000, 5000, 200, 1] {
             let value = "v".repeat(bytes);
             let refusal =
@@ -318,7 +319,7 @@ fn a_transaction_that_has_filled_the_disk_ends_although_there_is_no_room() {
     }
 }
 
-/// The protocol that clients are told to use.
+/// Returns the transaction protocol version that the broker advertises.
 fn transaction_version(client: &mut Client) -> Option<i16> {
     let features = client.ask(&api_versions("test", "1")).finalized_features;
     features

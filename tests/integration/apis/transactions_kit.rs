@@ -17,7 +17,7 @@ pub use crate::support::transactional::{
     ABORT, ADD, COMMIT, Identity, Protocol, V1, V2, describe_producers,
 };
 
-/// How long a test waits for what must happen.
+/// The timeout for conditions that a test waits for.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The last version of Fetch with topic names.
 const FETCH: i16 = 12;
@@ -29,7 +29,7 @@ const NOT_READY: [ErrorCode; 4] = [
     ErrorCode::NOT_COORDINATOR,
 ];
 
-/// Asks until the answer is as wanted, and returns it.
+/// Polls until the expected response arrives, and returns it.
 #[track_caller]
 pub fn until<T: Debug>(mut ask: impl FnMut() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
     let began = Instant::now();
@@ -43,8 +43,8 @@ pub fn until<T: Debug>(mut ask: impl FnMut() -> T, is_wanted: impl Fn(&T) -> boo
     }
 }
 
-/// Asks until the coordinator is ready, as clients do. `ask` returns an answer's code, and its
-/// content.
+/// Retries until the coordinator is ready, as clients do. `ask` returns the error code and content
+/// of a response.
 #[track_caller]
 fn retried<T: Debug>(ask: impl FnMut() -> (ErrorCode, T)) -> Result<T, ErrorCode> {
     let (code, content) = until(ask, |(code, _)| !NOT_READY.contains(code));
@@ -70,7 +70,7 @@ impl Producer {
         producer
     }
 
-    /// Starts a producer whose transactions are aborted after so many milliseconds.
+    /// Starts a producer with a transaction timeout of `timeout_ms`.
     pub fn with_timeout(server: &Server, name: &str, protocol: Protocol, timeout_ms: i32) -> Self {
         let mut producer = Self::claiming(
             server,
@@ -84,7 +84,7 @@ impl Producer {
         producer
     }
 
-    /// A producer that has not asked for its identity.
+    /// Creates a producer that uses `identity` without calling InitProducerId.
     pub fn claiming(server: &Server, identity: Identity, protocol: Protocol) -> Self {
         Self {
             client: server.connect(),
@@ -94,11 +94,11 @@ impl Producer {
         }
     }
 
-    /// Connects to a broker that was started again, once the coordinator leads.
+    /// Reconnects to a restarted broker once the coordinator is the leader.
     pub fn reconnect(&mut self, server: &Server) {
         self.client = server.connect();
         self.state();
-        // For a V1 EndTxn, a connection from before that is an old one.
+        // A V1 EndTxn treats a connection opened before the coordinator became leader as stale.
         self.client = server.connect();
     }
 
@@ -186,7 +186,7 @@ impl Producer {
         })
     }
 
-    /// Ends the transaction. Its markers may still be on their way.
+    /// Ends the transaction without waiting for its markers.
     pub fn end(&mut self, commits: bool) -> Result<(), ErrorCode> {
         let next = retried(|| {
             let told = self
@@ -221,7 +221,7 @@ impl Producer {
         );
     }
 
-    /// The state of its transactional id.
+    /// Returns the state of the producer's transactional id.
     pub fn state(&mut self) -> String {
         let state = retried(|| {
             let told = self
@@ -235,8 +235,8 @@ impl Producer {
     }
 }
 
-/// Starts a producer that has written a record, and whose transaction times out soon. On a machine
-/// that is too slow for the timeout it tries a longer one.
+/// Starts a producer that has written a record in a transaction that is about to time out. Retries
+/// with a longer timeout on a slow machine.
 pub fn about_to_time_out(server: &Server, name: &str, protocol: Protocol, topic: &str) -> Producer {
     let attempt = |timeout_ms| {
         let mut producer = Producer::with_timeout(server, name, protocol, timeout_ms);
@@ -309,8 +309,8 @@ pub fn read(client: &mut Client, topic: &str, mut offset: i64) -> Vec<String> {
             );
             return values;
         }
-        // As in clients, each answer has to name all aborted transactions that its records belong
-        // to.
+        // Like real clients, rely on each response to list all aborted transactions that its
+        // records belong to.
         let mut skipped = BTreeSet::new();
         while !rest.is_empty() {
             let header = BatchHeader::parse(&rest).unwrap();

@@ -6,14 +6,14 @@ use ottla_protocol::error_code::ErrorCode;
 use crate::apis::kit::Server;
 use crate::apis::transactions_kit::*;
 
-/// The first has page-cache durability, and the smallest segments.
+/// The test topics. The first has page-cache durability and the minimum segment size.
 const TOPICS: [&str; 2] = ["t", "durable"];
 
 #[derive(Clone, Copy, Debug)]
 enum Outage {
     Stop,
     Kill,
-    /// It takes all that was not synced.
+    /// A power cut, which loses all unsynced data.
     PowerCut,
 }
 
@@ -130,7 +130,7 @@ fn an_offset_pends_over_a_restart_and_an_abort_leaves_the_one_before() {
 #[test]
 fn a_commit_is_whole_wherever_the_power_goes_in_it() {
     let (mut host, mut seen, mut stable) = (Host::new(), Vec::new(), -1);
-    // The power goes later each time, until the transaction is complete before.
+    // Cut the power later in each iteration, until the transaction completes first.
     for op in 1..200_u8 {
         let protocol = if op % 2 == 0 { V1 } else { V2 };
         let mut producer = Producer::start(&host.server, "p", protocol);

@@ -1,5 +1,5 @@
-//! Requests that come too late, or from the wrong producer: they are refused, and readers see
-//! nothing of them.
+//! Tests that late requests and requests from the wrong producer are rejected and stay invisible to
+//! consumers.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::WriteTxnMarkersRequest;
@@ -8,8 +8,8 @@ use crate::apis::kit::{Client, Server};
 use crate::apis::transactions_kit::*;
 use crate::support::connection::Reply;
 
-/// Asserts that each request of a producer is refused, by its coordinator and by partitions with
-/// these codes.
+/// Asserts that the coordinator and the partitions reject all of a producer's requests with the
+/// given error codes.
 #[track_caller]
 fn assert_refused(zombie: &mut Producer, by_coordinator: ErrorCode, by_partitions: ErrorCode) {
     assert_eq!(zombie.add("t", &[0]), Err(by_coordinator));
@@ -84,7 +84,8 @@ fn a_batch_or_an_offset_that_comes_after_its_marker_opens_nothing() {
         let mut producer = Producer::start(server, "p", protocol);
         producer.send("t", "aborted").unwrap();
         producer.send_offset("t", 1).unwrap();
-        // The producer keeps its epoch and its sequences, like a request that is on its way.
+        // The producer keeps its epoch and sequence numbers, like a request that is still in
+        // flight.
         Producer::claiming(server, producer.identity.clone(), protocol).complete(ABORT);
         let code = if protocol == V1 {
             ErrorCode::TRANSACTION_ABORTABLE
@@ -125,8 +126,8 @@ fn a_commit_after_the_timeout_fails_and_the_producer_goes_on_with_a_new_epoch() 
     });
 }
 
-/// Under V2 the epoch gives it away. Under V1 only its connection does, which the producer has
-/// given up.
+/// V2 detects the late request by its epoch. V1 can detect it only by its connection, which the
+/// producer has abandoned.
 #[test]
 fn a_late_end_does_not_end_the_next_transaction() {
     in_both_protocols(|server, client, protocol| {

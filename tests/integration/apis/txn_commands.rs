@@ -1,5 +1,4 @@
-//! Transactions as an operator meets them: `ottla txn`, `produce`, `consume`, `bench` and
-//! `/metrics`.
+//! Tests transactions through `ottla txn`, `produce`, `consume`, `bench` and `/metrics`.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -51,7 +50,7 @@ fn described(server: &Server, id: &str) -> Value {
     run_json(server, &format!("txn describe {id}"))["transactions"][0].take()
 }
 
-/// The values of partition 0, a space apart.
+/// Returns the values in partition 0, separated by spaces.
 fn read(server: &Server, options: &str) -> String {
     words(&run(
         server,
@@ -69,7 +68,7 @@ pub fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     }
 }
 
-/// Starts `ottla produce`, and returns when its transaction has the value. Its input stays open.
+/// Starts `ottla produce` and returns once its transaction contains `value`. Its stdin stays open.
 fn begin(server: &Server, options: &str, value: &str) -> Child {
     let line = format!("produce orders --transactional-id {options}");
     let mut producer = command(server.address(), &words(&line)).spawn().unwrap();
@@ -80,7 +79,7 @@ fn begin(server: &Server, options: &str, value: &str) -> Child {
     producer
 }
 
-/// Closes a producer's input, and returns why it fails.
+/// Closes a producer's stdin and returns its error message.
 fn failure(producer: Child) -> String {
     let output = producer.wait_with_output().unwrap();
     assert_eq!(
@@ -107,7 +106,7 @@ fn metric(server: &Server, name: &str) -> f64 {
         .unwrap()
 }
 
-/// Writes a transactional batch to partition 0, of which no coordinator hears.
+/// Writes a transactional batch to partition 0 without involving a coordinator.
 fn leave_hanging(server: &Server, producer_id: &Value) {
     let producer = Producer {
         id: producer_id.as_i64().unwrap(),

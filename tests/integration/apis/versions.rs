@@ -1,4 +1,4 @@
-//! ApiVersions, and that every version of every API is answered.
+//! Tests ApiVersions, and that the broker responds to every version of every API.
 
 use bytes::Bytes;
 use ottla_protocol::api::ApiKey;

@@ -1,5 +1,5 @@
-//! Turns an answer into fields, `path = value`, in which a list's elements are named by their topic
-//! or another key.
+//! Flattens a response into `path = value` fields. List elements are identified by their topic or
+//! another key.
 //!
 //! The order of a list of named elements is a field of its own, `path.order`.
 
@@ -20,7 +20,7 @@ use crate::beside_kafka::mapping::{Mapping, without_version};
 use crate::beside_kafka::recording::Fields;
 use crate::codec::debug::{Value, parse};
 
-/// The fields that can name an element, the best first.
+/// The fields that can identify a list element, in order of preference.
 const NAMES: &[&str] = &[
     "api_key",
     "key",
@@ -56,15 +56,15 @@ const IN_ONE_LINE: &[&str] = &[
     "values",
     "credential_infos",
 ];
-/// The lists that Kafka returns in a random order (by the hash of random ids, for one), by message
-/// and name.
+/// The lists that Kafka returns in random order (for example, by the hash of random ids), by
+/// message and list name.
 const SHUFFLED: &[(&str, &str)] = &[
     ("DeleteTopicsResponse", "responses"),
     ("JoinGroupResponse", "members"),
     ("DescribeGroupsResponse", "members"),
 ];
-/// The messages whose lists of that name have no order, and no names that tell their elements
-/// apart. They are sorted.
+/// Unordered lists whose elements have no identifying field, by message. They are sorted before
+/// comparison.
 const SORTED: &[(&str, &[&str])] = &[
     ("DescribeAclsResponse", &["resources", "acls"]),
     ("DeleteAclsResponse", &["matching_acls"]),
@@ -81,7 +81,7 @@ const SORTED: &[(&str, &[&str])] = &[
 ];
 /// The source of a config with its default value.
 const DEFAULT_SOURCE: &str = "5";
-/// What the records of a test unpack to at most.
+/// The maximum decompressed size of a test's records.
 const UNPACKED_MAX_BYTES: usize = 16 << 20;
 
 /// Returns the mapped fields of a response of `version`. Without `with_defaults`, a created topic's
@@ -123,7 +123,7 @@ fn sort(value: &mut Value, lists: &[&str]) {
     }
 }
 
-/// Learns topic ids from an answer that has topic names, too.
+/// Learns topic ids from a response that also contains topic names.
 fn learn(value: &Value, mapping: &mut Mapping) {
     match value {
         Value::Struct(fields) => {
@@ -171,13 +171,13 @@ impl Flat<'_> {
 
     fn value(&mut self, path: &str, field: &str, value: &Value) {
         match value {
-            // A structure without content.
+            // The structure is empty.
             Value::Struct(fields)
                 if fields
                     .values()
                     .all(|value| *value == Value::Atom("-1".to_owned())) => {}
             Value::Struct(fields) => {
-                // The path has the field that names an element already.
+                // The path already contains the field that identifies the element.
                 let named = path
                     .ends_with(']')
                     .then(|| NAMES.iter().find(|name| says(fields, name)))
@@ -307,7 +307,7 @@ impl Flat<'_> {
     }
 }
 
-/// The batches, each as the fields of its header and one for its records.
+/// Converts each batch to its header fields plus one field for its records.
 fn batches(records: &Records) -> Vec<Vec<(&'static str, String)>> {
     let mut rest = records.clone().into_bytes();
     let mut found = Vec::new();
@@ -347,7 +347,7 @@ fn batches(records: &Records) -> Vec<Vec<(&'static str, String)>> {
     found
 }
 
-/// Keys and values; of a long one only its length.
+/// Formats the keys and values of a batch. Long ones are shown as their length.
 fn contents(batch: &Bytes) -> String {
     let short = |bytes: Option<Bytes>| match bytes {
         None => "null".to_owned(),

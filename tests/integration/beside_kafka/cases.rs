@@ -1,4 +1,5 @@
-//! The cases, by API, and their order: later groups see what earlier ones leave behind.
+//! The groups of cases, by API. Order matters, because later groups see the state left by earlier
+//! ones.
 
 mod alter;
 mod bytes;
@@ -35,7 +36,7 @@ type Group = (&'static str, fn(&mut Run));
 const GROUPS: &[Group] = &[
     ("api_versions", versions::cases),
     ("security", security::cases),
-    // Before all others that create topics: it asks for all topics.
+    // Must run before other groups create topics, because it lists all topics.
     ("metadata", metadata::cases),
     ("bytes", bytes::cases),
     ("produce", produce::cases),
@@ -49,7 +50,7 @@ const GROUPS: &[Group] = &[
     ("features", features::cases),
     ("configs", configs::cases),
     ("alter", alter::cases),
-    // Last: Kafka creates internal topics for these.
+    // These run last, because they make Kafka create internal topics.
     ("coordinators", coordinators::cases),
     ("groups", groups::cases),
     ("group_offsets", group_offsets::cases),
@@ -77,7 +78,7 @@ fn is_wanted(group: &str) -> bool {
     only().is_none_or(|only| only == group)
 }
 
-/// Runs all cases against an open broker without topics, and passes on its answers, group by group.
+/// Runs all cases against an empty, unsecured broker and passes each group's recording to `take`.
 pub fn run_all(peer: Peer, mut take: impl FnMut(&'static str, Recording)) {
     let mut run = Run::new(peer);
     kit::warm_up(&mut run);

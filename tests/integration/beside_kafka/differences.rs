@@ -1,4 +1,4 @@
-//! The intended differences between Ottla's answers and Kafka's.
+//! The intended differences between Ottla's responses and Kafka's.
 //!
 //! Each entry has a reason, which is a row of `docs/reference/compatibility.md`. An entry that
 //! explains no difference fails the test.
@@ -8,19 +8,19 @@ use std::fmt;
 
 use crate::beside_kafka::recording::{Fields, Recording, Step, api_name};
 
-/// Stands for a field that an answer does not have.
+/// The placeholder for a field that is missing from a response.
 const ABSENT: &str = "absent";
 
 /// An intended difference. In its patterns `*` is any text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Difference {
-    /// The row of `docs/reference/compatibility.md`.
+    /// The key of the row in `docs/reference/compatibility.md`.
     pub reason: &'static str,
-    /// Where: `group/case: step | path`.
+    /// The location pattern, as `group/case: step | path`.
     pub place: &'static str,
-    /// What Kafka answers; `absent` for nothing.
+    /// Kafka's value, or `absent` if the field is missing.
     pub kafka: &'static str,
-    /// What Ottla answers.
+    /// Ottla's value.
     pub ottla: &'static str,
 }
 
@@ -38,7 +38,7 @@ const fn differs(
     }
 }
 
-/// Every intended difference of an open broker.
+/// All intended differences for an unsecured broker.
 pub const DIFFERENCES: &[Difference] = &[
     // Groups.
     differs(
@@ -159,7 +159,7 @@ pub const DIFFERENCES: &[Difference] = &[
         "absent",
     ),
     differs("order", "transactions/*.order", "*", "*"),
-    // What Ottla does not have yet.
+    // Features that Ottla does not support yet.
     differs(
         "apis",
         "api_versions/ApiVersions: a client* | api_keys[*",
@@ -252,7 +252,7 @@ pub const DIFFERENCES: &[Difference] = &[
         "\"Cluster-level*",
         "null",
     ),
-    // Where Kafka fails.
+    // Cases in which Kafka fails.
     differs(
         "kafka-fails",
         "*error_code",
@@ -291,7 +291,7 @@ pub const DIFFERENCES: &[Difference] = &[
         "*",
         "-1",
     ),
-    // Answers in other words or another order.
+    // Differences in wording or order.
     differs("wording", "*error_message", "\"*", "\"*"),
     differs("wording", "*error_message", "null", "\"*"),
     differs("order", "metadata/all topics: * | topics.order", "*", "*"),
@@ -469,7 +469,7 @@ pub const DIFFERENCES: &[Difference] = &[
         "0",
         "some",
     ),
-    // The wire.
+    // Wire format.
     differs("not-utf-8", "bytes/text: * that is not UTF-8 | *", "*", "*"),
     differs(
         "short-headers",
@@ -481,7 +481,7 @@ pub const DIFFERENCES: &[Difference] = &[
 
 /// Every intended difference of a secured broker.
 pub const WHEN_SECURED: &[Difference] = &[
-    // Signing in.
+    // Authentication.
     differs(
         "repeated-nonce",
         "secured_sasl/*: the nonce repeated* | *",
@@ -622,7 +622,7 @@ pub const WHEN_SECURED: &[Difference] = &[
         "INVALID_REQUEST",
         "TOPIC_AUTH*",
     ),
-    // As in an open broker.
+    // Differences shared with an unsecured broker.
     differs(
         "first-epoch",
         "secured_cluster/DescribeQuorum: *leader_epoch",
@@ -656,13 +656,13 @@ pub const WHEN_SECURED: &[Difference] = &[
     differs("wording", "secured_quotas/*error_message", "*", "\"*"),
 ];
 
-/// What the comparison found.
+/// The result of the comparison.
 #[derive(Default)]
 pub struct Findings {
     listed: &'static [Difference],
     /// Differences that no entry explains.
     unexplained: Vec<String>,
-    /// The entries that explain something.
+    /// The entries that matched at least one difference.
     used: BTreeSet<Difference>,
     cases: BTreeSet<String>,
     answers: usize,
@@ -701,7 +701,7 @@ impl Findings {
         );
     }
 
-    /// Compares the answers to one group of cases.
+    /// Compares the responses for one group of cases.
     pub fn compare(&mut self, group: &str, kafka: &Recording, ottla: &Recording) {
         let heads = |recording: &Recording| -> Vec<(String, i16, Vec<i16>)> {
             let head = |step: &Step| {
@@ -740,7 +740,7 @@ impl Findings {
         }
     }
 
-    /// Compares two answers; returns what no entry explains.
+    /// Compares two responses and returns the unexplained differences.
     fn answer(
         &mut self,
         group: &str,

@@ -20,7 +20,7 @@ const CLIENT_ID: Option<&str> = Some("beside-kafka");
 /// The ids of created topics by name, the last one of each name.
 pub type Topics = BTreeMap<String, TopicId>;
 
-/// Encodes a request after it has given named topics their ids, unless they have one.
+/// Encodes a request after filling in missing topic ids from the topic names.
 pub fn encode<R: Request + 'static>(
     version: i16,
     correlation_id: i32,

@@ -1,4 +1,4 @@
-//! A connection that may be encrypted, and whose client may have signed in.
+//! A connection with optional TLS and authentication.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::SocketAddr;
@@ -19,22 +19,22 @@ pub fn password(user: &str) -> String {
     format!("{user}-secret")
 }
 
-/// The message with which a user signs in by PLAIN.
+/// Returns the SASL/PLAIN message for a user.
 pub fn plain(user: &str) -> String {
     format!("\0{user}\0{}", password(user))
 }
 
-/// A listener, and how a client comes in there.
+/// A listener and the client settings for connecting to it.
 #[derive(Clone)]
 pub struct Door {
     pub address: SocketAddr,
     pub tls: Option<Arc<ClientConfig>>,
-    /// The user that signs in, by PLAIN.
+    /// The user to authenticate as with SASL/PLAIN.
     pub user: Option<&'static str>,
 }
 
 impl Door {
-    /// Neither TLS nor a login.
+    /// Returns settings without TLS or authentication.
     pub fn plain(address: SocketAddr) -> Self {
         Self {
             address,

@@ -1,12 +1,12 @@
-//! Replaces ids, times, addresses and epochs by what they stand for, so that two brokers' answers
-//! can be equal.
+//! Replaces ids, timestamps, addresses and epochs with placeholders, so that responses from two
+//! brokers can be compared.
 
 use std::collections::BTreeMap;
 
-/// Times below this are a case's own: its records are from 1970.
+/// Timestamps below this value come from the test cases, whose records are dated 1970.
 const NOW_FROM: i64 = 1_500_000_000_000;
 
-/// What is known of one broker's ids.
+/// The ids learned from one broker.
 pub struct Mapping {
     /// The first leader epoch of a partition.
     pub epoch: Option<i32>,
@@ -17,7 +17,7 @@ pub struct Mapping {
 }
 
 impl Mapping {
-    /// Begins with nothing but the broker's port.
+    /// Creates a mapping that knows only the broker's port.
     pub fn new(port: u16) -> Self {
         Self {
             epoch: None,
@@ -28,7 +28,7 @@ impl Mapping {
         }
     }
 
-    /// Learns the port of the listener that is asked from now on.
+    /// Sets the port of the listener that receives the following requests.
     pub fn learn_port(&mut self, port: u16) {
         self.port = port.to_string();
     }
@@ -63,7 +63,7 @@ impl Mapping {
         self.topics.get(id).map(String::as_str)
     }
 
-    /// What the value of the field at `path` stands for, in an answer of `version`.
+    /// Normalizes the value of the field at `path` in a response of `version`.
     pub fn value(&mut self, path: &str, field: &str, value: &str, version: i16) -> String {
         let number = value.parse::<i64>().ok();
         let mapped = match (field, number) {
@@ -110,7 +110,7 @@ impl Mapping {
                 )
             }
             ("auth_bytes", _) if value.starts_with("b\"v=") => "its proof".to_owned(),
-            // Kafka's dump of a request has addresses and ids of objects.
+            // Kafka's dump of a request contains addresses and object ids.
             ("error_message", _) if value.starts_with("\"Request Request(") => {
                 format!(
                     "\"Request (its dump){}",
@@ -132,7 +132,7 @@ impl Mapping {
             let digits = rest[at..].bytes().take_while(u8::is_ascii_digit).count();
             let number = &rest[at..at + digits];
             out.push_str(&rest[..at]);
-            // Limits of timestamps are near the present too, or the largest number.
+            // Timestamp bounds are also either close to the current time or the maximum value.
             let is_time = number
                 .parse()
                 .is_ok_and(|time| (NOW_FROM..i64::MAX).contains(&time));
@@ -145,7 +145,7 @@ impl Mapping {
 
 /// Length of a UUID as text.
 const UUID_CHARS: usize = 36;
-/// Its length in base 64.
+/// The length of a UUID in base64.
 const SHORT_UUID_CHARS: usize = 22;
 
 /// Whether the text ends with a UUID, quotes aside.
@@ -181,7 +181,7 @@ fn is_zero(id: &str) -> bool {
     id == "00000000-0000-0000-0000-000000000000"
 }
 
-/// The value's number among those that were seen, from 1.
+/// Returns the 1-based index of `value` among the values seen so far.
 fn place(seen: &mut Vec<String>, value: &str) -> usize {
     let at = seen
         .iter()
@@ -193,7 +193,7 @@ fn place(seen: &mut Vec<String>, value: &str) -> usize {
     at + 1
 }
 
-/// Makes a name that has the version in it (`name-v3`) the same in all versions.
+/// Normalizes a name that contains the version (`name-v3`), so that it is the same in all versions.
 pub fn without_version(text: &str, version: i16) -> String {
     let mark = format!("-v{version}");
     let mut parts = text.split(mark.as_str());

@@ -1,24 +1,24 @@
-//! What a broker answered, and its form on disk.
+//! A broker's recorded responses and their file format.
 //!
-//! A file is a list of steps. A step is headed `-- case: step | API versions`. Below it stands each
-//! field of the answers as `versions  path = value`, where `*` is all the step's versions.
+//! A file is a list of steps, each headed `-- case: step | API versions`. Each response field
+//! follows as `versions  path = value`, where `*` means all versions of the step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use ottla_protocol::api::ApiKey;
 
-/// The fields of one answer, by path.
+/// The fields of one response, by path.
 pub type Fields = BTreeMap<String, String>;
 
 /// A case's step: the same request in several versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The case, and what the step does in it.
+    /// The case name and step name.
     pub name: String,
     /// The API's key.
     pub api: i16,
-    /// The answer in each version.
+    /// The response for each version.
     pub answers: BTreeMap<i16, Fields>,
 }
 
@@ -29,7 +29,7 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Adds an answer to the step of that name, and the step if it is new.
+    /// Adds a response to the named step, creating the step if needed.
     ///
     /// # Panics
     /// If the step has an answer of that version.
@@ -53,7 +53,7 @@ impl Recording {
         );
     }
 
-    /// Every (API, version) that was asked.
+    /// Returns every (API, version) pair that was requested.
     pub fn versions(&self) -> BTreeSet<(i16, i16)> {
         self.steps
             .iter()
@@ -140,7 +140,7 @@ impl fmt::Display for Recording {
     }
 }
 
-/// The API's name, or its key if it is none of ours.
+/// Returns the API's name, or its key if the API is unknown.
 pub fn api_name(key: i16) -> String {
     ApiKey::from_key(key).map_or(key.to_string(), |api| api.to_string())
 }

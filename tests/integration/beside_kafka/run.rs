@@ -1,4 +1,4 @@
-//! Sends the requests of the cases to a broker, one after the other, and records its answers.
+//! Sends the cases' requests to a broker in order and records the responses.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -19,8 +19,7 @@ use crate::beside_kafka::mapping::Mapping;
 use crate::beside_kafka::recording::{Fields, Recording};
 use crate::support::connection::Reply;
 
-/// How long Kafka's broker may still answer with the old state, after its controller has confirmed
-/// a change.
+/// How long a Kafka broker may return stale state after its controller has confirmed a change.
 const KAFKA_CATCHES_UP: Duration = Duration::from_millis(250);
 
 /// The APIs that Kafka's broker passes on to its controller.
@@ -39,12 +38,12 @@ const CHANGES: &[ApiKey] = &[
 /// How long a broker takes to park a request that it cannot answer yet.
 const PARKS_WITHIN: Duration = Duration::from_millis(100);
 
-/// Which broker is asked.
+/// The broker implementation under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The reference.
+    /// Apache Kafka, the reference implementation.
     Kafka,
-    /// Ours.
+    /// The Ottla broker.
     Ottla,
 }
 
@@ -63,8 +62,8 @@ impl Peer {
     }
 
     fn connect(&self) -> Link {
-        // Where a handler of Kafka fails, it neither answers nor closes the connection. Ottla may
-        // be on a busy machine.
+        // When a Kafka handler fails, Kafka neither responds nor closes the connection. Ottla may
+        // be slow on a busy machine.
         let patience = match self.kind {
             Kind::Kafka => Duration::from_secs(10),
             Kind::Ottla => Duration::from_secs(60),
@@ -117,13 +116,13 @@ impl Run {
         }
     }
 
-    /// Returns the answers so far, before the next group of cases.
+    /// Takes the responses recorded so far, before the next group of cases starts.
     pub fn take_recording(&mut self) -> Recording {
         self.mapping.forget_members();
         std::mem::take(&mut self.recording)
     }
 
-    /// Goes on over a new connection, through this door.
+    /// Switches to a new connection with the settings in `door`.
     pub fn enter(&mut self, door: Door) {
         self.mapping.learn_port(door.address.port());
         self.peer.door = door;
@@ -135,7 +134,7 @@ impl Run {
         name.clone_into(&mut self.case);
     }
 
-    /// Sends a request in every version of its API, and records the answers.
+    /// Sends a request in every version of its API and records the responses.
     pub fn step<R: Request + 'static>(&mut self, name: &str, request: impl Fn(i16) -> R)
     where
         R::Response: 'static,
@@ -143,7 +142,7 @@ impl Run {
         self.step_in(name, R::API.spec().versions.clone(), request);
     }
 
-    /// Sends a request in every version from `first` on, and records the answers.
+    /// Sends a request in every version from `first` on and records the responses.
     pub fn step_from<R: Request + 'static>(
         &mut self,
         name: &str,
@@ -155,7 +154,7 @@ impl Run {
         self.step_in(name, first..=*R::API.spec().versions.end(), request);
     }
 
-    /// Sends a request in these versions, and records the answers.
+    /// Sends a request in the given versions and records the responses.
     pub fn step_in<R: Request + 'static>(
         &mut self,
         name: &str,
@@ -169,7 +168,7 @@ impl Run {
         }
     }
 
-    /// Sends a request in one version, records the answer and returns it, if there is one.
+    /// Sends a request in one version, then records and returns the response, if any.
     pub fn step_once<R: Request + 'static>(
         &mut self,
         name: &str,
@@ -190,7 +189,7 @@ impl Run {
         exchanged.ok()
     }
 
-    /// Sends a request that is answered only if it fails, and records what becomes of the
+    /// Sends a request that gets a response only on failure, and records the state of the
     /// connection.
     pub fn one_way<R: Request + 'static>(&mut self, name: &str, version: i16, request: &R) {
         self.send(version, request);
@@ -217,8 +216,7 @@ impl Run {
         self.write_down(name, api, version, fields);
     }
 
-    /// Sends a SASL message with nothing but its size around it, records the one that comes back,
-    /// and returns it.
+    /// Sends a SASL message with only a length prefix, then records and returns the response.
     pub fn bare(&mut self, name: &str, message: &str) -> Option<Bytes> {
         let size = u32::try_from(message.len()).unwrap().to_be_bytes();
         self.connection.send(&[&size, message.as_bytes()].concat());
@@ -235,8 +233,7 @@ impl Run {
         received.ok()
     }
 
-    /// Records whether the broker still answers on this connection, as a step of this API and
-    /// version.
+    /// Records whether the connection is still usable, as a step of this API and version.
     pub fn is_open(&mut self, name: &str, api: ApiKey, version: i16) {
         let outcome = self.exchange(0, &ApiVersionsRequest::default());
         self.write_down(
@@ -247,7 +244,7 @@ impl Run {
         );
     }
 
-    /// Sends a request as this frame, and records its answer.
+    /// Sends a pre-encoded request frame and records the response.
     pub fn as_bytes<R: Request + 'static>(&mut self, name: &str, version: i16, frame: &[u8])
     where
         R::Response: 'static,
@@ -263,7 +260,7 @@ impl Run {
         self.write_down(name, R::API.key(), version, fields);
     }
 
-    /// Sends all requests before it receives the first answer, and records the answers.
+    /// Sends all requests before reading the first response, and records the responses.
     pub fn pipelined<R: Request + 'static>(&mut self, version: i16, requests: &[(&str, R)])
     where
         R::Response: 'static,
@@ -284,8 +281,8 @@ impl Run {
         }
     }
 
-    /// Sends a request that has to wait, does something else over another connection, and records
-    /// the answer.
+    /// Sends a request that blocks, performs an action on another connection, and records the
+    /// response.
     pub fn parked<R: Request + 'static>(
         &mut self,
         name: &str,
@@ -299,8 +296,8 @@ impl Run {
         let asked = self.correlation_id;
         let other = self.peer.connect();
         let waiting = std::mem::replace(&mut self.connection, other);
-        // The broker needs time to park the request. If it read it later, it would answer with what
-        // it has then.
+        // Give the broker time to park the request. Otherwise its response would reflect the later
+        // state.
         std::thread::sleep(PARKS_WITHIN);
         meanwhile(self);
         self.connection = waiting;
@@ -324,14 +321,14 @@ impl Run {
         self.ask_in(*R::API.spec().versions.end(), request)
     }
 
-    /// As [`Run::ask`], in that version.
+    /// Sends a request in `version` without recording it.
     pub fn ask_in<R: Request + 'static>(&mut self, version: i16, request: &R) -> R::Response {
         let response = self.exchange(version, request);
         response.unwrap_or_else(|what| panic!("{what}: {request:?}"))
     }
 
-    /// Repeats a request until the answer is as wanted, and records nothing: for what a broker does
-    /// in the background.
+    /// Repeats a request until the expected response arrives, without recording. Used to wait for
+    /// background work.
     pub fn await_answer<R: Request + 'static>(
         &mut self,
         request: &R,
@@ -355,7 +352,7 @@ impl Run {
             .expect("a group begins with `Run::learn_epoch`")
     }
 
-    /// Learns the first leader epoch: 0 for Kafka, a Raft term for us.
+    /// Learns the first leader epoch, which is 0 in Kafka and a Raft term in Ottla.
     pub fn learn_epoch(&mut self, topic: &str) {
         let topics = vec![metadata::MetadataRequestTopic {
             name: Some(topic.into()),
@@ -379,7 +376,8 @@ impl Run {
         self.topics.insert(name.to_owned(), id);
     }
 
-    /// Calls this producer the first from now on, so that a step reads the same in all versions.
+    /// Renumbers producers starting with `id`, so that a step's recording is the same in all
+    /// versions.
     pub fn know_producer(&mut self, id: i64) {
         self.mapping.count_producers_from(id);
     }
@@ -394,7 +392,7 @@ impl Run {
         Ok(self.decode(frame, version))
     }
 
-    /// Returns the next frame. If none comes, it connects again and says what has happened.
+    /// Returns the next frame. If none arrives, reconnects and returns the reason.
     fn receive(&mut self) -> Result<Bytes, &'static str> {
         let what = match self.connection.receive() {
             Reply::Frame(frame) => return Ok(frame),
@@ -432,7 +430,7 @@ impl Run {
         self.recording.add(&name, api, version, fields);
     }
 
-    /// Waits until Kafka's broker knows of a change, which its controller has confirmed earlier.
+    /// Waits until a change confirmed by Kafka's controller has reached the broker.
     fn settle(&mut self, next: ApiKey) {
         let is_change = CHANGES.contains(&next);
         if self.has_changed && !is_change && self.peer.kind == Kind::Kafka {

@@ -1,5 +1,5 @@
-//! A secured broker, Kafka or Ottla: a listener of each kind, certificates, a super user, and ACLs
-//! that count.
+//! A secured Kafka or Ottla broker, with a listener of each kind, certificates, a super user and
+//! enforced ACLs.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,13 +22,13 @@ use crate::support::server::Server;
 
 /// The users besides the super user. Kafka has their passwords for PLAIN in its configuration.
 pub const USERS: [&str; 4] = ["ann", "stranger", "viewer", "operator"];
-/// The clients with a certificate: one of the broker's authority, and one of another.
+/// The clients with a certificate: one issued by the broker's CA, and one by another CA.
 pub const CERTIFIED: &str = "carl";
 pub const FOREIGN: &str = "fred";
 const HOST: [u8; 4] = [127, 0, 0, 1];
 /// From 2020 to 2049.
 const VALID: std::ops::Range<i64> = 1_600_000_000..2_500_000_000;
-/// Where `benches/kafka` has the controller listen.
+/// The port offset of the controller listener in `benches/kafka`.
 const CONTROLLER_PORT_STEP: u16 = 100;
 
 /// A broker that runs until it is dropped.
@@ -138,7 +138,7 @@ impl Site {
         }
     }
 
-    /// The broker, at its plain listener.
+    /// Returns the broker's plaintext endpoint.
     pub fn peer(&self) -> Peer {
         let kind = if self.ottla.is_some() {
             Kind::Ottla
@@ -148,7 +148,8 @@ impl Site {
         Peer::new(self.door(Protocol::Plaintext, None).address, kind)
     }
 
-    /// The listener of this kind, for a client that shows this certificate and does not sign in.
+    /// Returns the connection settings for a listener, with this client certificate and without
+    /// SASL.
     pub fn door(&self, protocol: Protocol, certificate: Option<&str>) -> Door {
         let file = |name: &str| self.files.path().join(name);
         let own =
@@ -166,7 +167,7 @@ impl Site {
         }
     }
 
-    /// A token with the signature of the issuer that the broker trusts, whatever its header says.
+    /// Returns a token signed by the trusted issuer, regardless of the header's contents.
     pub fn token(&self, header: &Value, claims: &Value) -> String {
         let signed = [header, claims]
             .map(|part| BASE64.encode(part.to_string()))
@@ -181,7 +182,7 @@ impl Site {
         )
     }
 
-    /// The way in for a user.
+    /// Returns the connection settings for a user.
     pub fn user(&self, user: &'static str) -> Door {
         Door {
             user: Some(user),

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-/// Fields of versions that the other codec does not know, each after the beginning of its message's
-/// name.
+/// Fields from versions that the other codec does not support, each paired with a prefix of its
+/// message name.
 const NEWER_FIELDS: &[(&str, &str)] = &[
     ("ApiVersionsRequest", "cluster_id"),
     ("ApiVersionsRequest", "node_id"),
@@ -13,14 +13,14 @@ const NEWER_FIELDS: &[(&str, &str)] = &[
     ("TxnOffsetCommit", "topic_id"),
     ("WriteTxnMarkersRequest", "transaction_version"),
 ];
-/// Fields with another name in the other codec: Kafka has renamed the first since, and the second
-/// is a keyword.
+/// Fields that have a different name in the other codec. Kafka has since renamed the first, and the
+/// second is a Rust keyword.
 const RENAMED: &[(&str, &str)] = &[
     ("generation_id_or_member_epoch", "generation_id"),
     ("match_name", "_match"),
 ];
 
-/// A printed value. Wrappers of one value (`Some(x)`, newtypes) are that value.
+/// A parsed `Debug` value. Single-value wrappers (`Some(x)`, newtypes) are unwrapped.
 #[derive(Debug, PartialEq)]
 pub enum Value {
     /// A struct's fields.

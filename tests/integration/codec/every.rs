@@ -4,7 +4,7 @@ use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::*;
 use ottla_protocol::wire::Message;
 
-/// Something that is done to every message.
+/// A visitor that is called for every message type.
 pub trait Visit {
     /// One message at one version.
     fn message<M: Message>(&mut self, version: i16);

@@ -1,6 +1,6 @@
-//! Valid messages of every kind, made from a seed. The [`Source`] invents what a
-//! [`Reader`](ottla::protocol::primitive::Reader) would find in a frame, so it follows the
-//! messages' declarations by itself.
+//! Generates valid messages of every type from a seed. The [`Source`] produces the values that a
+//! [`Reader`](ottla::protocol::primitive::Reader) would decode from a frame, so it follows the
+//! message declarations automatically.
 
 use bytes::Bytes;
 use ottla_protocol::primitive::{DecodeError, Source, WireContext, Writer};
@@ -32,7 +32,7 @@ impl Generator {
         usize::try_from(self.next() % n as u64).expect("below a usize")
     }
 
-    /// Mostly small numbers, sometimes any.
+    /// Returns a random integer, biased toward small values.
     fn integer(&mut self) -> i64 {
         match self.below(4) {
             0 => -1,
@@ -61,7 +61,7 @@ impl Source for Generator {
         Ok(self.integer())
     }
 
-    /// Never NaN, with which a message would not equal itself.
+    /// Returns a random float other than NaN, which would make a message unequal to itself.
     fn f64(&mut self) -> Result<f64, DecodeError> {
         Ok(f64::from(self.i32()?) / 7.0)
     }
@@ -101,7 +101,7 @@ impl Source for Generator {
     fn count(&mut self, at: WireContext, _: usize, _: usize) -> Result<Option<usize>, DecodeError> {
         Ok(match self.below(6) {
             0 if at.nullable => None,
-            // Long enough for a compact length of two bytes, and rare: arrays nest.
+            // This length needs a two-byte compact encoding. Keep it rare, because arrays nest.
             5 if self.below(50) == 0 => Some(130),
             n => Some(n.min(3)),
         })

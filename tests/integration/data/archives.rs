@@ -1,4 +1,4 @@
-//! The file of an export: its forms, and damage to it.
+//! Tests the export file's formats and the handling of corruption.
 
 use std::fs;
 
@@ -37,7 +37,7 @@ fn an_export_of_version_1_is_imported_with_any_line_ends_and_marks() {
 #[test]
 fn no_byte_can_be_changed_and_no_end_cut_off_unnoticed() {
     let export = VERSION_1.trim_end().as_bytes();
-    // Every seventh place, and all of the last line's checksum.
+    // Test every seventh byte, and every byte of the last line's checksum.
     for at in (0..export.len()).filter(|at| at % 7 == 0 || at + 20 > export.len()) {
         let mut changed = export.to_vec();
         changed[at] ^= 1;

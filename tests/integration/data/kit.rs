@@ -18,10 +18,10 @@ use crate::support::cli;
 use crate::support::process::Process;
 
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// In the order of their numbers.
+/// The compression codecs, ordered by id.
 pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// All of a record that must survive.
+/// The parts of a record that must be preserved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     pub key: Option<Vec<u8>>,
@@ -30,7 +30,7 @@ pub struct Record {
     pub timestamp: i64,
 }
 
-/// By partition, in order.
+/// The records of each partition, in order.
 pub type Records = BTreeMap<i32, Vec<Record>>;
 
 impl Record {
@@ -42,8 +42,8 @@ impl Record {
         }
     }
 
-    /// Null, empty, text and binary in all combinations, repeated headers, and times that do not
-    /// rise.
+    /// Builds records that cover all combinations of null, empty, text and binary data, repeated
+    /// headers, and non-monotonic timestamps.
     pub fn varied(number: usize) -> Self {
         let bytes = |kind: usize| match kind % 5 {
             0 => None,
@@ -242,7 +242,7 @@ fn record(message: &impl Message) -> Record {
     }
 }
 
-/// Writes records, and waits for the broker's answers. The caller reads them back.
+/// Produces records and waits for the broker's responses. The caller reads them back.
 pub fn send(producer: &BaseProducer, topic: &str, records: &Records) {
     for (partition, record) in records
         .iter()
@@ -264,7 +264,7 @@ pub fn send(producer: &BaseProducer, topic: &str, records: &Records) {
     producer.flush(PATIENCE).unwrap();
 }
 
-/// So many records in each of these partitions.
+/// Generates `count` records for each of `partitions`.
 pub fn varied(partitions: &[i32], count: usize) -> Records {
     let of = |(at, partition): (usize, &i32)| {
         (
@@ -286,8 +286,7 @@ pub fn with_file(broker: SocketAddr, arguments: &str, input: &[u8]) -> Output {
         .unwrap()
 }
 
-/// Runs a command that must need no broker. Its address is a port of this test that answers
-/// nothing.
+/// Runs a command that must not need a broker, against a test-owned port that never responds.
 pub fn alone(arguments: &str, input: &[u8]) -> Output {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     with_file(silent.local_addr().unwrap(), arguments, input)

@@ -7,8 +7,8 @@ use crate::data::kit::{Broker, alone, assert_told, preview, utf_16};
 
 const TABLE: &str =
     "id,name,price,note\n007,Müller,\"1,50 €\",\n1e3,\"O\"\"Neil\",,\"two\nlines\"\n";
-/// The same as Excel saves "CSV" in Germany: Windows-1252, semicolons, CR LF between rows and LF
-/// inside a cell.
+/// The sample table as German Excel saves it as "CSV": Windows-1252, semicolons, CR LF between rows
+/// and LF inside a cell.
 const EXCEL_GERMAN: &[u8] =
     b"id;name;price;note\r\n007;M\xfcller;1,50 \x80;\r\n1e3;\"O\"\"Neil\";;\"two\nlines\"\r\n";
 

@@ -1,4 +1,4 @@
-//! What `ottla topic import` makes of an export: the same records, configs, and places of groups.
+//! Tests that `ottla topic import` restores the records, configs and group offsets of an export.
 
 use std::process::Command;
 
@@ -223,7 +223,7 @@ fn an_import_that_cannot_succeed_changes_nothing() {
     assert_eq!(broker.run("consume other --exit-at-end", b""), "two\n");
 }
 
-/// Wherever the signals find the import, each record must be there once in the end.
+/// Each record must be imported exactly once, regardless of when signals interrupt the import.
 #[test]
 fn an_import_outlasts_a_killed_broker_and_is_resumed_when_it_is_killed_itself() {
     let mut broker = Broker::start();
@@ -288,7 +288,7 @@ fn resuming_writes_what_is_missing_and_sets_no_group_back() {
     let resume = || {
         broker.json("topic import - --as copy --resume", &export)["topics"][0]["written"].clone()
     };
-    // A consumer that came too early has begun at the end.
+    // Simulate a consumer that started too early and began at the log end.
     broker.commit("billing", "copy", &[12]);
     assert_eq!(resume(), 48);
     assert_eq!(broker.committed("billing", "copy").0, Offset::Offset(5));

@@ -1,4 +1,4 @@
-//! Malformed record batches: refused with Kafka's error codes, and not stored.
+//! Tests that malformed record batches are rejected with Kafka's error codes and are not stored.
 
 use bytes::Bytes;
 use ottla_protocol::batch::stamp_crc;
@@ -20,8 +20,8 @@ const PRODUCER_AT: usize = 43;
 const COUNT_AT: usize = 57;
 const RECORDS_AT: usize = 61;
 
-/// A good batch of three records with some bytes replaced. Its CRC fits them, unless it is the CRC
-/// that is replaced.
+/// Builds a valid three-record batch and overwrites some bytes. The CRC is recomputed unless the
+/// CRC itself was overwritten.
 fn lying(at: usize, bytes: &[u8]) -> Bytes {
     let mut lying = batch(1000, 3, 50).to_vec();
     lying[at..at + bytes.len()].copy_from_slice(bytes);
@@ -216,7 +216,8 @@ fn what_unpacks_to_more_than_it_may_is_refused_and_does_not_stay_in_memory() {
         Compression::Zstd,
     ] {
         let packed = codec.compress(&bomb);
-        // Snappy packs so many zeroes into more than a topic's limit. 16 MiB are still too many.
+        // Snappy compresses this many zeros to more than the topic's size limit. 16 MiB is still
+        // too large.
         let packed = if packed.len() > 1_000_000 {
             codec.compress(&bomb[..16 << 20])
         } else {

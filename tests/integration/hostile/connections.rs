@@ -22,8 +22,8 @@ fn open(broker: &Broker, count: usize) -> (Vec<Client>, usize) {
     (served, refused)
 }
 
-/// Opens more connections than `limit`. Those that are open are still served, and each that closes
-/// makes room for another.
+/// Opens more connections than `limit`. Open connections are still served, and closing one frees a
+/// slot.
 fn overrun(broker: &Broker, beside: &HonestClient, attempts: usize, limit: usize) {
     let (mut served, refused) = open(broker, attempts);
     // The honest client's connection counts, too.

@@ -14,13 +14,13 @@ use crate::support::client::{Client, batch, produce};
 use crate::support::connection::Connection;
 use crate::support::process::Process;
 
-/// How long anything may take before a test gives up.
+/// The timeout for conditions that a test waits for.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// How long the honest client may wait for one answer, whatever the peers do: far longer than a
-/// loaded machine takes, and far shorter than a hostile frame may take.
+/// The honest client's response timeout. It is far longer than a loaded machine needs, and far
+/// shorter than a hostile frame may take.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
-/// What the broker logs of its connections, too, and records from 1970 that stay.
+/// Settings that enable connection logging and retain records dated 1970.
 const SETTINGS: [(&str, &str); 2] = [
     ("LOG_LEVEL", "info,ottla::server=debug,openraft=error"),
     ("TOPICS_RETENTION_MS", "-1"),
@@ -35,7 +35,7 @@ impl Broker {
         Self(Process::start(&[&SETTINGS[..], settings].concat()))
     }
 
-    /// Starts a broker that may have so many open files, and cannot raise that limit.
+    /// Starts a broker with a hard limit of `limit` open files.
     pub fn start_with_descriptors(limit: u32, settings: &[(&str, &str)]) -> Self {
         Self(Process::start_with_descriptors(
             limit,
@@ -125,7 +125,7 @@ impl HonestClient {
     /// Waits until the client has produced and read `records` more records.
     pub fn assert_progress(&self, records: i64) {
         let mut turn = self.turns.0.lock().unwrap();
-        // The present record may have been begun before.
+        // The current record may have been started before this call.
         let wanted = *turn + 1 + records;
         let until = Instant::now() + PATIENCE;
         while *turn < wanted {

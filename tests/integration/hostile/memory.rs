@@ -1,8 +1,7 @@
-//! Peers that take memory: announced frames, half frames, requests that grow when decoded, replies
-//! that are not read.
+//! Tests peers that consume memory with announced or partial frames, requests that expand when
+//! decoded, and unread responses.
 //!
-//! The broker's anonymous memory must stay within what `[limits]` grants, plus some room for the
-//! allocator.
+//! The broker's anonymous memory must stay within `[limits]`, plus some allocator overhead.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -21,7 +20,7 @@ use crate::hostile::kit::{Broker, HonestClient, PATIENCE, frame, frame_start};
 use crate::support::connection::{Connection, Reply};
 
 const MIB: usize = 1 << 20;
-/// What the allocator may keep beyond what is in use.
+/// The allowance for memory that the allocator retains beyond what is in use.
 const ROOM: usize = 24 * MIB;
 const PRODUCE: i16 = 0;
 const METADATA: i16 = 3;
@@ -40,7 +39,7 @@ fn raise_descriptor_limit() {
     .unwrap();
 }
 
-/// Starts a broker with these limits and warms it up; returns its memory then, too.
+/// Starts and warms up a broker with these limits. Also returns its baseline memory usage.
 fn start(in_flight: usize, request: usize) -> (Broker, HonestClient, usize) {
     let (in_flight, request) = (in_flight.to_string(), request.to_string());
     let broker = Broker::start(&[
@@ -70,8 +69,8 @@ fn frames_that_are_announced_and_not_sent_take_nothing_from_others() {
     let (broker, beside, before) = start(100 * MIB, 100 * MIB);
     let hundred = i32::try_from(100 * MIB).unwrap();
     let mut peers: Vec<Connection> = (0..3000).map(|_| broker.peer()).collect();
-    // In one write behind a whole request: when that is answered, the broker has begun the frame,
-    // too.
+    // Send the frame in the same write as a complete request. Once that request is answered, the
+    // broker has started reading the frame.
     let whole = encode_request(0, 1, None, &ApiVersionsRequest::default())
         .unwrap()
         .concat();
@@ -98,7 +97,7 @@ fn frames_that_stop_half_way_take_what_the_limits_say_and_are_given_up_for_other
     ]
     .concat();
     for peer in &mut peers {
-        // What the broker has no room for stays in the sockets.
+        // Data that exceeds the broker's memory budget stays in the socket buffers.
         peer.stream()
             .set_write_timeout(Some(Duration::from_millis(5)))
             .unwrap();
@@ -110,7 +109,7 @@ fn frames_that_stop_half_way_take_what_the_limits_say_and_are_given_up_for_other
     beside.finish();
 }
 
-/// A Produce request of so many bytes, whose batches are all invalid.
+/// Builds a Produce request of size `bytes` whose batches are all invalid.
 fn large(bytes: usize) -> Vec<u8> {
     let data = |index| PartitionProduceData {
         index,
@@ -184,7 +183,8 @@ fn peak_memory(broker: &Broker, frames: &[u8], connections: usize) -> usize {
         peer.stream().set_nonblocking(true).unwrap();
     }
     let mut sent = vec![0; connections];
-    // Until no peer could send anything for a while: all is sent, or the broker takes no more.
+    // Continue until no peer has made progress for a while: either everything is sent or the broker
+    // has stopped reading.
     let mut quiet = Instant::now();
     let began = Instant::now();
     while quiet.elapsed() < Duration::from_secs(2) && began.elapsed() < PATIENCE {
@@ -338,8 +338,8 @@ fn requests_that_unfold_stay_within_the_limits() {
     for (what, request) in many {
         let highest = peak_memory(&broker, &request.repeat(20), 8);
         let taken = highest.saturating_sub(before);
-        // The budget, one request beyond it, and what each of a few threads takes while it answers
-        // a request.
+        // Allow for the budget, one extra request, and the working memory of a few request-handling
+        // threads.
         assert!(
             taken < (32 + 16) * MIB + 200 * MIB,
             "{what}: {} MiB for requests of {} KiB",

@@ -1,4 +1,5 @@
-//! What a stranger gets before a login: few requests, small frames, ten seconds.
+//! Tests the limits on unauthenticated clients: few requests, small frames and a ten-second
+//! timeout.
 
 use std::time::{Duration, Instant};
 
@@ -81,7 +82,7 @@ fn tls_on_a_plain_port_is_named_in_the_log() {
 #[test]
 fn no_request_is_carried_out_before_a_login_or_behind_a_refused_one() {
     let site = Site::new();
-    // No ACLs count here, so that the login alone stands in the way.
+    // ACLs are not enforced here, so only authentication blocks the client.
     let broker = site.process(&[SASL]);
     assert_eq!(enforce(&mut admin(broker.address()), false), OK);
     let create = CreateTopicsRequest {

@@ -1,4 +1,5 @@
-//! TLS: which certificates are taken, whose they are, and how they are replaced.
+//! Tests which TLS certificates are accepted, which principals they map to, and how they are
+//! rotated.
 
 use std::sync::Arc;
 
@@ -137,7 +138,7 @@ fn a_client_refuses_a_broker_of_another_name_or_authority_or_with_an_expired_cer
     ]);
 }
 
-/// What a broker among others makes of the site's files.
+/// Loads the site's security files as a broker in a multi-broker cluster would.
 fn among_others(site: &Site) -> Result<Security, String> {
     let config: Config = site.config(
         "",
@@ -229,7 +230,7 @@ fn only_a_broker_s_certificate_opens_the_brokers_port() {
     without_tls.connection.send(b"plain");
     assert_closed(&mut without_tls);
 
-    // More than the port makes handshakes with at a time.
+    // Open more connections than the listener's limit on concurrent handshakes.
     let _silent: Vec<_> = (0..100).map(|_| Client::connect(address)).collect();
     let mut broker = site.connect(address, Some(&site.broker_certificate(days(-1..1))));
     broker.connection.send(b"broker");
@@ -276,7 +277,7 @@ fn new_files_are_used_without_a_lost_connection_and_broken_ones_leave_the_last_g
     });
     assert!(connect(&site).is_none() && !is_password(ADMIN_PASSWORD));
 
-    // A rotation that has stopped half way: the certificate is not the key's.
+    // Simulate an incomplete rotation, in which the certificate does not match the key.
     site.write("tls.crt", &site.broker_certificate(days(-1..1)).cert);
     site.write("admin.password", "\n");
     until("both are found unusable", || {
@@ -296,8 +297,8 @@ fn what_is_fetched_through_tls_is_what_was_produced_byte_for_byte() {
     let mut client = as_admin(site.connect(broker.address(), None));
     client.create_topic("large", 1);
     let (mut random, mut sent) = (rand::rngs::StdRng::seed_from_u64(1), Vec::new());
-    // Around the sizes of the broker's buffers and of TLS records; together more than one answer
-    // holds.
+    // Use sizes near those of the broker's buffers and of TLS records. The total exceeds one
+    // response.
     for bytes in [1, 16_384, 65_500, 131_000, 131_073, 7]
         .into_iter()
         .chain([1_000_000; 6])
@@ -323,7 +324,7 @@ fn what_is_fetched_through_tls_is_what_was_produced_byte_for_byte() {
             .into_bytes();
         assert!(!got.is_empty());
         for batch in &sent[from..] {
-            // The broker sets the offset and the leader's epoch, which stand in front.
+            // The broker sets the offset and leader epoch at the start of the batch.
             assert!(
                 got.is_empty() || got.split_to(batch.len())[16..] == batch[16..],
                 "from offset {from}"

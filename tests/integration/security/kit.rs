@@ -1,4 +1,4 @@
-//! How a client gets in: TLS and SASL.
+//! Client helpers for TLS and SASL.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -31,10 +31,10 @@ pub static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .unwrap()
 });
 
-/// The lifetime of the session in milliseconds, or what the client is told of its refusal.
+/// The session lifetime in milliseconds, or the error returned to the client.
 pub type Login = Result<i64, String>;
 
-/// Asks again and again until there is an answer.
+/// Polls `ask` until it returns a value.
 pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
@@ -49,7 +49,8 @@ pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Makes the handshake, and returns a client whose bytes a task carries through that connection.
+/// Performs the TLS handshake and returns a client whose traffic a task forwards over that
+/// connection.
 pub fn through_tls(
     broker: SocketAddr,
     config: Arc<ClientConfig>,
@@ -88,7 +89,7 @@ pub fn message(text: &str) -> SaslAuthenticateRequest {
     }
 }
 
-/// Sends one message of an exchange. A refusal must end the connection.
+/// Sends one SASL message. A rejection must close the connection.
 pub fn say(client: &mut Client, text: &str) -> Result<SaslAuthenticateResponse, String> {
     let response = client.ask(&message(text));
     if !response.error_code.is_error() {
@@ -127,7 +128,7 @@ pub fn bearer(client: &mut Client, token: &str) -> Login {
     begin(client, "OAUTHBEARER");
     match say(client, &bearer_message(token))? {
         done if done.auth_bytes.is_empty() => Ok(done.session_lifetime_ms),
-        // The client confirms that it has read the refusal (RFC 7628).
+        // The client acknowledges the error (RFC 7628).
         _ => Err(say(client, "\x01").unwrap_err()),
     }
 }

@@ -29,7 +29,7 @@ advertise = "outside.invalid:0"
 protocol = "SASL_SSL"
 "#;
 
-/// Where the test reaches a listener, whatever that is bound to or advertises.
+/// Returns a listener's loopback address, regardless of its bind or advertised address.
 fn loopback(broker: &Server, listener: usize) -> SocketAddr {
     (
         [127, 0, 0, 1],
@@ -122,8 +122,8 @@ fn no_cluster_is_founded_with_an_open_port_and_the_refusal_says_how_to_close_it(
         "admin_password = \"file:",
         "open = true",
     ];
-    // All on one directory: a refusal must leave nothing there that the next start takes for a
-    // cluster.
+    // Reuse one directory: a rejected startup must leave nothing that the next startup mistakes for
+    // a cluster.
     for settings in [
         &[NO_ADMIN][..],
         &[("SECURITY_SUPER_USERS", "User:ANONYMOUS")],

@@ -1,4 +1,4 @@
-//! PLAIN and SCRAM: wrong passwords, exchanges out of order, guessing, and signing in again.
+//! Tests PLAIN and SCRAM: wrong passwords, out-of-order exchanges, guessing and re-authentication.
 
 use std::time::Instant;
 
@@ -85,7 +85,7 @@ fn scram_messages_out_of_order_or_repeated_end_the_connection() {
     let broker = site.server(&[SASL]);
     let mut admin = admin(broker.address());
     add_user(&mut admin, "ann");
-    // The same first message each time, as from a listener on the wire.
+    // Replay the same first message each time, as an eavesdropper would.
     let exchange = scram::Client::new(Sha256, "ann", "nonce".to_owned());
     let begun = || {
         let mut client = broker.connect();
@@ -203,8 +203,8 @@ fn guesses_from_many_connections_are_checked_ten_a_second_and_another_user_signs
     });
 
     assert!(is_served(&mut user(broker.address(), "bob")) && is_served(&mut ann));
-    // A slow machine only raises this bound. Guesses that have waited for five seconds are refused
-    // unchecked.
+    // A slow machine only raises this bound. Guesses that have waited five seconds are rejected
+    // without verification.
     let (failed, seconds) = (failed(), began.elapsed().as_secs_f64());
     assert!(
         f64::from(failed) <= 12.0 + 10.0 * seconds || seconds >= 5.0,

@@ -1,5 +1,5 @@
-//! Each quota holds back its own client, and no neighbour. Rates are so low that a debt outlasts
-//! any slow machine.
+//! Tests that each quota throttles only its own client. Rates are low enough for throttling to
+//! outlast delays on a slow machine.
 
 use std::io::{ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream};
@@ -93,7 +93,7 @@ fn a_producer_does_not_pass_its_quota_by_connecting_anew() {
     )
     .unwrap()
     .concat();
-    // Also if its first bytes do not show yet what it asks.
+    // Throttling also applies if the first bytes do not yet identify the request.
     for first in [frame.len(), 1] {
         let (mut anew, before) = (tenants.connect("ann"), throttled_seconds());
         anew.connection.send(&frame[..first]);

@@ -26,7 +26,7 @@ pub const OK: ErrorCode = ErrorCode::NONE;
 pub const FETCH: i16 = 12;
 /// The resource type of brokers' configs.
 pub const BROKER: i8 = 4;
-/// In a filter of ACLs.
+/// The code that matches any value in an ACL filter.
 pub const ANY: i8 = 1;
 
 /// Whether the broker answers on this connection.
@@ -34,7 +34,7 @@ pub fn is_served(client: &mut Client) -> bool {
     client.try_ask(&MetadataRequest::default()).is_some()
 }
 
-/// Whether the client may describe the cluster, for which these tests make no ACL.
+/// Returns whether the client may describe the cluster, which no ACL in these tests allows.
 pub fn is_unrestricted(client: &mut Client) -> bool {
     client.ask(&DescribeQuorumRequest::default()).error_code
         != ErrorCode::CLUSTER_AUTHORIZATION_FAILED
@@ -77,7 +77,7 @@ pub fn delete_user(admin: &mut Client, user: &str) {
     assert_eq!(response.results[0].error_code, OK);
 }
 
-/// An ACL that allows, from every host.
+/// Builds an allow ACL for all hosts.
 pub fn acl(user: &str, operation: Operation, kind: ResourceType, name: &str) -> AclCreation {
     AclCreation {
         resource_type: kind.code(),
@@ -150,7 +150,7 @@ pub fn set_quota(
         .error_code
 }
 
-/// Sets a config of a broker, or with an empty name of all.
+/// Sets a config on one broker, or on all brokers if `broker` is empty.
 pub fn set_broker_config(client: &mut Client, broker: &str, name: &str, value: &str) -> ErrorCode {
     let configs = vec![AlterableConfig {
         name: name.into(),
@@ -175,7 +175,7 @@ pub fn enforce(client: &mut Client, is_on: bool) -> ErrorCode {
     set_broker_config(client, "", ENFORCE, &is_on.to_string())
 }
 
-/// Asks for all that a topic's first partition has from an offset on, and does not wait.
+/// Builds a non-blocking fetch of a topic's first partition from an offset.
 pub fn fetch(topic: &str, fetch_offset: i64) -> FetchRequest {
     let partitions = vec![FetchPartition {
         fetch_offset,

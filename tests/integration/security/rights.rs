@@ -1,4 +1,5 @@
-//! ACLs and their switch: many of them, bad names, restarts, and a cluster of the first release.
+//! Tests ACLs and enabling them: large numbers of ACLs, invalid names, restarts, and a cluster from
+//! the first release.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -238,7 +239,7 @@ fn users_acls_quotas_and_the_switch_outlast_a_kill_and_a_stop() {
     }
 }
 
-/// Sends heartbeats until the member is told of more topics than `known`, and returns them.
+/// Sends heartbeats until the member is assigned more topics than `known`, and returns them.
 fn topics_assigned(
     client: &mut Client,
     beat: &mut ConsumerGroupHeartbeatRequest,

@@ -1,4 +1,4 @@
-//! The audit log and the admin port, and that no password or token shows in what a broker tells.
+//! Tests the audit log and the admin port, and that no broker output contains a password or token.
 
 use base64::Engine as _;
 use ottla_config::{Config, Sources};
@@ -18,8 +18,8 @@ use crate::support::client::Client;
 
 const WRONG: &str = "a-mistyped-password";
 
-/// Signs in, in each way, rightly and wrongly. Returns the secrets that the broker has seen, and
-/// its refusals.
+/// Authenticates with each mechanism, using valid and invalid credentials. Returns the secrets sent
+/// and the broker's errors.
 fn sign_in_in_each_way(broker: std::net::SocketAddr) -> (Vec<String>, String) {
     let connect = || Client::connect(broker);
     let (valid, forged) = (token("carl"), signed(&header(1), &claims("root"), 2));

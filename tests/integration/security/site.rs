@@ -22,7 +22,7 @@ use crate::support::client::Client;
 use crate::support::process::Process;
 use crate::support::server::{Builder, Server};
 
-/// Keys as in the environment, without `OTTLA_`.
+/// Settings named like environment variables, without the `OTTLA_` prefix.
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
 pub const SASL: (&str, &str) = ("KAFKA_PROTOCOL", "SASL_PLAINTEXT");
@@ -76,7 +76,7 @@ impl Site {
         self.write("tls.key", &issued.key);
     }
 
-    /// A client that trusts this site's authority, and shows `own`.
+    /// Returns a TLS client config that trusts this site's CA and presents `own`.
     pub fn trusting(&self, own: Option<&IssuedCertificate>) -> Arc<ClientConfig> {
         let own = own.map(|own| {
             (
@@ -91,13 +91,13 @@ impl Site {
         .unwrap()
     }
 
-    /// Connects by TLS. In TLS 1.3 the client learns only at its first request that its certificate
-    /// is refused.
+    /// Connects over TLS. In TLS 1.3, the client learns that its certificate was rejected only on
+    /// its first request.
     pub fn connect(&self, broker: SocketAddr, own: Option<&IssuedCertificate>) -> Client {
         through_tls(broker, self.trusting(own), HOST).unwrap()
     }
 
-    /// The settings that name all files, then `more`. An empty value takes one of them back.
+    /// Returns the settings for all files, followed by `more`. An empty value removes a setting.
     fn settings(&self, more: Settings<'_>) -> Vec<(String, String)> {
         let path = |name| self.path(name).display().to_string();
         let own = [
@@ -162,7 +162,7 @@ pub fn builder_of(wanted: Config) -> Builder {
     })
 }
 
-/// A data directory whose cluster is at level 1.
+/// Returns a data directory at cluster version 1.
 pub fn first_release() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/data-5cbd310")
 }
@@ -185,14 +185,14 @@ pub fn public_key(number: u8) -> Vec<u8> {
     key(number).public_key().as_ref().to_vec()
 }
 
-/// What an issuer publishes that has only this key.
+/// Returns an issuer's key set that contains only this key.
 pub fn key_set(number: u8) -> String {
     let x = BASE64.encode(public_key(number));
     json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": number.to_string(), "x": x}]})
         .to_string()
 }
 
-/// What a valid token of this user says.
+/// Returns the claims of a valid token for `user`.
 pub fn claims(user: &str) -> Value {
     json!({"sub": user, "iss": "issuer", "aud": "kafka", "exp": days(0..1).end})
 }
@@ -219,7 +219,7 @@ pub fn signed(header: &Value, claims: &Value, by_key: u8) -> String {
     with_signature(&text, key(by_key).sign(text.as_bytes()))
 }
 
-/// A valid token, signed with the key that a site begins with.
+/// Returns a valid token signed with the site's initial key.
 pub fn token(user: &str) -> String {
     signed(&header(1), &claims(user), 1)
 }

@@ -110,7 +110,7 @@ impl Issuer {
                     .find(String::is_empty);
                 fetches.fetch_add(1, SeqCst);
                 let keys = key_set(key.load(SeqCst));
-                // A broker that stops reads no answer.
+                // A broker that is shutting down does not read the response.
                 drop(write!(
                     stream,
                     "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{keys}",

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::process::{Command, Output, Stdio};
 
-/// A command that asks this broker, with pipes for all it reads and writes.
+/// Builds a command for this broker with piped standard streams.
 pub fn command(broker: SocketAddr, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command

@@ -18,11 +18,11 @@ use ottla_protocol::wire::{Message, Request, Response};
 
 use super::connection::{Connection, Reply};
 
-/// How long the client waits for an answer.
+/// The response timeout.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub struct Client {
-    /// For bytes that are no request.
+    /// The underlying connection, for sending raw bytes.
     pub connection: Connection,
     correlation_id: i32,
     client_id: String,
@@ -54,14 +54,13 @@ impl Client {
         self.receive::<R::Response>(version)
     }
 
-    /// As [`Client::ask`]; returns `None` if the broker closes the connection instead, or is
-    /// silent.
+    /// Like [`Client::ask`], but returns `None` if the broker closes the connection or times out.
     pub fn try_ask<R: Request>(&mut self, request: &R) -> Option<R::Response> {
         self.try_ask_in(newest_with_names::<R>(), request)
     }
 
-    /// As [`Client::ask_in`]; returns `None` if the broker closes the connection instead, or is
-    /// silent.
+    /// Like [`Client::ask_in`], but returns `None` if the broker closes the connection or times
+    /// out.
     pub fn try_ask_in<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
         self.send(version, request);
         self.try_receive(version).ok()
@@ -84,7 +83,7 @@ impl Client {
             .unwrap_or_else(|reply| panic!("no {}: {reply:?}", R::NAME))
     }
 
-    /// The response to the last request, or what has come instead.
+    /// Returns the response to the last request, or the outcome that occurred instead.
     fn try_receive<R: Response>(&mut self, version: i16) -> Result<R, Reply> {
         match self.connection.receive() {
             Reply::Frame(frame) => {
@@ -120,7 +119,7 @@ impl Client {
         self.try_produce(topic, partition, records, bytes).unwrap()
     }
 
-    /// As [`Client::produce`]; returns the error if the broker refuses.
+    /// Like [`Client::produce`], but returns the error if the broker rejects the batch.
     pub fn try_produce(
         &mut self,
         topic: &str,
@@ -138,8 +137,8 @@ impl Client {
     }
 }
 
-/// Returns the newest version with topic names: later ones of four APIs have only ids, and tests of
-/// their own.
+/// Returns the newest version with topic names. Later versions of four APIs use only ids and are
+/// tested separately.
 fn newest_with_names<R: Request>() -> i16 {
     match R::API {
         ApiKey::Produce => 12,

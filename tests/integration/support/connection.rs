@@ -1,4 +1,4 @@
-//! A connection for any bytes. A close or silence is an answer like any other.
+//! A raw connection that reports a close or a timeout as an ordinary result.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-/// What follows a request.
+/// The outcome of waiting for a response.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reply {
     /// A frame, without its size.
@@ -20,7 +20,7 @@ pub enum Reply {
 pub struct Connection(TcpStream);
 
 impl Connection {
-    /// Connects. After `patience` without an answer, the broker is silent.
+    /// Connects with a read timeout of `patience`.
     pub fn open(address: SocketAddr, patience: Duration) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(patience)).unwrap();
@@ -29,7 +29,7 @@ impl Connection {
         Self(stream)
     }
 
-    /// The socket, for what this type does not do.
+    /// Returns the underlying socket.
     pub fn stream(&self) -> &TcpStream {
         &self.0
     }
@@ -39,8 +39,8 @@ impl Connection {
         self.0.local_addr().unwrap().to_string()
     }
 
-    /// Sends bytes, or as many as the broker takes. If it has closed the connection, the next reply
-    /// says so.
+    /// Sends as many bytes as the broker accepts. If the broker has closed the connection, the next
+    /// receive reports it.
     pub fn send(&mut self, bytes: &[u8]) -> &mut Self {
         match self.0.write_all(bytes) {
             Err(error) if !is_gone(&error) && !is_late(&error) => panic!("{error}"),

@@ -32,7 +32,7 @@ impl Process {
         Self::launch(None, settings)
     }
 
-    /// Starts a broker that may have so many open files, and cannot raise that limit.
+    /// Starts a broker with a hard limit of `limit` open files.
     pub fn start_with_descriptors(limit: u32, settings: &[(&str, &str)]) -> Self {
         Self::launch(Some(limit), settings)
     }
@@ -128,7 +128,8 @@ impl Process {
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {
-        // After a test has failed under the lock, the lines are still shown.
+        // Ignore poisoning, so that the log is still shown if a test panicked while holding the
+        // lock.
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -152,7 +153,7 @@ struct Log {
     coming: Receiver<String>,
 }
 
-/// How the broker is started, each time.
+/// The launch settings, reused on every restart.
 struct Launch {
     descriptors: Option<u32>,
     settings: Vec<(String, String)>,

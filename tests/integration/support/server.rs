@@ -35,7 +35,7 @@ impl Server {
         Self::start_with(|config| config.topics.retention_ms = None)
     }
 
-    /// Starts a broker whose configuration is the default one but for what `adjust` changes.
+    /// Starts a broker with the default configuration as modified by `adjust`.
     pub fn start_with(adjust: impl FnOnce(&mut Config)) -> Self {
         Self::builder().config(adjust).start()
     }
@@ -72,7 +72,7 @@ impl Server {
         Client::connect(self.address())
     }
 
-    /// The broker's inside: its metrics, the controller, its replicas.
+    /// Returns the broker's internals: metrics, controller and replicas.
     pub fn context(&self) -> &Arc<Context> {
         self.broker().context()
     }
@@ -117,8 +117,8 @@ impl Drop for Server {
     }
 }
 
-/// How a broker is to be started: on files in a temporary directory, on a free port, without an
-/// admin port, and with the default configuration, unless a test says otherwise.
+/// Configures a test broker. By default it uses a temporary directory, a free port, no admin port
+/// and the default configuration.
 pub struct Builder {
     config: Config,
     data: TempDir,
@@ -151,13 +151,13 @@ impl Builder {
         self
     }
 
-    /// Says what happens on an error that would end the process. Without it, the error is a panic.
+    /// Sets the handler for fatal errors. By default, a fatal error panics.
     pub fn fatal(mut self, hook: impl Fn(Fatal) + Send + Sync + 'static) -> Self {
         self.fatal = Arc::new(hook);
         self
     }
 
-    /// Puts `tamper` between the coordinators and what they commit.
+    /// Installs the fault hook `tamper` on the coordinators' commits.
     pub fn tamper(mut self, tamper: Arc<dyn CoordinatorFaultHook<GroupShard>>) -> Self {
         self.tamper = Some(tamper);
         self
@@ -199,7 +199,7 @@ impl Builder {
             tokio::select! {
                 biased;
                 started = Broker::start(self.config, env) => started,
-                // The process would be gone. In this one, the start may wait for ever.
+                // A real process would have exited. In-process, startup could hang forever.
                 () = ended.notified() => Err(BrokerError::Cluster("the broker has ended itself".to_owned())),
             }
         })?;

@@ -20,7 +20,7 @@ pub const ABORT: bool = false;
 /// The last version of AddPartitionsToTxn that producers send.
 pub const ADD: i16 = 3;
 
-/// A protocol of transactions, as the versions of requests that choose it (KIP-890).
+/// A transaction protocol, which is selected by the request versions (KIP-890).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Protocol {
     pub produce: i16,
@@ -42,7 +42,7 @@ pub const V2: Protocol = Protocol {
 /// Partitions, by the names of their topics.
 pub type Partitions<'a> = &'a [(&'a str, &'a [i32])];
 
-/// What a transactional producer says of itself.
+/// The identity that a transactional producer sends in its requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The transactional id.
@@ -53,7 +53,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// A producer that has no producer id yet. No test lasts as long as its timeout.
+    /// Creates a producer without a producer id, with a transaction timeout longer than any test.
     pub fn new(name: &str) -> Self {
         Self {
             name: name.into(),
@@ -63,7 +63,7 @@ impl Identity {
         }
     }
 
-    /// The same transactional id with a producer id and an epoch that are off by so much.
+    /// Returns this identity with `id` added to the producer id and `epoch` added to the epoch.
     pub fn off_by(&self, id: i64, epoch: i16) -> Self {
         Self {
             id: self.id + id,
@@ -161,7 +161,7 @@ impl Identity {
         }
     }
 
-    /// Commits the offset of a topic's first partition, in the name of no member.
+    /// Builds an offset commit for a topic's first partition, without a member id.
     pub fn commit_offset(
         &self,
         group: &str,

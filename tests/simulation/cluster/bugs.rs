@@ -1,8 +1,8 @@
-//! Bugs that the cluster checks must catch, by what clients see. Each is planted in the shipped
-//! brokers or their disks.
+//! Planted bugs that the cluster checks must detect from client-visible behavior. Each bug is
+//! planted in the production broker code or in the simulated disks.
 //!
-//! A bug has a fault schedule in which it does harm. The same schedule on the same seed must be
-//! clean without the bug.
+//! Each bug has a fault schedule that triggers it. Without the bug, the same schedule and seed must
+//! produce no violations.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ use super::{Plan, compaction, run};
 /// Each bug must be caught within this many seeds.
 const SEEDS_MAX: u64 = 24;
 
-/// Violations that show records lost, or visible too early. Assertions in brokers and mere delays
-/// do not count.
+/// The violations that show that records were lost or became visible too early. Broker assertion
+/// failures and delays do not count.
 const LOST: &[&str] = &[
     "lost-write",
     "unseen",
@@ -36,8 +36,8 @@ fn at_once(act: Fault) -> (Duration, Fault) {
     (ms(0), act)
 }
 
-/// Runs seeds with and without the bug, until clients see one of the violations `ids`. Runs without
-/// it must be clean.
+/// Runs each seed with and without the bug until clients observe one of the violations in `ids`.
+/// Runs without the bug must have no violations.
 fn caught(what: &str, ids: &'static [&'static str], plan: impl Fn(u64) -> (Plan, Plan)) {
     for seed in 0..SEEDS_MAX {
         let (flawed, sound) = plan(seed);
@@ -92,7 +92,7 @@ fn flaw_caught(flaw: Flaw, ids: &'static [&'static str], plan: impl Fn(u64) -> P
     });
 }
 
-/// All brokers lose power at once, after the disks of two have lied.
+/// Returns a schedule in which two disks ignore syncs and then all brokers lose power at once.
 fn all_dark(seed: u64) -> Vec<Step> {
     let dark = (ms(700 + seed * 37), Fault::Power(vec![0, 1, 2]));
     vec![Step::new(
@@ -102,8 +102,9 @@ fn all_dark(seed: u64) -> Vec<Step> {
     )]
 }
 
-/// Broker 2 is cut off while broker 0, whose disk lies, loses power. Then both are back, and broker
-/// 1 is killed, which alone has what was acknowledged meanwhile.
+/// Returns a schedule in which broker 2 is isolated while broker 0, whose disk ignores syncs, loses
+/// power. Both then recover, and broker 1, the only broker with the records acknowledged in the
+/// meantime, is killed.
 fn one_dark_then_another_gone(seed: u64) -> Vec<Step> {
     let mut acts: Vec<_> = [
         between(2, 0, LinkFault::Lost),
@@ -170,7 +171,7 @@ fn acknowledging_before_a_majority_has_it_is_caught() {
     });
 }
 
-/// The leader is cut off from both followers, but not from its clients.
+/// Returns a step that isolates the leader from both followers, but not from its clients.
 fn leader_cut_off(seed: u64) -> Step {
     let closed = if seed.is_multiple_of(2) {
         LinkFault::Stalled
@@ -189,8 +190,9 @@ fn leader_cut_off(seed: u64) -> Step {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_replica_that_has_forgotten_and_votes_is_caught() {
     flaw_caught(Flaw::ForgottenVotes, LOST, |seed| {
-        // One follower is cut off while the leader loses its page cache. Then both are back, and
-        // the other follower is killed, which alone has what was acknowledged meanwhile.
+        // One follower is isolated while the leader loses its page cache. Both then recover, and
+        // the other follower, the only replica with the records acknowledged in the meantime, is
+        // killed.
         let mut acts: Vec<_> = [
             between(FOLLOWER_2, LEADER, LinkFault::Lost),
             between(FOLLOWER_2, FOLLOWER_1, LinkFault::Lost),
@@ -238,7 +240,7 @@ fn a_leader_that_goes_on_in_its_old_term_is_caught() {
             ];
             Step::new(acts, ms(2_500), ms(1_000)).casts()
         };
-        // Clients are back before another leader is elected.
+        // The short timeout makes clients reconnect before another leader is elected.
         Plan {
             patience: ms(150),
             ..Plan::new(seed, (0..4).map(fault_step).collect())
@@ -250,8 +252,8 @@ fn a_leader_that_goes_on_in_its_old_term_is_caught() {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn an_overlay_that_survives_a_refused_proposal_is_caught() {
     flaw_caught(Flaw::OverlaySurvives, LOST, |seed| {
-        // While a replica is replaced, Raft's own entries come between the batches in flight, which
-        // are then refused.
+        // While a replica is being replaced, Raft-internal entries are appended between in-flight
+        // batches, which causes those batches to be rejected.
         let wipe = (ms(seed * 29), Fault::Wipe(FOLLOWER_1));
         Plan::new(
             seed,
@@ -298,9 +300,9 @@ fn keeping_a_connection_to_the_wrong_broker_is_caught() {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_checkpoint_ahead_of_its_log_is_caught() {
     flaw_caught(Flaw::CheckpointAhead, &["availability-gap"], |seed| {
-        // The follower's log syncs hang, while its journal syncs go on. The power cut takes only
-        // entries that it never acknowledged: when the other follower is killed, this one and the
-        // leader are still a majority.
+        // The follower's log syncs hang while its journal syncs continue. The power loss drops only
+        // entries that the follower never acknowledged, so it must still form a majority with the
+        // leader when the other follower is killed.
         let fault_step = |nth: u64| {
             let blinks = 900 + (seed * 3 + nth) * 37;
             let acts = vec![
@@ -357,8 +359,9 @@ fn a_vote_in_spite_of_a_promise_is_caught() {
                 let acts = between(LEADER, FOLLOWER_2, LinkFault::Stalled).to_vec();
                 Step::new(acts, ms(4_000 + (seed + nth) * 37), ms(1_500)).casts()
             };
-            // A group with constant writes refuses such votes anyway, so this one rests between
-            // batches. Its producer looks up the leader each time, and finds a new one at once.
+            // A group with constant writes rejects such votes anyway, so the producer pauses
+            // between batches. It looks up the leader before each batch, so it finds a new leader
+            // immediately.
             let often = Plan {
                 rest: ms(750),
                 producers: 1,
@@ -378,8 +381,8 @@ fn a_vote_in_spite_of_a_promise_is_caught() {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn votes_that_are_not_stored_are_caught() {
     flaw_caught(Flaw::VoteNotStored, LOST, |seed| {
-        // The old leader is cut off, and one follower votes for the other. Then the voter restarts,
-        // and reaches only the old leader, which does not know of the new one.
+        // The old leader is isolated, and one follower votes for the other. The voter then restarts
+        // and can reach only the old leader, which is unaware of the new leader.
         let acts = [
             between(LEADER, FOLLOWER_1, LinkFault::Lost),
             between(LEADER, FOLLOWER_2, LinkFault::Lost),
@@ -397,7 +400,8 @@ fn votes_that_are_not_stored_are_caught() {
     });
 }
 
-/// As [`caught`], in the random runs on a compacted topic.
+/// Checks that the randomized runs on a compacted topic detect the planted bug `flaw`, and that the
+/// detecting seed passes without the bug.
 fn compaction_flaw_caught(flaw: Flaw) {
     for seed in 0..SEEDS_MAX {
         let violations = compaction::run(seed, Some(flaw));

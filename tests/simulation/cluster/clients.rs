@@ -1,5 +1,5 @@
-//! Clients of a cluster: they find leaders by metadata, retry what was not acknowledged, and check
-//! for stale answers.
+//! Simulated clients that find leaders through Metadata, retry unacknowledged batches, and check
+//! for stale responses.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,27 +25,27 @@ use crate::tuning::LARGE_VALUE_BYTES;
 
 /// The topic of cluster runs.
 pub const TOPIC: &str = "replicated";
-/// Batches that a producer has in flight: Kafka's limit for idempotent producers.
+/// The maximum number of in-flight batches per producer (Kafka's limit for idempotent producers).
 const IN_FLIGHT: usize = 5;
 /// A producer sends at least this many batches, and more until the fault schedule is over.
 const BATCHES_MIN: usize = 20;
-/// Uneven producers of a partition are silent together, for so many milliseconds of each period:
-/// its group can rest.
+/// With `is_uneven`, all producers of a partition pause together for this many milliseconds per
+/// period, so that the partition's Raft group can hibernate.
 const LULL_MS: u64 = 170;
 const LULL_PERIOD_MS: u64 = 430;
-/// One in so many of their batches is too large for the write-ahead log.
+/// With `is_uneven`, one in this many batches is too large for the write-ahead log.
 const LARGE_EVERY: usize = 29;
 const VERSION_PRODUCE: i16 = 8;
 const VERSION_METADATA: i16 = 8;
 
-/// What all clients of one run share.
+/// The state shared by all clients of a run.
 #[derive(Clone)]
 pub struct ClientContext {
-    /// What clients sent and read.
+    /// The records that clients have sent and read.
     pub history: Shared,
-    /// What brokers said about leaders, log starts and log ends.
+    /// The leaders, log start offsets and log end offsets that brokers have reported.
     pub evidence: Evidence,
-    /// The brokers.
+    /// The simulated cluster.
     pub cluster: SimCluster,
     pub topic: &'static str,
     pub partitions: i32,
@@ -58,7 +58,7 @@ pub struct ClientContext {
 /// A connection to a partition's leader.
 pub struct LeaderConnection {
     pub client: Client,
-    /// The leader epoch, from the metadata that named the leader.
+    /// The leader epoch from the Metadata response that identified the leader.
     pub epoch: i32,
 }
 
@@ -68,7 +68,7 @@ pub fn pause() -> tokio::time::Sleep {
 }
 
 impl ClientContext {
-    /// Connects to any broker that answers. `turn` is the state of the random draws.
+    /// Connects to a random reachable broker. `turn` is the random number generator state.
     pub async fn any_broker(&self, turn: &mut u64) -> Client {
         loop {
             let broker = usize::try_from(draw(turn, BROKERS as u64)).expect("small");
@@ -107,7 +107,7 @@ impl ClientContext {
         Ok(response)
     }
 
-    /// Connects to the leader of a partition, as some broker's metadata names it.
+    /// Looks up a partition's leader in a random broker's metadata and connects to it.
     pub async fn leader(&self, turn: &mut u64, partition: i32) -> LeaderConnection {
         loop {
             let mut client = self.any_broker(turn).await;
@@ -189,30 +189,30 @@ pub fn leader_in(metadata: &MetadataResponse, partition: i32) -> Option<(String,
 struct Batch {
     values: Vec<String>,
     bytes: Bytes,
-    /// Up to where the partition was known to be committed before the batch was first sent.
+    /// The partition's known committed end offset before the batch was first sent.
     floor: i64,
 }
 
 /// An idempotent producer of one partition.
 pub struct Producer {
     pub stage: ClientContext,
-    /// Its name, with which each value begins.
+    /// The producer name, used as the prefix of each record value.
     pub name: String,
     pub partition: i32,
     pub value_bytes: usize,
     pub rest: Duration,
-    /// Whether it has lulls, and a large batch now and then.
+    /// Whether the producer pauses periodically and occasionally sends a large batch.
     pub is_uneven: bool,
-    /// Whether it looks up the leader again before each batch, after the wait.
+    /// Whether the producer looks up the leader again just before it sends each batch.
     pub asks_anew: bool,
-    /// The state of its random draws.
+    /// The random number generator state.
     pub turn: u64,
-    /// Whether a leader did not know the producer's acknowledged batches, in a run that may lose
-    /// them.
+    /// Whether a leader has lost the producer's acknowledged batches. Only set in runs that allow
+    /// data loss.
     pub is_forgotten: bool,
 }
 
-/// A producer's batches: how many it has made, and those that are not acknowledged.
+/// A producer's batch count, next sequence number and unacknowledged batches.
 #[derive(Default)]
 struct Outbox {
     sent: usize,
@@ -220,7 +220,7 @@ struct Outbox {
     unacked: VecDeque<Batch>,
 }
 
-/// Why a producer left a connection.
+/// The reason why a producer stopped using a connection.
 enum Left {
     Done,
     Lost,
@@ -242,7 +242,7 @@ impl Producer {
                 return;
             }
             if std::mem::take(&mut self.is_forgotten) {
-                // It goes on as a new producer. Batches that were in flight may be in the log.
+                // Continue with a new producer id. The dropped in-flight batches may be in the log.
                 id = self.stage.producer_id(&mut turn).await;
                 (outbox.sequence, outbox.unacked) = (0, VecDeque::new());
             }
@@ -306,7 +306,7 @@ impl Producer {
         }
     }
 
-    /// Makes the next batch.
+    /// Builds the next batch and adds it to the outbox.
     fn write(&mut self, id: (i64, i16), outbox: &mut Outbox) {
         let number = outbox.sent;
         let mut values = Vec::new();
@@ -380,8 +380,8 @@ impl Producer {
         if code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
             seen.redirected += 1;
         }
-        // All batches before the first unacknowledged one were acknowledged, so every leader must
-        // know them.
+        // All earlier batches were acknowledged, so every leader must have them in its producer
+        // state.
         let forgotten = [
             ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
             ErrorCode::UNKNOWN_PRODUCER_ID,

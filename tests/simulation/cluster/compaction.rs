@@ -1,8 +1,8 @@
-//! A compacted partition on three brokers, which clean, cut their Raft logs and copy cleaned
-//! segments all the time.
+//! Simulates a compacted partition on three brokers that continuously compact, truncate their Raft
+//! logs and copy cleaned segments.
 //!
-//! `clients` write and read, and `table` compares the two. `segments` looks at the replicas, and
-//! flips their bits.
+//! `clients` writes and reads records, and `table` checks the reads against the writes. `segments`
+//! inspects the replicas and injects bit flips.
 
 mod clients;
 mod segments;
@@ -32,7 +32,7 @@ use crate::{draw, tuning};
 
 /// Simulated time after which a run that has not finished is stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(90);
-/// How long replicas may take to become equal after the last write.
+/// The maximum time for the replicas to converge after the last write.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(20);
 
 const KINDS: [FaultKind; 8] = [
@@ -46,7 +46,8 @@ const KINDS: [FaultKind; 8] = [
     FaultKind::DarkAndKill,
 ];
 
-/// Their number shares no factor with the other choices that go by the seed.
+/// The topic configs to test. Their count is coprime with the sizes of the other seed-based
+/// choices, so that all combinations occur.
 const CONFIGS: [&[(&str, &str)]; 7] = [
     &[
         ("cleanup.policy", "compact"),
@@ -86,8 +87,8 @@ const CONFIGS: [&[(&str, &str)]; 7] = [
     ],
 ];
 
-/// How a replica gets behind the Raft cut. Moves go without lost disks: they leave only two
-/// replicas at times.
+/// How a replica falls behind the start of the leader's Raft log. Reassignments are not combined
+/// with disk loss, because they sometimes leave only two replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Behind {
     Lags,
@@ -95,13 +96,13 @@ enum Behind {
     Moves,
 }
 
-/// What the clients of one run share.
+/// The state shared by all clients of a run.
 #[derive(Clone)]
 struct Run {
     context: Context,
     history: Rc<RefCell<History>>,
     coverage: Rc<RefCell<Coverage>>,
-    /// Whether writers are to finish.
+    /// Whether the writers should stop.
     ends: Rc<Cell<bool>>,
 }
 
@@ -136,12 +137,12 @@ fn pick<T: Copy>(all: &[T], number: u64) -> T {
     all[usize::try_from(number % all.len() as u64).expect("small")]
 }
 
-/// One step that leaves a replica behind, and two of any kind. One that lags may crash right after
-/// its copy.
+/// Returns a schedule with one step that makes a replica fall behind and two random steps. A
+/// lagging replica may also crash right after it has copied the cleaned segments.
 fn schedule(seed: u64, behind: Behind) -> Vec<Step> {
     let mut state = seed ^ 0xc0de;
     let mut drawn = |kind| {
-        // The broker to which a leader is to hand over may have no replica.
+        // During reassignments, the target broker of a leadership transfer may have no replica.
         let kind = if behind == Behind::Moves && kind == FaultKind::Leaders {
             FaultKind::Kills
         } else {
@@ -156,7 +157,8 @@ fn schedule(seed: u64, behind: Behind) -> Vec<Step> {
     };
     let (faults, lasts_ms) = match behind {
         Behind::Lags if seed % 5 < 3 => (vec![(ms(0), Fault::Kill(vec![FOLLOWER_1]))], 3_000),
-        // A leader purges no entry that is on its way, so it has to find the connection dead first.
+        // A leader does not purge in-flight entries, so it needs time to detect the dead
+        // connection.
         Behind::Lags => (between(LEADER, FOLLOWER_1, LinkFault::Lost).into(), 3_500),
         Behind::LosesDisk => (
             vec![(ms(0), Fault::Wipe(pick(&[LEADER, FOLLOWER_1], seed / 5)))],
@@ -189,7 +191,7 @@ pub fn run(seed: u64, flaw: Option<Flaw>) -> Vec<String> {
     crate::deterministic_thread::run(seed, move || play(seed, flaw))
 }
 
-/// Runs a seed, and checks that nothing was wrong.
+/// Runs a seed and asserts that there are no violations.
 pub fn check(seed: u64) {
     let violations = run(seed, None);
     let first: Vec<_> = violations.iter().take(8).collect();
@@ -206,9 +208,10 @@ fn play(seed: u64, flaw: Option<Flaw>) -> Vec<String> {
     let (mut state, mut tuning) = (seed ^ 0xc1ea, tuning::drawn(seed));
     (tuning.compaction_round, tuning.cut_patience) =
         (ms(50 + draw(&mut state, 150)), ms(draw(&mut state, 600)));
-    // A candidate must stay awake until a voter that rests has woken and answered.
+    // A candidate must stay awake until a hibernating voter has woken up and responded.
     tuning.rest_after += ms(30);
-    // Room for 10, 20 and 30 keys, so that the brokers' passes end at different offsets.
+    // Give the brokers memory for 10, 20 and 30 keys, so that their compaction passes end at
+    // different offsets.
     let adjust = |config: &mut Config| {
         config.compaction.memory_bytes = 300 * u64::from(config.broker.id.0.unsigned_abs())
     };
@@ -302,21 +305,22 @@ async fn drive(run: Run, behind: Behind) {
     run.history.borrow_mut().check_reads();
 }
 
-/// Goes on until all has happened that a run is meant to show. If no fault has brought a copy on, a
-/// move does.
+/// Continues the run until all coverage targets are met. If no fault has caused a replica to copy
+/// cleaned segments, a reassignment forces a copy.
 async fn cover(run: &Run, turn: &mut u64) {
     let stage = &run.context.clients;
     run.waits_for("cleanings, cuts, a mended segment, transactions and reads");
     let began = Instant::now();
     while !run.coverage.borrow().is_enough() && run.history.borrow().violations.is_empty() {
-        // A reassignment that arrived late may have taken the replica away whose bits flip.
+        // A delayed reassignment may have removed the replica that receives the bit flips.
         if began.elapsed() > ms(30_000) && stage.replicas(0, turn).await < BROKERS {
             stage.clone().moves(0, *turn).await;
         }
         pause().await;
     }
     run.waits_for("a copy of cleaned segments");
-    // A move must not leave a replica alone with one whose disk is lost.
+    // Wait for the replicas to converge, so that the reassignment does not leave only two replicas
+    // of which one has lost its disk.
     while run.coverage.borrow().copies == 0 && super::replicas::compare(&stage.cluster).is_err() {
         pause().await;
     }

@@ -1,10 +1,10 @@
-//! What brokers told clients beside records: leaders, log starts and log ends. Stale answers are
-//! violations.
+//! Tracks the leaders, log start offsets and log end offsets that brokers report to clients. A
+//! stale response is a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What the clients of one run share.
+/// The observations shared by all clients of a run.
 #[derive(Clone, Default)]
 pub struct Evidence(Arc<Mutex<Seen>>);
 
@@ -16,35 +16,36 @@ impl Evidence {
 
 #[derive(Default)]
 pub struct Seen {
-    /// The leaders of each partition in each epoch. There must be only one.
+    /// The reported leaders by partition and epoch. Each epoch must have only one leader.
     leaders: BTreeMap<(i32, i32), BTreeSet<i32>>,
-    /// The ids of the clusters that brokers said they belong to.
+    /// The cluster ids that brokers have reported.
     pub clusters: BTreeSet<String>,
-    /// Up to where each partition is known to be committed, by any reply so far.
+    /// The highest committed end offset of each partition in any response so far.
     known_end: BTreeMap<i32, i64>,
-    /// The known log start of each partition, below which no later answer may be, and the highest
-    /// start asked for.
+    /// The highest reported log start offset of each partition. No later response may be lower.
     log_starts: BTreeMap<i32, i64>,
+    /// The highest log start offset that a client has requested for each partition.
     pub asked_starts: BTreeMap<i32, i64>,
-    /// Reassignments that completed, and that were cancelled.
+    /// The number of completed reassignments.
     pub moves: u64,
+    /// The number of canceled reassignments.
     pub called_off: u64,
-    /// How often a log start was moved.
+    /// The number of times that a log start offset advanced.
     pub moved_starts: u64,
-    /// Violations, such as answers that were behind what was known when their request was sent.
+    /// The violations found so far, such as stale responses.
     pub broken: Vec<String>,
-    /// Leaders' answers that were compared with what was known.
+    /// The number of leader responses that were checked for staleness.
     pub compared: u64,
-    /// Why the replicas are not equal yet, at the end of a run.
+    /// The reason why the replicas have not converged yet at the end of a run.
     pub waits_for: Option<String>,
-    /// Whether the run was ended at a violation, before the last read.
+    /// Whether a violation ended the run before the final read.
     pub is_cut_short: bool,
-    /// Requests refused by brokers that did not lead.
+    /// The number of requests rejected with `NOT_LEADER_OR_FOLLOWER`.
     pub redirected: u64,
 }
 
 impl Seen {
-    /// Records which broker leads a partition in an epoch, as a broker said.
+    /// Records the leader that a broker reported for a partition and epoch.
     pub fn leads(&mut self, partition: i32, epoch: i32, leader: i32) {
         let leaders = self.leaders.entry((partition, epoch)).or_default();
         if leaders.insert(leader) && leaders.len() > 1 {
@@ -54,19 +55,19 @@ impl Seen {
         }
     }
 
-    /// Returns how many epochs with a leader clients were told of, over all partitions.
+    /// Returns the number of leader epochs that clients have observed, over all partitions.
     pub fn epochs(&self) -> usize {
         self.leaders.len()
     }
 
-    /// Returns up to where a partition is known to be committed. No answer to a later request may
-    /// be lower.
+    /// Returns the highest known committed end offset of a partition. No response to a later
+    /// request may be lower.
     pub fn floor(&self, partition: i32) -> i64 {
         self.known_end.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Checks a leader's answer that the partition is committed up to `end`; `floor` was known when
-    /// it was asked.
+    /// Checks the committed end offset `end` in a leader's response against `floor`, the end offset
+    /// that was known when the request was sent.
     pub fn answered(&mut self, what: &str, partition: i32, floor: i64, end: i64) {
         self.compared += 1;
         if end < floor {
@@ -78,13 +79,13 @@ impl Seen {
         self.known(partition, end);
     }
 
-    /// Returns where a partition is known to start.
+    /// Returns the highest known log start offset of a partition.
     pub fn log_start(&self, partition: i32) -> i64 {
         self.log_starts.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Checks a leader's answer that the partition starts at `start`; `floor` was known when it was
-    /// asked.
+    /// Checks the log start offset `start` in a leader's response against `floor`, the log start
+    /// offset that was known when the request was sent.
     pub fn starts(&mut self, what: &str, partition: i32, floor: i64, start: i64) {
         if start < floor {
             let text = format!(

@@ -1,4 +1,4 @@
-//! Runs a fault schedule: lets faults strike brokers and links, step after step, and undoes them.
+//! Runs a fault schedule step by step: injects faults into brokers and links, then heals them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,19 +11,19 @@ use super::sim_cluster::{CLIENTS, FaultReport, LATENCY_MAX, SimCluster, cluster_
 use crate::draw;
 use crate::sim_broker::{BrokerAction, FaultAt, ProcessEnd};
 
-/// A power cut waits this long for a disk operation, and then comes without one.
+/// How long a power cut waits for a disk operation before the power is cut anyway.
 const NEXT_OPERATION_MAX: Duration = Duration::from_millis(400);
-/// A fault waits this long for a write or a sync, which is enough on a broker that has work.
+/// How long a fault waits for a write or a sync. A busy broker performs one within this time.
 const WORK_WITHIN: Duration = Duration::from_secs(4);
 /// A broker that has not stopped within this time, because it is still starting, is killed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// What a broker's pending fault waits for.
+/// The event that a broker's pending fault is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Armed {
     /// A disk operation, during which the power is cut.
     Power,
-    /// The end of the process, which was told to stop.
+    /// The exit of the process after a shutdown request.
     Stop,
     /// A write, during which the power is cut.
     Tear,
@@ -31,26 +31,26 @@ enum Armed {
     FailSync,
 }
 
-/// What is wrong with a broker now.
+/// The faults that currently affect a broker.
 #[derive(Default)]
 struct State {
     is_down: bool,
-    /// The fault that is pending, and how long it may be.
+    /// The pending fault and its deadline.
     armed: Option<(Armed, Duration)>,
-    /// Its disk is replaced while it is down.
+    /// Whether the broker's disk is replaced while the broker is down.
     is_wiped: bool,
-    /// It has no power: its peers do not even hear that connections are closed.
+    /// Whether the broker has lost power, in which case its peers do not see its connections close.
     is_dark: bool,
-    /// At the end of the step, a damaged disk is replaced by an empty one, and stopped Raft cores
-    /// start again.
+    /// Whether the disk is corrupt. It is replaced with an empty disk at the end of the step.
     is_damaged: bool,
+    /// Whether Raft cores were stopped. They are restarted at the end of the step.
     has_dead_cores: bool,
-    /// Pending faults that do not end the process, each with a counter's value from its beginning.
-    /// One whose counter has not grown struck nothing.
+    /// The active faults that do not end the process, each with the value of its counter at
+    /// injection time. If the counter has not increased, the fault had no effect.
     since: Vec<(Fault, u64)>,
 }
 
-/// A fault schedule, and how far it has come.
+/// Executes a fault schedule and tracks its progress.
 pub struct FaultInjector<'a> {
     room: &'a SimCluster,
     fault_steps: &'a [Step],
@@ -63,7 +63,7 @@ pub struct FaultInjector<'a> {
     scene_began: Duration,
     /// The leaders when the step began.
     leaders: Leaders,
-    /// Faults of the step that have begun.
+    /// The number of faults of the current step that have been injected.
     begun: usize,
     is_resting: bool,
     states: Vec<State>,
@@ -74,10 +74,10 @@ pub struct FaultInjector<'a> {
     stalled: BTreeSet<(usize, usize)>,
     slow: BTreeSet<usize>,
     flaps: BTreeMap<usize, u64>,
-    /// Flapping brokers that are cut off now.
+    /// The flapping brokers that are currently disconnected.
     away: BTreeSet<usize>,
     pub struck: FaultReport,
-    /// Disk operations of processes that have ended.
+    /// The number of disk operations performed by processes that have exited.
     pub disk_ops: u64,
 }
 
@@ -108,7 +108,7 @@ impl<'a> FaultInjector<'a> {
         }
     }
 
-    /// Goes on with the schedule, after each step of the simulation.
+    /// Advances the fault schedule. Called after each simulation tick.
     pub fn advance(&mut self, sim: &mut turmoil::Sim<'_>) {
         let now = sim.elapsed();
         self.crash_ended_hosts(sim, now);
@@ -122,9 +122,9 @@ impl<'a> FaultInjector<'a> {
             return self.room.ends();
         };
         if !self.is_set {
-            // A disk may only be lost when all replicas of a disk lost before are filled, or a
-            // majority would be gone. Faults that need disk work wait too: a new broker has none
-            // before its peers accept and reach it.
+            // Before losing another disk, wait until all replicas of the previously lost disk are
+            // rebuilt, or a majority would be lost. Faults that need disk I/O also wait, because a
+            // new broker does no I/O until its peers accept it and connect to it.
             let loses_a_disk = fault_step.faults.iter().any(|(_, act)| act.loses_a_disk());
             let needs_work = fault_step
                 .faults
@@ -198,9 +198,9 @@ impl<'a> FaultInjector<'a> {
         true
     }
 
-    /// Returns the fault with roles replaced by brokers, or `None` if it must wait. Faults of a
-    /// leader's replicas wait until there is a leader: that of the step's beginning may have lost
-    /// its followers.
+    /// Returns the fault with roles replaced by brokers, or `None` if the fault must wait. A fault
+    /// that targets the leader's replicas waits until there is a leader, because the leader at the
+    /// start of the step may have lost its followers.
     fn resolve_fault(&self, act: &Fault) -> Option<Fault> {
         let cast = self.cast.map_or_else(|| act.clone(), |cast| act.cast(cast));
         // A broker refuses to start on a full disk, which would count as a violation.
@@ -281,7 +281,7 @@ impl<'a> FaultInjector<'a> {
         }
     }
 
-    /// Counts the broker's faults that have struck nothing, of those that do not end its process.
+    /// Reports the broker's non-fatal faults that had no effect as missed.
     fn settle_accounts(&mut self, broker: usize) {
         for (act, before) in std::mem::take(&mut self.states[broker].since) {
             if self.account(&act, broker) == before {
@@ -290,7 +290,7 @@ impl<'a> FaultInjector<'a> {
         }
     }
 
-    /// Returns the counter that grows when the fault strikes.
+    /// Returns the value of the counter that increases when the fault takes effect.
     fn account(&self, act: &Fault, broker: usize) -> u64 {
         let world = &self.room.brokers[broker];
         match act {
@@ -433,7 +433,8 @@ impl<'a> FaultInjector<'a> {
         world.disk().set_lose_all_unsynced(true);
         world.disk().cut_power_now();
         self.end_life(sim, broker, ProcessEnd::Power);
-        // The disk is fast again too, so that the broker is back before its peers miss it.
+        // Also restore the disk speed, so that the broker is back before its peers detect the
+        // outage.
         self.room.brokers[broker].slow_down(None);
         self.room.brokers[broker]
             .disk()
@@ -447,8 +448,8 @@ impl<'a> FaultInjector<'a> {
         sim.bounce(host(broker));
     }
 
-    /// Flips a bit of one of the broker's logs, where it may be read again. Returns whether there
-    /// was a log.
+    /// Flips a bit in one of the broker's log files and marks the file as cold. Returns whether a
+    /// bit was flipped.
     fn flip(&self, broker: usize) -> bool {
         let disk = self.room.brokers[broker].disk();
         let mut turn = self.seed ^ disk.ops();
@@ -494,7 +495,7 @@ impl<'a> FaultInjector<'a> {
         }
     }
 
-    /// Undoes the faults of this step and of those before it.
+    /// Heals the faults of the current step and all earlier steps.
     fn undo_faults(&mut self, sim: &mut turmoil::Sim<'_>) {
         self.room.wires.correct_names();
         self.lost.clear();

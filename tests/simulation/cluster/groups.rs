@@ -1,9 +1,9 @@
-//! Consumer groups on three brokers: members come, go and sleep while brokers fail, and
-//! coordinators with them.
+//! Simulates consumer groups on three brokers. Members join, leave and stall while brokers, and the
+//! group coordinators on them, fail.
 //!
-//! Members and checks are those of the runs with one broker. A run has two parts. In the first,
-//! faults strike members and brokers. In the second they strike only brokers: coordinators fail
-//! over, and no group may rebalance.
+//! The members and checks are shared with the single-broker simulation. A run has two phases. The
+//! first injects faults into both members and brokers. The second injects faults only into brokers:
+//! coordinators fail over, and no group may rebalance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use crate::tuning::Activity;
 
 /// Simulated time after which a run that has not finished is stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(180);
-/// Steps of the fault schedule while members come and go, and while they do not.
+/// The number of fault steps with membership changes (`CHURN`) and without them (`QUIET`).
 const CHURN: usize = 2;
 const QUIET: usize = 3;
 /// A group that never has members.
@@ -38,7 +38,7 @@ struct Outcome {
     coverage: check::Coverage,
     /// How often a group's coordinator changed.
     failovers: usize,
-    /// How often all groups were at rest as before, after a fault had struck a broker.
+    /// The number of broker faults after which all groups were stable and unchanged.
     kept: usize,
     took: Duration,
     activity: Activity,
@@ -55,7 +55,7 @@ fn scenes(seed: u64) -> Vec<Step> {
     let mut any = |end: u64| usize::try_from(draw(&mut turn, end)).expect("small");
     let first = any(BROKERS as u64);
     for nth in 0..QUIET {
-        // Each broker in turn: one of them coordinates.
+        // Target each broker in turn, so that one of the faults hits the coordinator.
         let broker = (first + nth) % BROKERS;
         let act = [
             Fault::Kill(vec![broker]),

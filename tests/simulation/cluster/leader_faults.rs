@@ -1,4 +1,4 @@
-//! Faults that strike a leader, one at a time.
+//! Tests that inject one fault at a time into a partition leader.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -17,8 +17,8 @@ fn at_once(act: Fault) -> (Duration, Fault) {
     (ms(0), act)
 }
 
-/// A schedule with one step. Clients have short timeouts, so that a gap in service is the brokers'
-/// fault.
+/// Returns a plan with one fault step. Clients use short timeouts, so that any availability gap is
+/// caused by the brokers.
 fn one_scene(seed: u64, fault_step: Step) -> Plan {
     Plan {
         patience: ms(300),
@@ -38,8 +38,8 @@ fn each(default_seeds: u64, plan: impl Fn(u64) -> Plan, also: impl Fn(u64, &Outc
     }
 }
 
-/// The followers' Raft cores still name the dead leader, because an idle group tells them nothing
-/// else. Another replica must lead all the same, long before the dead leader is back.
+/// In an idle group, the followers' Raft cores keep reporting the dead leader because no message
+/// updates them. Another replica must still take over long before the dead leader restarts.
 #[test]
 fn a_dead_leader_whose_id_stays_set_is_replaced() {
     let plan = |seed| {
@@ -64,8 +64,8 @@ fn a_dead_leader_whose_id_stays_set_is_replaced() {
     });
 }
 
-/// The leader is back before its followers suspect it, but without entries that it had not synced
-/// and they have: it must not go on leading in its old term.
+/// The leader restarts before its followers suspect a failure, but it has lost unsynced entries
+/// that the followers have. It must not continue to lead in its old term.
 #[test]
 fn a_leader_that_is_back_before_it_is_suspected_with_a_shorter_log_leads_a_new_term() {
     let plan = |seed| {
@@ -90,9 +90,9 @@ fn a_leader_that_is_back_before_it_is_suspected_with_a_shorter_log_leads_a_new_t
     assert!(lost.get() > 0, "nothing was ever lost");
 }
 
-/// The process lives and sends heartbeats, but its Raft cores have stopped. It does not claim their
-/// partitions, and others lead them. All three brokers name the new leaders, the one with the
-/// stopped cores too.
+/// The broker process is alive and sends heartbeats, but its Raft cores have stopped. The broker
+/// must not claim leadership of those partitions, and other brokers must take over. All three
+/// brokers must report the new leaders.
 #[test]
 fn a_dead_core_in_a_live_process_is_replaced() {
     let plan = |seed| {
@@ -111,8 +111,8 @@ fn a_dead_core_in_a_live_process_is_replaced() {
     });
 }
 
-/// Two of three brokers cannot reach each other, but both reach the third. No leader has to change,
-/// and none does.
+/// Two of the three brokers cannot reach each other, but both can reach the third. This must not
+/// cause a leader change.
 #[test]
 fn a_cut_between_two_of_three_changes_no_leader() {
     let plan = |seed| {
@@ -140,8 +140,8 @@ fn a_cut_between_two_of_three_changes_no_leader() {
     });
 }
 
-/// With the same cut, all three brokers name the leader to clients, even the one that does not hear
-/// it.
+/// When two of the three brokers cannot reach each other, all three must still report the leader to
+/// clients, including the broker that cannot reach the leader.
 #[test]
 fn a_cut_between_two_of_three_hides_no_leader() {
     let plan = |seed| {

@@ -1,4 +1,4 @@
-//! A client that keeps reassigning a partition's replicas, and at the end puts one on each broker.
+//! A client that keeps reassigning a partition's replicas and finishes with one on each broker.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use super::schedule::BROKERS;
 use crate::client::Lost;
 use crate::draw;
 
-/// Reassignments leave one broker out, and then none, so that two replicas always have everything.
+/// Reassignments alternate between all brokers and all but one, so that two replicas always have
+/// the complete log.
 const REPLICAS_MIN: usize = BROKERS - 1;
 
 impl ClientContext {
@@ -32,7 +33,7 @@ impl ClientContext {
             }
             let wanted = replicas.len();
             self.reassign(partition, Some(replicas), &mut turn).await;
-            // Some reassignments are cancelled on the way.
+            // Cancel some reassignments while they are in progress.
             let patience = (!is_over && draw(&mut turn, 4) == 0).then(|| draw(&mut turn, 300));
             if self.has_moved(partition, patience, &mut turn).await {
                 is_everywhere = wanted == BROKERS;
@@ -41,7 +42,7 @@ impl ClientContext {
                 self.reassign(partition, None, &mut turn).await;
                 self.evidence.lock().called_off += 1;
             }
-            // A request to cancel that timed out may have arrived late, and have cancelled the last
+            // A cancellation request that timed out may have arrived late and canceled the last
             // reassignment.
             if is_over && self.replicas(partition, &mut turn).await == BROKERS {
                 return;
@@ -50,8 +51,8 @@ impl ClientContext {
         }
     }
 
-    /// Asks for these replicas, or for `None` to cancel, until a broker accepts or has nothing to
-    /// cancel.
+    /// Requests a reassignment to `replicas`, or a cancellation if it is `None`. Retries until a
+    /// broker accepts the request or reports that there is nothing to cancel.
     pub(super) async fn reassign(
         &self,
         partition_index: i32,
@@ -84,7 +85,7 @@ impl ClientContext {
         }
     }
 
-    /// Returns how many replicas a partition has, as some broker's metadata says.
+    /// Returns a partition's replica count according to a random broker's metadata.
     pub(super) async fn replicas(&self, partition: i32, turn: &mut u64) -> usize {
         loop {
             if let Ok(metadata) = self.metadata(&mut self.any_broker(turn).await).await
@@ -100,8 +101,8 @@ impl ClientContext {
         }
     }
 
-    /// Waits until a broker says that no reassignment is under way. Returns false after
-    /// `patience_ms`.
+    /// Waits until a broker reports that no reassignment is in progress. Returns false if
+    /// `patience_ms` elapses first.
     pub(super) async fn has_moved(
         &self,
         partition: i32,

@@ -1,5 +1,5 @@
-//! Replicas that fail on a live broker: a Raft core ends, damage cannot be mended yet, or files
-//! cannot be removed.
+//! Tests replica failures on a running broker: a Raft core exits, corruption cannot be repaired
+//! yet, or files cannot be removed.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::write_latency::write;
 use crate::sim_broker::BrokerAction;
 use crate::tuning::drawn;
 
-/// How soon a replica is open again, or its files are removed, when nothing prevents it any more.
+/// The maximum time to reopen a replica or remove its files after the fault has cleared.
 const OPEN_WITHIN: Duration = Duration::from_secs(8);
 
 /// Returns how many partitions are offline on a broker.
@@ -25,8 +25,8 @@ fn offline(stage: &ClientContext, broker: usize) -> usize {
         .map_or(0, |running| running.replicas.counts().1)
 }
 
-/// The leader has to send entries from a damaged place to a follower that was away. The only other
-/// replica that has them is out of reach for a while.
+/// Corrupts entries that the leader must send to a follower that was offline. The only other
+/// replica that has those entries is temporarily unreachable.
 async fn damage(stage: ClientContext, mut turn: u64) {
     stage.create_topic(&mut turn).await;
     let mut led = stage.leader(&mut turn, 0).await;
@@ -57,7 +57,8 @@ async fn damage(stage: ClientContext, mut turn: u64) {
         before + (log.size_bytes() - before) / 4,
     );
     drop(log);
-    // From now on the other follower is cut off, and the one that was away is only starting.
+    // Wait for the second step, in which the killed follower is just restarting and the other
+    // follower is isolated.
     while stage.cluster.scenes_over() == 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -100,7 +101,7 @@ fn a_leader_outlives_damage_that_no_replica_can_mend_and_fills_a_follower_once_i
     }
 }
 
-/// The leader's Raft core ends, and no fault is left.
+/// Stops the leader's Raft core once and checks that the replica is reopened.
 async fn ended(stage: ClientContext, mut turn: u64) {
     stage.create_topic(&mut turn).await;
     let mut led = stage.leader(&mut turn, 0).await;
@@ -124,8 +125,8 @@ fn a_replica_whose_core_has_ended_is_opened_again() {
     }
 }
 
-/// A replica is moved away, and later the topic is deleted, while removals of directories fail for
-/// a moment.
+/// Reassigns a replica and then deletes the topic while directory removals briefly fail. The files
+/// must still be removed.
 async fn leftovers(stage: ClientContext, mut turn: u64) {
     stage.create_topic(&mut turn).await;
     let mut led = stage.leader(&mut turn, 0).await;

@@ -1,5 +1,5 @@
-//! Readers of a cluster: some follow a partition, some ask brokers for log ends or leaders, one
-//! reads all at the end.
+//! Simulated readers: consumers that tail a partition, clients that poll brokers for log end
+//! offsets or leaders, and a final read of all records.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use crate::client::{Client, Lost};
 
 const VERSION_FETCH: i16 = 11;
 const VERSION_LIST_OFFSETS: i16 = 4;
-/// How often a broker is asked for the ends of its logs.
+/// The interval at which each broker is polled for its log end offsets.
 const PROBE_EVERY: Duration = Duration::from_millis(40);
-/// The bytes of a batch that its length does not count: base offset and length.
+/// The size of the base offset and length fields, which the batch length does not include.
 const BATCH_PREFIX: usize = 12;
 const EPOCH_AT: std::ops::Range<usize> = 12..16;
 const CRC_AT: std::ops::Range<usize> = 17..21;
-/// How often a broker is asked for the leaders.
+/// The interval at which each broker is polled for the partition leaders.
 const TELLS_EVERY: Duration = Duration::from_millis(200);
 
 struct Fetched {
@@ -160,7 +160,7 @@ impl ClientContext {
             .unwrap_or(0)
     }
 
-    /// Returns where a partition starts, as its leader says.
+    /// Returns a partition's log start offset as reported by its leader.
     pub async fn earliest(&self, turn: &mut u64, partition: i32) -> i64 {
         let floor = self.evidence.lock().log_start(partition);
         let start = self.offset_at(turn, partition, -2).await;
@@ -200,7 +200,7 @@ impl ClientContext {
         }
     }
 
-    /// Asks one broker for each partition's leader, forever.
+    /// Polls one broker for each partition's leader in an endless loop.
     pub async fn tells(self, broker: usize) {
         for partition in 0..self.partitions {
             self.cluster.named(broker, partition, true);
@@ -221,7 +221,8 @@ impl ClientContext {
         }
     }
 
-    /// Reads a partition from its beginning, forever, and records what it sees.
+    /// Consumes a partition from the beginning in an endless loop, and adds the records to the
+    /// history.
     pub async fn follow(self, partition: i32, mut turn: u64) {
         let mut offset = 0;
         loop {
@@ -240,8 +241,8 @@ impl ClientContext {
         }
     }
 
-    /// Asks one broker for the end of each partition, forever, whether it leads or not. No answer
-    /// may be stale.
+    /// Polls one broker, leader or not, for each partition's end offset in an endless loop, and
+    /// checks that no response is stale.
     pub async fn probe(self, broker: usize) {
         loop {
             if let Ok(mut client) =
@@ -301,7 +302,8 @@ impl ClientContext {
         for partition in 0..self.partitions {
             let mut offset = self.earliest(turn, partition).await;
             self.history.lock().log_starts.insert(partition, offset);
-            // The highest end that any client was told of, unless records may be lost.
+            // Read up to the highest end offset that any client has seen. If records may be lost,
+            // use the leader's current end offset instead.
             let end = match self.may_lose {
                 true => self.offset_at(turn, partition, -1).await,
                 false => self.evidence.lock().floor(partition),
@@ -320,8 +322,8 @@ impl ClientContext {
                 }
                 pause().await;
                 if offset < end {
-                    // A deletion that was under way when its client ended may have moved the start
-                    // since.
+                    // A deletion that was still in flight when its client stopped may have advanced
+                    // the log start offset.
                     let start = self.earliest(turn, partition).await;
                     self.history.lock().log_starts.insert(partition, start);
                     offset = offset.max(start);

@@ -14,7 +14,7 @@ use super::schedule::BROKERS;
 use super::sim_cluster::SimCluster;
 use crate::sim_broker::SimBroker;
 
-/// Bytes of entries that are read at a time.
+/// The maximum number of bytes per log read.
 const READ_BYTES: u64 = 1 << 20;
 
 struct Copy {
@@ -116,8 +116,8 @@ fn same(one: &Log, other: &Log) -> Result<(), String> {
 /// The leader of each partition, and its term.
 pub type Leaders = BTreeMap<PartitionId, (Term, usize)>;
 
-/// Returns the leaders of topics' partitions, as the Raft cores have it: of several, the one in the
-/// latest term.
+/// Returns the leader of each topic partition according to the Raft cores. If several replicas
+/// claim leadership, the one with the highest term wins.
 pub fn leaders(room: &SimCluster) -> Leaders {
     let mut leaders = Leaders::new();
     for (broker, world) in room.brokers.iter().enumerate() {

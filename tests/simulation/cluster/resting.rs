@@ -1,4 +1,4 @@
-//! Partitions that rest: they are polled, written to, purged and moved, and lose their leader.
+//! Tests polling, writes, purges, reassignments and leader failures on hibernating partitions.
 
 use std::time::Duration;
 
@@ -14,13 +14,15 @@ use super::schedule::{BROKERS, Fault, LEADER, Step};
 use super::script::{play, until};
 use crate::tuning::{drawn, tuning};
 
-/// When a leader is struck: at the same point between two beats, in the runs that are compared.
+/// The time of the leader fault. It is fixed so that the compared runs fail at the same point in
+/// the heartbeat interval.
 const STRUCK_AT: Duration = Duration::from_secs(3);
-/// What a failover may take longer for a rest: a few messages, and far less than the time between
-/// two beats.
+/// The maximum time that hibernation may add to a failover: enough for a few messages, and far less
+/// than the heartbeat interval.
 const WAKING_MAX: Duration = Duration::from_millis(20);
 
-/// The seed's write-ahead log, and a time before a rest in which no waking goes unseen.
+/// Returns a tuning with the seed's WAL file size and a hibernation delay that is short, but long
+/// enough for the tests to observe every wakeup.
 fn rests_soon(seed: u64) -> Tuning {
     tuning(drawn(seed).wal_file_bytes, Duration::from_millis(30))
 }
@@ -36,8 +38,8 @@ async fn until_at_rest(stage: &ClientContext, replicas: usize) {
     .await;
 }
 
-/// Creates the topic with one record, and waits until housekeeping is done with the new partition,
-/// and it rests.
+/// Creates the topic, writes one record, and waits until housekeeping has finished and the
+/// partition hibernates.
 async fn set_up(stage: &ClientContext, turn: &mut u64) {
     stage.create_topic(turn).await;
     stage.write_records(turn, 1).await;
@@ -52,7 +54,7 @@ async fn rest_and_wake(stage: ClientContext, mut turn: u64) {
         || stage.of_replicas(|replica| replica.log().state().last.map(|id| (id.term, id.index.0)));
     let (before, epoch) = (terms(), stage.leader(&mut turn, 0).await.epoch);
     let (term, index) = ends()[0].expect("a record was written");
-    // The longest rest outlasts every lease.
+    // The longest idle period is longer than any lease.
     for (written, rest_ms) in (1..).zip([0, 1, 150, 1_200]) {
         sleep(Duration::from_millis(rest_ms)).await;
         stage.write_records(&mut turn, 1).await;
@@ -169,8 +171,8 @@ fn a_killed_or_stopped_leader_that_rests_is_replaced_as_fast_as_one_that_is_awak
     }
 }
 
-/// The leader's replica is moved away, and back. Each move finds the partition at rest, and no
-/// write helps it.
+/// Reassigns the leader's replica away and back. Each reassignment starts while the partition is
+/// hibernating, and must complete without any write.
 async fn move_at_rest(stage: ClientContext, mut turn: u64) {
     set_up(&stage, &mut turn).await;
     let all: Vec<i32> = (1..).take(BROKERS).collect();

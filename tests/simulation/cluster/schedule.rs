@@ -1,4 +1,4 @@
-//! The fault schedule of a cluster run: steps of faults, drawn from the seed.
+//! The fault schedule of a cluster run: a sequence of fault steps generated from the seed.
 
 use std::time::Duration;
 
@@ -6,18 +6,18 @@ use crate::draw;
 
 pub const BROKERS: usize = 3;
 
-/// Stands for a broker's number: the leader of the first partition when the roles are assigned.
+/// A placeholder for the broker that leads the first partition when roles are assigned.
 pub const LEADER: usize = 10;
-/// The follower after the leader, in the order of numbers.
+/// The follower whose broker number comes after the leader's, wrapping around.
 pub const FOLLOWER_1: usize = 11;
-/// The follower before the leader.
+/// The follower whose broker number comes before the leader's, wrapping around.
 pub const FOLLOWER_2: usize = 12;
-/// The leader when the roles were assigned the time before.
+/// The leader in the previous role assignment.
 pub const FORMER_LEADER: usize = 13;
 /// The broker that is neither [`LEADER`] nor [`FORMER_LEADER`].
 pub const OTHER: usize = 14;
 
-/// Which brokers have the roles.
+/// The mapping from roles to brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
     leader: usize,
@@ -33,7 +33,7 @@ impl Roles {
         }
     }
 
-    /// Returns the broker that a number or a role stands for.
+    /// Resolves a role to a broker number. A broker number is returned unchanged.
     pub fn broker(self, meant: usize) -> usize {
         match meant {
             LEADER => self.leader,
@@ -46,59 +46,59 @@ impl Roles {
     }
 }
 
-/// How the link between two hosts is closed.
+/// The failure mode of a link between two hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkFault {
     /// Packets are lost. Connections with packets in flight never recover.
     Lost,
-    /// Packets are sent again until they get through. All arrive in order when the link is open
-    /// again.
+    /// Packets are retransmitted until they get through. They all arrive in order once the link is
+    /// restored.
     Stalled,
 }
 
-/// One fault. Brokers are numbers from 0, or roles.
+/// A fault to inject. Brokers are identified by zero-based number or by role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Kills processes. The page cache stays.
+    /// Kills the brokers' processes. The page cache survives.
     Kill(Vec<usize>),
-    /// Cuts the power of these brokers, during one of the first one's next disk operations.
+    /// Cuts the power of these brokers during one of the first broker's next disk operations.
     Power(Vec<usize>),
     /// Stops a process cleanly.
     Stop(usize),
     /// Closes the link from one host to another.
     Close(usize, usize, LinkFault),
-    /// Lets a broker's disk take nothing more.
+    /// Makes a broker's disk run out of space.
     Full(usize),
     /// Messages between a broker and the others take up to this many milliseconds.
     Slow(usize, u64),
     /// Messages on all links, also to clients, take exactly this many milliseconds from now on.
     SetLatency(u64),
-    /// The first broker's name leads to the second broker, for new connections between brokers.
+    /// Resolves the first broker's host name to the second broker for new inter-broker connections.
     StaleName(usize, usize),
     /// Opens a closed link.
     Open(usize, usize),
-    /// Cuts a broker off from the others and reconnects it, again and again, for this many
-    /// milliseconds each.
+    /// Repeatedly disconnects a broker from the others and reconnects it. Each phase lasts this
+    /// many milliseconds.
     Flap(usize, u64),
     /// Kills a process and starts it again at once.
     Restart(usize),
-    /// Cuts the power during a write to a log, which is torn.
+    /// Cuts the power during a write to a log, causing a torn write.
     Tear(usize),
     /// Cuts the power, drops everything that was not synced, and starts the process again at once.
     PowerCycle(usize),
-    /// Each job of a broker's disk takes this many milliseconds.
+    /// Makes each disk job of a broker take this many milliseconds.
     SlowDisk(usize, u64),
     /// Makes one of a broker's next syncs fail, which ends its process.
     FailSync(usize),
     /// Flips a bit of a log, on the device and in memory. The broker's disk is replaced at the end
     /// of the step.
     Flip(usize),
-    /// Transfers what one broker leads to another.
+    /// Transfers leadership of the first broker's partitions to the second broker.
     Transfer(usize, usize),
-    /// Stops the Raft cores of what a broker leads, while its process goes on.
+    /// Stops the Raft cores of the partitions that a broker leads, while its process keeps running.
     StopRaftCores(usize),
-    /// From now on the disk reports everything as durable, and forgets it when the power is cut.
-    /// This is a planted bug: no cluster can bear it on a majority.
+    /// Makes the disk report syncs as successful but lose the data when the power is cut. This is a
+    /// planted bug: no cluster can tolerate it on a majority of brokers.
     Lie(usize),
     /// Cuts the power and replaces the disk by an empty one.
     Wipe(usize),
@@ -133,8 +133,9 @@ impl Fault {
         }
     }
 
-    /// Returns whether the fault strikes only a broker with disk work. A slow disk needs work
-    /// throughout, a torn write or a failed sync only soon, which `now` promises.
+    /// Returns whether the fault must wait until the broker is doing disk I/O. A slow disk needs
+    /// I/O for the whole step. A torn write or a failed sync only needs I/O soon, which is
+    /// guaranteed if `now` is true.
     pub fn needs_work(&self, now: bool) -> bool {
         matches!(self, Self::SlowDisk(..))
             || (!now && matches!(self, Self::Tear(_) | Self::FailSync(_)))
@@ -145,30 +146,30 @@ impl Fault {
     }
 }
 
-/// One step of a fault schedule: faults that begin shortly after each other, last, and end
+/// One step of a fault schedule: a set of faults that begin in quick succession and are healed
 /// together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     /// The faults, each with its delay after the beginning of the step.
     pub faults: Vec<(Duration, Fault)>,
     pub lasts: Duration,
-    /// How long there are no faults afterwards.
+    /// The length of the fault-free period after the faults are healed.
     pub rest: Duration,
-    /// Whether roles are assigned again when it begins.
+    /// Whether roles are reassigned when the step begins.
     pub casts: bool,
-    /// Whether its faults go on into the next step.
+    /// Whether the step's faults stay active during the next step.
     pub goes_on: bool,
-    /// Whether a majority is up and connected: each partition must acknowledge something shortly
-    /// before the end.
+    /// Whether a majority stays up and connected. If so, each partition must acknowledge a write
+    /// shortly before the step ends.
     pub serves: bool,
-    /// Whether no replica has a reason to start an election.
+    /// Whether the leaders must stay unchanged, because no replica has a reason to campaign.
     pub keeps_leaders: bool,
-    /// Whether it waits for the clients to let it begin.
+    /// Whether the step waits for a signal from the clients before it begins.
     pub waits: bool,
 }
 
 impl Step {
-    /// A step whose faults end with it.
+    /// Creates a step whose faults are healed when the step ends.
     pub fn new(acts: Vec<(Duration, Fault)>, lasts: Duration, rest: Duration) -> Self {
         Self {
             faults: acts,
@@ -218,7 +219,7 @@ impl Step {
     }
 }
 
-/// Puts a step without faults first, so that leaders are settled when the roles are assigned.
+/// Prepends a fault-free step, so that leadership is stable when roles are assigned.
 pub fn after_rest(scenes: Vec<Step>) -> Vec<Step> {
     let mut fault_steps = vec![Step::new(
         Vec::new(),
@@ -237,11 +238,11 @@ pub fn between(one: usize, other: usize, closed: LinkFault) -> [(Duration, Fault
     ]
 }
 
-/// Within this time a lasting fault finds something to strike, because clients write every few tens
-/// of milliseconds.
+/// The minimum duration of a fault. This is long enough for the fault to take effect, because
+/// clients write every few tens of milliseconds.
 const STRIKES_WITHIN: Duration = Duration::from_millis(300);
 
-/// The kinds of faults from which a schedule is drawn.
+/// The kinds of faults from which a schedule is generated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultKind {
     /// Processes are killed and stopped.
@@ -256,7 +257,7 @@ pub enum FaultKind {
     Full,
     /// A disk is slow for a while.
     SlowDisk,
-    /// A broker is cut off again and again.
+    /// A broker is repeatedly disconnected and reconnected.
     Flaps,
     /// Syncs fail, writes are torn, bits flip.
     Disk,
@@ -264,23 +265,23 @@ pub enum FaultKind {
     AllDark,
     /// A broker loses power while another is killed.
     DarkAndKill,
-    /// Leaders transfer their partitions, restart at once, or lose their Raft cores while their
-    /// processes live.
+    /// Leaders transfer leadership, restart immediately, or have their Raft cores stopped while the
+    /// process keeps running.
     Leaders,
-    /// Links are closed, and brokers killed or without power, while the cluster is founded.
+    /// Links are closed, and brokers are killed or lose power, during cluster bootstrap.
     Founding,
-    /// Brokers restart while their names lead to other brokers.
+    /// Brokers restart while their host names resolve to other brokers.
     StaleNames,
     /// Kills, closed links, power cuts and lost disks together.
     All,
-    /// Faults while replicas move. No disk is lost for good, because a group may have only two
-    /// replicas then.
+    /// Faults during reassignments. Disk loss is excluded, because a group may have only two
+    /// replicas at the time.
     Moves,
     /// Almost every kind, often together with closed links or a flapping broker.
     Any,
 }
 
-/// The random draws of a schedule.
+/// The random number generator for a schedule.
 struct ScheduleRng(u64);
 
 impl ScheduleRng {
@@ -301,7 +302,7 @@ impl ScheduleRng {
         self.below(chance) == 0
     }
 
-    /// Draws one broker in half of all cases, else two or, seldom, all.
+    /// Picks random brokers: one in half of the cases, otherwise two or, rarely, all three.
     fn some(&mut self) -> Vec<usize> {
         let first = self.below(BROKERS);
         let count = match self.below(6) {
@@ -313,7 +314,7 @@ impl ScheduleRng {
     }
 }
 
-/// Draws a schedule with this many steps of one kind.
+/// Generates a schedule with `scenes` steps of the given kind.
 pub fn fault_schedule(seed: u64, kind: FaultKind, scenes: usize) -> Vec<Step> {
     let mut dice = ScheduleRng(seed.wrapping_mul(0x51_7c_c1_b7) ^ 0x5eed);
     (0..scenes).map(|_| fault_step(&mut dice, kind)).collect()
@@ -353,7 +354,8 @@ fn fault_step(dice: &mut ScheduleRng, kind: FaultKind) -> Step {
                 FaultKind::DarkAndKill,
             ];
             let one = all[dice.below(all.len())];
-            // These faults strike during a write, so the broker must stay within reach of writes.
+            // These faults take effect during a write, so writes must still be able to reach the
+            // broker.
             let is_alone = matches!(one, FaultKind::Disk | FaultKind::Full | FaultKind::SlowDisk);
             match dice.below(4) {
                 _ if is_alone => vec![one],
@@ -394,13 +396,14 @@ fn fault_step(dice: &mut ScheduleRng, kind: FaultKind) -> Step {
         acts.iter_mut().for_each(|(at, _)| *at = at.mul_f64(0.4));
         return Step::new(acts, dice.ms(300, 1_200), dice.ms(1, 400));
     }
-    // From shorter than it takes to suspect a leader to longer than it takes to elect another.
+    // Durations range from below the failure detection timeout to above the time needed to elect a
+    // new leader.
     let lasts = if dice.one_in(3) {
         dice.ms(900, 1_400)
     } else {
         dice.ms(1_500, 5_000)
     };
-    // A fault that ends as soon as it begins strikes nothing.
+    // A fault that is healed right after it begins would have no effect.
     let last = acts
         .iter()
         .map(|(begins, _)| *begins)
@@ -492,13 +495,13 @@ fn cut(dice: &mut ScheduleRng) -> Vec<Fault> {
         ]
     };
     match dice.below(6) {
-        // The broker and the others do not hear each other.
+        // Isolate the broker in both directions.
         0 | 1 => others.into_iter().flat_map(both).collect(),
-        // Two brokers do not hear each other, the third hears both.
+        // Disconnect two brokers from each other. The third can still reach both.
         2 => both(others[0]).into(),
-        // The broker hears the others, but they do not hear it.
+        // Cut only the broker's outbound links.
         3 => others.map(|other| Fault::Close(one, other, closed)).into(),
-        // The others hear the broker, but it does not hear them.
+        // Cut only the broker's inbound links.
         4 => others.map(|other| Fault::Close(other, one, closed)).into(),
         _ => vec![Fault::Slow(one, 20 + draw(&mut dice.0, 400))],
     }

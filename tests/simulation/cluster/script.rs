@@ -1,5 +1,5 @@
-//! Runs in which one client follows a script, on a topic with one partition, and looks at the
-//! replicas as it goes.
+//! Scripted runs, in which one client operates on a single-partition topic and inspects the
+//! replicas along the way.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -19,12 +19,12 @@ use super::write_latency::{try_write, write};
 use crate::history::Shared;
 use crate::sim_broker::SimBroker;
 
-/// How long a run may take beside its fault schedule.
+/// The time that a run may take in addition to its fault schedule.
 const TIME_MAX: Duration = Duration::from_secs(90);
-/// How long a script waits for one thing.
+/// The timeout for each condition that a script waits for.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Runs a fault schedule with `script` as the client, and returns what that returns.
+/// Runs a fault schedule with `script` as the client, and returns the script's result.
 pub fn play<T: Send + 'static>(
     seed: u64,
     tuning: Tuning,
@@ -72,7 +72,7 @@ pub fn play<T: Send + 'static>(
     })
 }
 
-/// Waits until something holds, and returns how long that took.
+/// Waits until `holds` returns true, and returns the elapsed time.
 pub async fn until(what: &str, holds: impl Fn() -> bool) -> Duration {
     let began = Instant::now();
     while !holds() {
@@ -107,7 +107,7 @@ impl ClientContext {
         running.replicas.open().into_iter().find(is_meant)
     }
 
-    /// Looks at each open replica of the partition.
+    /// Calls `look` on each open replica of the partition and returns the results.
     pub fn of_replicas<T>(&self, look: impl Fn(&Replica) -> T) -> Vec<T> {
         (0..BROKERS)
             .filter_map(|broker| self.replica(broker))
@@ -131,8 +131,8 @@ impl ClientContext {
         }
     }
 
-    /// The same after a move. A leader refuses the first batch that follows entries of Raft's own,
-    /// and stores nothing.
+    /// Writes records one by one after a reassignment. The first write may need a retry, because a
+    /// leader rejects the first batch that follows Raft-internal entries without storing it.
     pub async fn write_after_move(&self, turn: &mut u64, records: i64) {
         let code = try_write(self, &mut self.leader(turn, 0).await).await;
         assert!(
@@ -143,8 +143,8 @@ impl ClientContext {
             .await;
     }
 
-    /// Checks that all replicas become equal and end at this offset, and that a client can read up
-    /// to it.
+    /// Checks that all replicas converge with log end offset `end`, and that a client can read up
+    /// to that offset.
     pub async fn check_ends_at(&self, turn: &mut u64, end: i64) {
         self.evidence.lock().known(0, end);
         until("all replicas are open", || {

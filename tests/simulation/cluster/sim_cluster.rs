@@ -1,5 +1,5 @@
-//! The simulated cluster: its brokers and links, and what its clients and the fault schedule tell
-//! each other.
+//! The simulated cluster: its brokers, its links, and the state shared between the clients and the
+//! fault injector.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -22,17 +22,17 @@ use crate::runner::{self, Ended};
 use crate::sim_broker::SimBroker;
 use crate::tuning::{self, Activity};
 
-/// The port for other brokers.
+/// The inter-broker port.
 const CLUSTER_PORT: u16 = 9192;
 /// The host name of the clients.
 pub const CLIENTS: &str = "clients";
-/// How old the last acknowledgement, or the last answer with the leader, may be at the end of a
-/// step that must serve.
+/// The maximum age of the last acknowledgment, and of the last Metadata response with a leader, at
+/// the end of a step that requires availability.
 const SERVED_WITHIN: Duration = Duration::from_secs(2);
 /// The highest latency of messages between hosts, unless a fault makes them slower.
 pub const LATENCY_MAX: Duration = Duration::from_micros(500);
 
-/// The brokers, and what the clients and the fault schedule share.
+/// The brokers, and the state shared between the clients and the fault injector.
 #[derive(Clone)]
 pub struct SimCluster {
     /// Each broker with its disk.
@@ -43,33 +43,34 @@ pub struct SimCluster {
     over: Arc<AtomicBool>,
     /// Whether a step that waits for the clients may begin.
     gate: Arc<AtomicBool>,
-    /// Steps that are over.
+    /// The number of completed steps.
     scenes: Arc<AtomicUsize>,
     seen: Arc<Mutex<Seen>>,
 }
 
-/// When clients last saw that the cluster serves.
+/// The times at which clients last observed that the cluster was available.
 #[derive(Default)]
 struct Seen {
-    /// The last acknowledgement in each partition.
+    /// The time of the last acknowledgment for each partition.
     acked: BTreeMap<i32, Duration>,
-    /// The last time that each broker named the leader of each partition, if clients ask for it.
+    /// The last time that each broker reported a leader for each partition, if clients poll for
+    /// leaders.
     named: BTreeMap<(usize, i32), Duration>,
     broken: Vec<String>,
 }
 
-/// What the faults of a schedule have struck.
+/// A summary of which faults of a schedule took effect.
 #[derive(Clone, Debug, Default)]
 pub struct FaultReport {
     pub hit: usize,
-    /// Faults that found nothing to strike.
+    /// The faults that had no effect.
     pub missed: Vec<Fault>,
-    /// Entries that were not synced when the power was cut for a moment.
+    /// The number of entries that were unsynced at the time of a power cycle.
     pub unsynced: u64,
 }
 
 impl FaultReport {
-    /// Counts a fault that had begun as one that struck nothing.
+    /// Reclassifies an injected fault as having had no effect.
     pub fn miss(&mut self, act: Fault) {
         self.hit -= 1;
         self.missed.push(act);
@@ -149,8 +150,7 @@ impl SimCluster {
             .insert(partition, turmoil::sim_elapsed().unwrap_or_default());
     }
 
-    /// Records that a client asked a broker for a partition's leader, and whether the broker named
-    /// one.
+    /// Records whether a broker reported a leader for a partition in a Metadata response.
     pub fn named(&self, broker: usize, partition: i32, is_named: bool) {
         let mut seen = self.seen();
         let at = seen.named.entry((broker, partition)).or_default();
@@ -159,7 +159,7 @@ impl SimCluster {
         }
     }
 
-    /// Checks at the end of a step that must serve whether every partition did.
+    /// Checks that every partition was available at the end of a step that requires availability.
     pub fn check_served(&self, fault_step: usize, now: Duration) {
         let mut guard = self.seen();
         let seen = &mut *guard;
@@ -183,7 +183,7 @@ impl SimCluster {
         }
     }
 
-    /// Records the violation that leaders changed without a reason.
+    /// Records a `needless-election` violation: the leaders changed without a reason.
     pub fn has_elected(&self, fault_step: usize, before: &Leaders, now: &Leaders) {
         let what = format!(
             "needless-election: {before:?} led before step {fault_step}, {now:?} afterwards"
@@ -201,12 +201,12 @@ impl SimCluster {
         self.begins.load(Ordering::Relaxed)
     }
 
-    /// Lets one step that waits begin.
+    /// Allows one waiting step to begin.
     pub fn open_gate(&self) {
         self.gate.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether a step that waits may begin. Only one may.
+    /// Returns whether a waiting step may begin, and closes the gate so that only one step passes.
     pub fn pass_gate(&self) -> bool {
         self.gate.swap(false, Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Faults that a cluster must bear.
+//! Tests for the faults that a cluster must tolerate.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ pub fn check(plan: &Plan) -> Outcome {
         .iter()
         .flat_map(|fault_step| &fault_step.faults)
         .any(|(_, act)| stalls(act));
-    // While a cluster is founded, brokers may have nothing to send over a stalled link.
+    // During cluster bootstrap, brokers may have nothing to send over a stalled link.
     assert!(
         !has_stalled || plan.is_early || outcome.held_up > 0,
         "seed {}: no broker wanted to talk while links were stalled",
@@ -61,7 +61,7 @@ fn plan(seed: u64, kind: FaultKind, scenes: usize) -> Plan {
     }
 }
 
-/// Runs a schedule with this many steps of one kind on each seed.
+/// Runs a schedule with `scenes` steps of the given kind for each seed.
 fn stories(kind: FaultKind, default_seeds: u64, scenes: usize, adjust: fn(&mut Plan)) {
     let (began, mut simulated) = (Instant::now(), Duration::ZERO);
     for seed in crate::seeds(default_seeds) {
@@ -112,11 +112,11 @@ fn a_cluster_does_the_same_for_the_same_seed() {
     assert_ne!(one.hash, check(&calm(3)).hash, "the hash tells runs apart");
 }
 
-/// Set in the process that only prints its hashes.
+/// The environment variable that makes the child process only print its hashes.
 const ONLY_SAY: &str = "OTTLA_SIM_ONLY_SAY";
 
-/// Returns the hashes of runs of some kinds, over all bytes that brokers and clients read and that
-/// disks were given.
+/// Returns the hashes of runs with several fault kinds. Each hash covers all bytes that brokers and
+/// clients read and all bytes written to the disks.
 fn hashes() -> String {
     let hash = |(seed, kind)| {
         let outcome = check(&Plan {
@@ -229,8 +229,8 @@ fn failed_syncs_torn_writes_and_flipped_bits_lose_nothing_acknowledged() {
     stories(FaultKind::Disk, 2, 2, |_| {});
 }
 
-/// If a step were over before its last fault had begun, that fault would be reported as one that
-/// struck nothing.
+/// A step must outlast the start of its last fault, or that fault would be reported as having had
+/// no effect.
 #[test]
 fn no_fault_is_over_before_it_can_strike() {
     for kind in [
@@ -299,7 +299,7 @@ fn power_lost_by_one_while_another_is_killed_loses_nothing_acknowledged() {
     stories(FaultKind::DarkAndKill, 1, 1, |_| {});
 }
 
-/// Entries that no broker had synced may be gone. Everything else must hold.
+/// Entries that no broker had synced may be lost. All other invariants must hold.
 #[test]
 fn power_lost_everywhere_leaves_page_cache_replicas_equal() {
     stories(FaultKind::AllDark, 1, 1, |plan| {
@@ -323,13 +323,14 @@ fn seed(kind: FaultKind, seed: u64) {
     });
 }
 
-/// After its learner had lost power, the controller's only voter did not serve it any more.
+/// Regression test: the controller's only voter stopped serving its learner after the learner lost
+/// power.
 #[test]
 fn founding_5_a_learner_loses_its_power() {
     seed(FaultKind::Founding, 5);
 }
 
-/// A producer's first batch was refused, and its second accepted.
+/// Regression test: a producer's first batch was rejected, but its second batch was accepted.
 #[test]
 fn founding_10_17_and_37_a_new_producers_first_batch_is_refused() {
     [10, 17, 37]
@@ -337,26 +338,27 @@ fn founding_10_17_and_37_a_new_producers_first_batch_is_refused() {
         .for_each(|nth| seed(FaultKind::Founding, nth));
 }
 
-/// A journal sync failed that no caller waited for, and the broker went on.
+/// Regression test: the broker kept running after a failed journal sync that no caller waited for.
 #[test]
 fn any_1795332505_a_sync_of_the_journal_fails() {
     seed(FaultKind::Any, 1_795_332_505);
 }
 
-/// A sync failed while a partition was opened. The broker treated only that partition as failed,
-/// and went on.
+/// Regression test: a sync failed while a partition was being opened, and the broker marked only
+/// that partition as failed and kept running.
 #[test]
 fn any_233_a_sync_fails_while_a_partition_is_opened() {
     seed(FaultKind::Any, 233);
 }
 
-/// The controller's leader did not answer a broker that came back after a power cut.
+/// Regression test: the controller leader did not respond to a broker that restarted after a power
+/// loss.
 #[test]
 fn all_faults_40_a_broker_comes_back_from_a_power_cut() {
     seed(FaultKind::All, 40);
 }
 
-/// A rebuilt broker was taken for one that another had replaced.
+/// Regression test: a rebuilt broker was mistaken for a broker that had been replaced.
 #[test]
 fn all_faults_44_a_rebuilt_broker_comes_back() {
     seed(FaultKind::All, 44);

@@ -10,11 +10,12 @@ use super::clients::{ClientContext, pause};
 
 const VERSION: i16 = 1;
 const EVERY: Duration = Duration::from_millis(250);
-/// Records that it leaves, so that deletions rarely overtake readers.
+/// The number of records to keep, so that deletions rarely overtake readers.
 const LEAVES: i64 = 40;
 
 impl ClientContext {
-    /// Deletes records, forever. Each answer says where the partition starts.
+    /// Deletes the oldest records in an endless loop, and checks the log start offset in each
+    /// response.
     pub async fn trim(self, partition: i32, mut turn: u64) {
         loop {
             let mut led = self.leader(&mut turn, partition).await;
@@ -48,7 +49,7 @@ impl ClientContext {
                 }
                 let mut seen = self.evidence.lock();
                 seen.moved_starts += u64::from(found.low_watermark > floor);
-                // An earlier deletion may have moved the start further.
+                // An earlier deletion may have advanced the log start offset beyond `offset`.
                 seen.starts(
                     "a deletion",
                     partition,

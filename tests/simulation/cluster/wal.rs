@@ -1,5 +1,5 @@
-//! Power cuts after which only the write-ahead log has what was acknowledged. Its files are too
-//! large to become full.
+//! Tests power losses after which acknowledged records exist only in the write-ahead log (WAL). The
+//! WAL files are large enough that they never fill up.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::script::{play, until, whole};
 use super::write_latency::VALUE;
 use crate::tuning::{BLOCK_BYTES, drawn, tuning};
 
-/// Records that are written in a row, each in a frame of its own.
+/// The number of records written in a row, each in its own WAL frame.
 const RECORDS: i64 = 20;
 
 fn large_wal(seed: u64) -> Tuning {
@@ -24,7 +24,7 @@ fn large_wal(seed: u64) -> Tuning {
 }
 
 async fn away_and_back(stage: ClientContext, mut turn: u64) {
-    // An idle write-ahead log would be drained anyway.
+    // Keep writing to a second topic, because an idle WAL would be drained.
     let other = ClientContext {
         topic: "busy",
         evidence: Evidence::default(),
@@ -39,7 +39,7 @@ async fn away_and_back(stage: ClientContext, mut turn: u64) {
         }
     });
     stage.write_records(&mut turn, RECORDS).await;
-    // The leader stays the first replica, and the last one moves.
+    // The leader remains the first replica. The last replica is removed and then added back.
     let leader = stage.serving().expect("it was written to");
     let mut all: Vec<i32> = (1..).take(BROKERS).collect();
     all.rotate_left(leader);
@@ -80,7 +80,7 @@ fn a_replica_that_moved_away_and_came_back_outlives_a_power_cut() {
     crate::seeds(1).for_each(|seed| play(seed, large_wal(seed), &fault_steps, away_and_back));
 }
 
-/// Returns where a file has the values of records.
+/// Returns the byte positions of the record values in a file.
 fn values_in(disk: &MemDisk, path: &str) -> Vec<u64> {
     let file = disk.open(path, Open::ReadOnly).expect("it is there");
     let mut bytes = vec![0; usize::try_from(file.len().expect("it is open")).expect("it is small")];
@@ -92,8 +92,8 @@ fn values_in(disk: &MemDisk, path: &str) -> Vec<u64> {
         .collect()
 }
 
-/// While a broker has no power, a bit flips in the last frame but two: in its head, or in its
-/// record.
+/// Flips a bit in the header or the record of the third-to-last WAL frame while the broker is
+/// powered off, and checks that the replica is repaired instead of replaced.
 async fn flip(stage: ClientContext, mut turn: u64, role: usize, in_head: bool) {
     stage.create_topic(&mut turn).await;
     stage.write_records(&mut turn, RECORDS).await;

@@ -1,7 +1,7 @@
-//! The first write after a rest takes two round trips between brokers and one sync, beside the
-//! client's own round trip.
+//! Checks that the first write after an idle period takes two inter-broker round trips and one
+//! sync, in addition to the client's own round trip.
 //!
-//! The first of the two proves that the leader still leads.
+//! The first inter-broker round trip confirms that the leader is still the leader.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -22,23 +22,23 @@ use crate::tuning::{drawn, tuning};
 
 const ONE_WAY: Duration = Duration::from_millis(30);
 const SYNC: Duration = Duration::from_millis(20);
-/// What the simulation's steps of 1 ms add: less than a sync or a one-way latency, so that one too
-/// many shows.
+/// The tolerance for the simulation's 1 ms ticks. It is less than a sync or a one-way latency, so
+/// that an extra sync or message is detected.
 const STEPS: Duration = Duration::from_millis(14);
 const RESTS_MS: [u64; 10] = [
     0, 500, 1_000, 2_000, 3_000, 5_000, 10_000, 15_000, 20_000, 40_000,
 ];
-/// The longer rests find all Raft cores shut down, which must cost neither a round trip nor a job
-/// of the disk.
+/// The hibernation delay. In the longer idle periods all Raft cores shut down, and waking them must
+/// not cost a round trip or a disk job.
 const CORES_REST_AFTER: Duration = Duration::from_secs(4);
 const VERSION: i16 = 8;
 /// The value of each record.
 pub(super) const VALUE: &[u8] = b"first";
 
-/// The length of each rest in milliseconds, and how long the write after it took.
+/// The length of each idle period in milliseconds, and the latency of the write that followed it.
 type Took = Arc<Mutex<Vec<(u64, Duration)>>>;
 
-/// Writes one record, and returns the answer.
+/// Writes one record and returns the error code of the response.
 pub(super) async fn try_write(stage: &ClientContext, led: &mut LeaderConnection) -> ErrorCode {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(&NewRecord {
@@ -85,9 +85,9 @@ async fn drive(stage: ClientContext, seed: u64, took: Took) {
     while stage.cluster.scenes_over() == 0 {
         pause().await;
     }
-    // The first measured rest begins with this write.
+    // This write starts the first measured idle period.
     write(&stage, &mut led).await;
-    // Each rest follows another one. The seed draws which is the first.
+    // The idle periods run back to back. The seed determines which one comes first.
     let mut rests = RESTS_MS;
     rests.rotate_left(usize::try_from(crate::draw(&mut turn, RESTS_MS.len() as u64)).expect("few"));
     for rest_ms in rests {

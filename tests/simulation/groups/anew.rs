@@ -1,26 +1,26 @@
-//! When groups that migrate began their epochs anew.
+//! Detects when a group that migrates between protocols restarted its epochs.
 //!
-//! A consumer group that replaces an empty classic one counts its epochs from the beginning, as in
-//! Kafka: no member is left that knows the classic generations. An epoch below an earlier
-//! generation is then no violation, but members of before must not commit any more.
+//! As in Kafka, a consumer group that replaces an empty classic group restarts its epochs, because
+//! no remaining member knows the classic generations. An epoch below an earlier generation is then
+//! not a violation, but members from before the restart must no longer be able to commit.
 
 use std::collections::BTreeMap;
 
 use super::events::{Commit, Events, Joined, LogicalTime, Removed, Shown};
 use super::group_set::{GroupProtocols, GroupSet};
 
-/// A new beginning: when the member asked that caused it, and when it was told.
+/// An epoch restart, with the times of the request that caused it and of the response.
 #[derive(Clone, Copy, Debug)]
 struct Beginning {
     sent: LogicalTime,
     told: LogicalTime,
 }
 
-/// The new beginnings of each group.
+/// The epoch restarts of each group.
 pub struct EpochRestarts(BTreeMap<&'static str, Vec<Beginning>>);
 
 impl EpochRestarts {
-    /// Finds the new beginnings in these events.
+    /// Finds the epoch restarts in `events`.
     pub fn of(events: &Events) -> Self {
         let mut anew: BTreeMap<&'static str, Vec<Beginning>> = BTreeMap::new();
         let mut epochs: Vec<&Joined> = events
@@ -40,15 +40,15 @@ impl EpochRestarts {
                     && is_before
                     && led.generation > joined.generation
             };
-            // Or a consumer group that all members of its last epoch have left: it was a classic
-            // one in the end.
+            // Epochs also restart if all members of a consumer group's last epoch have left,
+            // because the group ended up as a classic group.
             let is_out = |it: &Joined| {
                 let is_it = |out: &Removed| {
                     (out.group, &*out.member, out.life) == (it.group, &*it.member, it.life)
                 };
                 let was_told =
                     |out: &Removed| is_it(out) && it.told <= out.told && out.told <= joined.told;
-                // A member that has vanished is told nothing, but the group is shown without it.
+                // A crashed member gets no response, but the group's description omits it.
                 let is_there = |shown: &Shown| {
                     shown.group == it.group
                         && shown.member.as_ref() == Some(&it.member)
@@ -82,7 +82,7 @@ impl EpochRestarts {
         self.0.get(group).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Returns how often a group had begun anew by then.
+    /// Returns how many times a group had restarted its epochs by time `at`.
     pub fn times(&self, group: &str, at: LogicalTime) -> usize {
         self.of_group(group)
             .iter()
@@ -90,12 +90,12 @@ impl EpochRestarts {
             .count()
     }
 
-    /// Returns whether a group began anew between the two.
+    /// Returns whether a group restarted its epochs between `from` and `to`.
     pub fn is_between(&self, group: &str, from: LogicalTime, to: LogicalTime) -> bool {
         self.times(group, from) != self.times(group, to)
     }
 
-    /// Returns whether a commit was sent after the group began anew, by a member of before.
+    /// Returns whether a commit was sent after an epoch restart by a member that joined before it.
     pub fn is_of_before(&self, events: &Events, commit: &Commit) -> bool {
         let Some(last) = self
             .of_group(commit.group)

@@ -1,5 +1,5 @@
-//! Bugs that the group checks must catch. Each breaks one rule of a coordinator, in what it is
-//! asked, loads or commits.
+//! Planted bugs that the group checks must catch. Each breaks one coordinator rule by altering
+//! requests, loaded state or committed records.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -21,11 +21,11 @@ use ottla_state::last_values::LastValues;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// Responses are sent before what they say is committed.
+    /// Responses are sent before their records are committed.
     AnsweredFirst,
     /// The last record of a coordinator's batch is left out.
     LastRecordLeftOut,
-    /// A generation is stored only with its assignments, after its members were told of it.
+    /// A generation is stored only with its assignments, after its members have learned of it.
     GenerationStoredLate,
     /// A leave is not stored: the next coordinator still finds the member.
     LeaveNotStored,
@@ -33,21 +33,21 @@ pub enum Bug {
     PhaseForgotten,
     /// Static members are loaded without their instance ids.
     InstancesForgotten,
-    /// All members that wait get the same assignment.
+    /// All waiting members get the same assignment.
     ShareOfAnother,
-    /// Groups are loaded from an old checkpoint, without what followed.
+    /// Groups are loaded from an old checkpoint, without the later records.
     LoadedFromOldCheckpoint,
     /// A commit is accepted in any generation.
     GenerationNotChecked,
-    /// A rebalance hardly waits for the members.
+    /// A rebalance waits only 1 ms for members to rejoin.
     RebalanceNotWaited,
     /// Session timeouts are in seconds instead of milliseconds.
     SessionInSeconds,
     /// Static members are treated as dynamic ones.
     InstanceIdIgnored,
-    /// A partition is free as soon as its member is told to give it up.
+    /// A partition is released as soon as its owner is asked to revoke it.
     RevocationNotAwaited,
-    /// Partitions that a member has still to give up are free after a restart.
+    /// Partitions with a pending revocation are released after a restart.
     RevocationForgotten,
     /// A member's later epochs are not stored.
     EpochNotStored,
@@ -55,19 +55,19 @@ pub enum Bug {
     EpochNotChecked,
     /// Target assignments are not stored.
     TargetNotStored,
-    /// A static member that leaves for a while is removed.
+    /// A static member that leaves temporarily is removed.
     AwayForGood,
 }
 
-/// Stands between clients, coordinators and logs: plants a bug, if there is one, and can refuse
-/// commits.
+/// A proxy between clients, coordinators and logs that injects the planted bug, if any, and can
+/// reject commits.
 #[derive(Default)]
 pub struct CoordinatorProxy {
     bug: Option<Bug>,
     refuses: AtomicBool,
     /// The newest generation of each group, or the newest epoch of each member.
     newest: Mutex<BTreeMap<String, i32>>,
-    /// What each coordinator has loaded the last time.
+    /// The state that each coordinator loaded last.
     checkpoints: Mutex<BTreeMap<PartitionId, LastValues>>,
 }
 
@@ -83,12 +83,12 @@ impl CoordinatorProxy {
         }
     }
 
-    /// Refuses the coordinators' commits from now on, or accepts them again.
+    /// Sets whether the coordinators' commits are rejected.
     pub fn refuse(&self, refuses: bool) {
         self.refuses.store(refuses, Ordering::Relaxed);
     }
 
-    /// Changes a request on its way to the broker, if the bug is there.
+    /// Alters a request on its way to the broker, if the planted bug requires it.
     pub fn asked(&self, request: &mut dyn Any) {
         match self.bug {
             Some(Bug::GenerationNotChecked) => self.take_for_newest(request),
@@ -231,7 +231,7 @@ fn phase_of(record: &Record) -> Option<Phase> {
         .map(|group| Phase::from_number(group.phase))
 }
 
-/// Returns the same values, with every group changed.
+/// Returns a copy of `values` with `change` applied to every group.
 fn with_groups(values: &LastValues, change: impl Fn(&mut GroupValue)) -> LastValues {
     let mut changed = values.clone();
     for (key, value) in values.with_prefix(&[]) {
@@ -252,7 +252,7 @@ fn part_of(key: &[u8]) -> Option<(Text, GroupPart)> {
     }
 }
 
-/// Returns whether this record stores an epoch of a member that had another before.
+/// Returns whether this record stores a member epoch other than the member's first.
 fn is_later_epoch(record: &Record) -> bool {
     let is_current = matches!(part_of(&record.key), Some((_, GroupPart::Current(_))));
     let value = record
@@ -263,7 +263,7 @@ fn is_later_epoch(record: &Record) -> bool {
     value.is_some_and(|value| value.previous_epoch > 0)
 }
 
-/// Returns the same values, with the records that `change` returns in place of the old ones.
+/// Returns a copy of `values` in which the records returned by `change` replace the old ones.
 fn with_parts(
     values: &LastValues,
     change: impl Fn(&Text, &GroupPart, &[u8]) -> Option<Record>,

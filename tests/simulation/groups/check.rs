@@ -1,4 +1,4 @@
-//! Finds violations in what clients of groups saw. They carry the ids of
+//! Finds violations in the observations of group clients. Violations carry the ids from
 //! `docs/internals/invariants.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,8 +21,7 @@ pub fn violations(events: &Events) -> Vec<String> {
     found
 }
 
-/// Returns whether the commit may have been done in spite of this error, which clients answer by
-/// asking again.
+/// Returns whether a commit may have been applied despite this error. Clients retry such errors.
 pub fn is_maybe(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -30,7 +29,8 @@ pub fn is_maybe(code: ErrorCode) -> bool {
     )
 }
 
-/// Returns by when each commit was certainly done: a client was told so, or read the offset.
+/// Returns the time by which each commit was known to be applied, because it was acknowledged or a
+/// client read its offset.
 fn visible(events: &Events) -> Vec<LogicalTime> {
     let acked = |commit: &Commit| {
         commit
@@ -61,9 +61,9 @@ fn number(events: &Events, seen: &Seen) -> Option<usize> {
     is_it.then_some(number)
 }
 
-/// The commits of one partition of one group, in the order in which they were certainly done. Each
-/// has the time of that, the latest sending time so far, and the number of the commit that was sent
-/// then.
+/// The commits of one group and partition, ordered by when they were known to be applied. Each
+/// entry holds that time, the latest send time so far, and the number of the commit sent at that
+/// send time.
 type Latest = Vec<(LogicalTime, LogicalTime, usize)>;
 
 fn latest(events: &Events, visible: &[LogicalTime]) -> BTreeMap<(&'static str, i32), Latest> {
@@ -91,8 +91,8 @@ fn latest(events: &Events, visible: &[LogicalTime]) -> BTreeMap<(&'static str, i
     latest
 }
 
-/// Checks that no read shows a commit that was certainly overwritten before: a partition's offset
-/// is one register.
+/// Checks that no read returns a commit that was already known to be overwritten. Each partition's
+/// offset must behave as a single register.
 fn offsets(events: &Events, visible: &[LogicalTime], found: &mut Vec<String>) {
     let latest = latest(events, visible);
     for seen in &events.seen {
@@ -100,7 +100,8 @@ fn offsets(events: &Events, visible: &[LogicalTime], found: &mut Vec<String>) {
             "group {} partition {} at {}..{}",
             seen.group, seen.partition, seen.sent, seen.told
         );
-        // By when the commit that is shown was over. One without an answer may be done at any time.
+        // The time by which the returned commit had completed. A commit without a response may be
+        // applied at any time.
         let over = match (number(events, seen), &seen.found) {
             (None, Some(shown)) => {
                 found.push(format!(
@@ -138,8 +139,8 @@ fn offsets(events: &Events, visible: &[LogicalTime], found: &mut Vec<String>) {
     }
 }
 
-/// Checks that no commit was accepted from a generation that was over, or from a member that was
-/// out, when it was sent.
+/// Checks that no commit was accepted if it was sent after its generation ended or its member was
+/// removed.
 fn zombies(
     events: &Events,
     visible: &[LogicalTime],
@@ -162,7 +163,7 @@ fn zombies(
                 && (joined.leader.is_some() || joined.member == commit.member);
             concerns && joined.generation > commit.generation && joined.told < commit.sent
         };
-        // At an old epoch, a member may commit the partitions that it has had ever since
+        // At an old epoch, a member may commit partitions that it has owned since that epoch
         // (KIP-1251).
         let Commit {
             group,
@@ -201,8 +202,8 @@ fn zombies(
                 "zombie-commit: {number} {commit:?} was taken after {over:?}"
             ));
         }
-        // A member that came back at the same epoch, in place of its successor, cannot be told from
-        // its former self.
+        // A member that replaced its successor and rejoined at the same epoch is indistinguishable
+        // from its earlier membership.
         let is_back = |joined: &&Joined| {
             let concerns = joined.group == commit.group && joined.member == commit.member;
             concerns && joined.life > commit.life && joined.generation == commit.generation
@@ -248,10 +249,10 @@ fn shares(events: &Events, found: &mut Vec<String>) {
     }
 }
 
-/// Checks that each generation is given once, to one leader, and never again when it is over.
+/// Checks that each generation has one leader and is never reused after it ends.
 fn generations(events: &Events, anew: &EpochRestarts, found: &mut Vec<String>) {
     let mut leaders: BTreeMap<(&str, usize, i32), &str> = BTreeMap::new();
-    // The lowest generation that there may be, from each time on.
+    // The lowest valid generation of each group, and the time from which that bound applies.
     let mut least: Vec<(&str, i32, LogicalTime)> = Vec::new();
     least.extend(
         events
@@ -301,11 +302,11 @@ fn generations(events: &Events, anew: &EpochRestarts, found: &mut Vec<String>) {
     }
 }
 
-/// A group, one of its members or `None` for the group itself, and how often the group had begun
-/// anew.
+/// A group, a member (`None` for the group itself), and the group's number of epoch restarts.
 type Whose<'a> = (&'a str, Option<&'a str>, usize);
 
-/// Checks that epochs never fall: a member's while it is in the group, and a consumer group's own.
+/// Checks that a consumer group's epoch never decreases, nor a member's epoch while it is in the
+/// group.
 fn epochs(events: &Events, anew: &EpochRestarts, found: &mut Vec<String>) {
     let mut last: BTreeMap<(&str, &str, u32), i32> = BTreeMap::new();
     for joined in events
@@ -355,7 +356,7 @@ fn epochs(events: &Events, anew: &EpochRestarts, found: &mut Vec<String>) {
             of_one[n].1 = of_one[n].1.max(of_one[n - 1].1);
         }
     }
-    // A static member that is away has no epoch.
+    // A static member that has left temporarily has no epoch.
     for shown in events.shown.iter().filter(|shown| shown.epoch >= 0) {
         let of_one = &known[&(
             shown.group,
@@ -373,28 +374,28 @@ fn epochs(events: &Events, anew: &EpochRestarts, found: &mut Vec<String>) {
     }
 }
 
-/// How much a run has seen of what it tests.
+/// Counts of the situations that a run exercised.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Coverage {
     /// Commits that were acknowledged.
     pub acked: usize,
-    /// Refused commits of old generations, and of members that were out.
+    /// Rejected commits from old generations or removed members.
     pub zombies_refused: usize,
-    /// Commits that may or may not have been done.
+    /// Commits with an unknown outcome.
     pub maybe: usize,
     /// Offsets that were read.
     pub seen: usize,
-    /// Generations that members were told of.
+    /// Generations that members learned of.
     pub generations: usize,
     /// Generations in which several members had assignments.
     pub shared: usize,
-    /// How often a static member got the assignment of a generation under another id than before.
+    /// How often a static member received a generation's assignment under a new member id.
     pub replaced: usize,
-    /// How often a member was out of its group.
+    /// How often a member left or was removed from its group.
     pub removed: usize,
-    /// Requests without an answer.
+    /// Requests without a response.
     pub lost: usize,
-    /// Epochs of the consumer protocol that members were told of.
+    /// Consumer protocol epochs that members learned of.
     pub epochs: usize,
     /// Partitions that passed from one member to another, in the consumer protocol.
     pub passed_on: usize,
@@ -405,7 +406,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Returns whether every number is at least that of `least`.
+    /// Returns whether every counter is at least its value in `least`.
     pub fn has(&self, least: Self) -> bool {
         let all = |of: &Self| {
             let Self {

@@ -26,7 +26,8 @@ const VERSION_LEAVE: i16 = 4;
 const PROTOCOL: &str = "range";
 /// How long a member waits for a reply that depends on other members.
 const JOIN_PATIENCE: Duration = REBALANCE.saturating_add(SESSION);
-/// How often a member that has left commits all the same, and how long it waits before each time.
+/// The number of commits that a member still sends after leaving. `GHOST_REST` is the delay before
+/// each.
 const GHOST_COMMITS: usize = 8;
 const GHOST_REST: Duration = Duration::from_millis(120);
 
@@ -38,19 +39,20 @@ struct Classic {
     line: CoordinatorClient,
     reader: Reader,
     identity: Identity,
-    /// The identity with which it last got an assignment, and commits. No client commits in a
-    /// generation whose assignment it does not know. A consumer group would accept that for a
-    /// partition which the member had before, though another had it in between.
+    /// The identity under which the member last received an assignment, which it uses for commits.
+    /// Real clients never commit in a generation whose assignment they do not know. A consumer
+    /// group would accept such a commit for a partition that the member owned earlier, even if
+    /// another member owned it in between.
     reads_as: Identity,
 }
 
-/// What a member does when its generation is over.
+/// A member's next action after its generation ends.
 enum Next {
     Join,
     End,
 }
 
-/// Runs a member until it is told to leave, or that another has its place.
+/// Runs a member until it is ordered to leave or is fenced by its replacement.
 pub async fn live(stage: GroupContext, spec: Spec, me: Me, join_version: i16) {
     let line = CoordinatorClient::new(&stage, &spec.name, spec.group);
     let reader = Reader::new(&stage, &spec.name, spec.group);
@@ -102,8 +104,8 @@ impl Classic {
         self.work().await
     }
 
-    /// Records that the member has given up everything. What a consumer group then assigns to it
-    /// again may count as kept.
+    /// Records that the member has abandoned all its partitions. Partitions that a consumer group
+    /// then reassigns to the member may count as retained.
     fn gives_all_up(&self) {
         self.stage
             .log
@@ -247,8 +249,8 @@ impl Classic {
         }
     }
 
-    /// Returns whether the leader notes the generation in each assignment. With such a note, a
-    /// group cannot migrate.
+    /// Returns whether the leader embeds the generation in each assignment. Doing so prevents the
+    /// group from migrating.
     fn marks_shares(&self) -> bool {
         GroupSet::is_classic(self.spec.group)
     }
@@ -316,7 +318,7 @@ impl Classic {
         if is_told { self.told(code) } else { None }
     }
 
-    /// Returns what the member does after an error code.
+    /// Handles an error code and returns the member's next action, if any.
     fn told(&mut self, code: ErrorCode) -> Option<Next> {
         self.stage
             .log
@@ -455,8 +457,8 @@ fn subscription() -> Bytes {
     bytes.into()
 }
 
-/// Assigns consecutive partitions to the members, in the order of their ids. Each assignment may
-/// note its generation.
+/// Assigns consecutive partitions to the members in id order. Embeds the generation `made_for`, if
+/// given, in each assignment.
 fn range(
     members: &[JoinGroupResponseMember],
     made_for: Option<i32>,
@@ -490,8 +492,8 @@ fn range(
     shares
 }
 
-/// Returns the partitions and the noted generation of an assignment. That of a member unknown to
-/// the leader is empty.
+/// Decodes an assignment's partitions and embedded generation. A member that the leader does not
+/// know gets an empty assignment.
 fn read_assignment(mut bytes: Bytes) -> (BTreeSet<i32>, Option<i32>) {
     const NEVER_MADE: i32 = -1;
     if bytes.is_empty() {

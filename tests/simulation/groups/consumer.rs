@@ -1,7 +1,7 @@
 //! A member that speaks the consumer protocol (KIP-848): ConsumerGroupHeartbeat.
 //!
-//! The coordinator assigns partitions. A member that has to give one up stops reading it, commits,
-//! and reports that. Only then may another member have it.
+//! The coordinator assigns partitions. To revoke a partition, a member stops reading it, commits,
+//! and acknowledges the revocation. Only then may another member own the partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,18 +19,18 @@ use super::member::{Identity, Me, Order, Reader, Spec, commit};
 use super::{GroupContext, HEARTBEAT, SESSION, TOPIC};
 
 const VERSION_HEARTBEAT: i16 = 1;
-/// The epochs with which a member joins, leaves, and leaves for a while.
+/// The special member epochs for joining, leaving, and leaving temporarily.
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 const AWAY: i32 = -2;
-/// How long a coordinator waits for a member to give partitions up: longer than a session.
+/// How long a coordinator waits for a member to revoke partitions. Longer than the session timeout.
 const REVOCATION_MS: i32 = 3_000;
-/// How long a static member tries to take a place that another still has.
+/// How long a static member retries joining while another member still holds its instance id.
 const UNRELEASED_TIME_MAX: Duration = SESSION.saturating_mul(4);
-/// How long it takes to give partitions up, in multiples of its thinking time: the broker can
-/// restart meanwhile.
+/// The duration of a revocation, as a multiple of `Spec::thinks`. Long enough for a broker restart.
 const GIVING_UP: u32 = 5;
-/// How often a member that has left commits all the same, and how long it waits before each time.
+/// The number of commits that a member still sends after leaving. `GHOST_REST` is the delay before
+/// each.
 const GHOST_COMMITS: usize = 8;
 const GHOST_REST: Duration = Duration::from_millis(120);
 
@@ -43,29 +43,30 @@ struct Consumer {
     identity: Identity,
     /// The id of the topic, from the coordinator.
     topic: TopicId,
-    /// Its partitions, which it also reports.
+    /// The partitions that the member owns and reports in heartbeats.
     owned: BTreeSet<i32>,
-    /// Whether the next heartbeat reports everything, as it must after a missing reply.
+    /// Whether the next heartbeat must include all fields, as required after a lost response.
     says_all: bool,
     /// Whether the next heartbeat is due at once, and reports the partitions.
     is_due: bool,
     before: Option<Before>,
 }
 
-/// What a member kept and gave up the last time, with its offsets, at an epoch that may be over.
+/// The offsets of the partitions kept and revoked in the last revocation, at a possibly stale
+/// epoch.
 struct Before {
     identity: Identity,
     kept: BTreeMap<i32, i64>,
     given_up: BTreeMap<i32, i64>,
 }
 
-/// What a member does when its membership is over.
+/// A member's next action after its membership ends.
 enum Next {
     Join,
     End,
 }
 
-/// Runs a member until it is told to leave, or that another has its place.
+/// Runs a member until it is ordered to leave or is fenced by its replacement.
 pub async fn live(stage: GroupContext, spec: Spec, me: Me) {
     let line = CoordinatorClient::new(&stage, &spec.name, spec.group);
     let reader = Reader::new(&stage, &spec.name, spec.group);
@@ -257,7 +258,7 @@ impl Consumer {
         self.commit_as_before().await
     }
 
-    /// Follows the coordinator's reply.
+    /// Applies a successful heartbeat response.
     async fn is_told(&mut self, response: &ConsumerGroupHeartbeatResponse, asked: Asked) {
         (self.says_all, self.is_due) = (false, false);
         let (group, epoch) = (self.spec.group, response.member_epoch);
@@ -294,8 +295,8 @@ impl Consumer {
         status.owned = Some(self.owned.clone());
     }
 
-    /// Takes new partitions and gives up those that are no longer assigned. The next heartbeat
-    /// reports both at once.
+    /// Adds newly assigned partitions and revokes unassigned ones. An immediate heartbeat then
+    /// reports both changes.
     async fn reconcile(&mut self, given: &BTreeSet<i32>, asked: Asked) {
         self.stage.log.lock().holds(
             self.spec.group,
@@ -307,7 +308,7 @@ impl Consumer {
         let lost: BTreeSet<i32> = self.owned.difference(given).copied().collect();
         if !lost.is_empty() {
             self.stage.log.lock().revoked += 1;
-            // Giving up takes a while, and ends with a commit.
+            // Revocation takes some time and ends with a commit.
             tokio::time::sleep(self.spec.thinks * GIVING_UP).await;
             let _ = self.reader.commit(&mut self.line, &self.identity).await;
             let (given_up, kept) = self
@@ -326,8 +327,8 @@ impl Consumer {
         self.owned.clone_from(given);
     }
 
-    /// Commits at the previous epoch, as a late thread of the client may. What the member kept may
-    /// be accepted (KIP-1251), what it gave up must not be.
+    /// Commits at the previous epoch, as a slow client thread might. Offsets of retained partitions
+    /// may be accepted (KIP-1251), but offsets of revoked partitions must be rejected.
     async fn commit_as_before(&mut self) -> Option<Next> {
         let is_over = |before: &mut Before| before.identity.generation < self.identity.generation;
         let Before {
@@ -362,7 +363,7 @@ impl Consumer {
         self.refused(code)
     }
 
-    /// Returns what the member does after an error code.
+    /// Handles an error code and returns the member's next action, if any.
     fn refused(&mut self, code: ErrorCode) -> Option<Next> {
         let identity = &self.identity;
         let mut events = self.stage.log.lock();
@@ -380,7 +381,8 @@ impl Consumer {
                 (self.says_all, self.is_due) = (true, true);
                 None
             }
-            // When all members of this protocol were out, the group may have become a classic one.
+            // The group may have become a classic group after its last consumer protocol member
+            // left.
             ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::FENCED_MEMBER_EPOCH
             | ErrorCode::GROUP_ID_NOT_FOUND => {
@@ -440,7 +442,7 @@ impl Consumer {
         }
     }
 
-    /// Leaves for a while, and repeats that until the coordinator has heard it.
+    /// Leaves the group temporarily, and retries until the coordinator responds.
     async fn go_away(&mut self) {
         self.abandon();
         loop {

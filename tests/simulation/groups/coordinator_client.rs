@@ -1,4 +1,5 @@
-//! A client's connection to the coordinator of its group, which it looks up again after each loss.
+//! A client's connection to its group coordinator. Looks up the coordinator again after each
+//! disconnect.
 
 use std::any::Any;
 use std::time::Duration;
@@ -22,12 +23,12 @@ pub struct CoordinatorClient {
     name: String,
     group: &'static str,
     client: Option<Client>,
-    /// Which of several brokers it asks next.
+    /// Selects the broker for the next coordinator lookup.
     turn: usize,
 }
 
 impl CoordinatorClient {
-    /// A connection with `name` as the client id, opened by the first request.
+    /// Creates a client with `name` as the client id. The first request opens the connection.
     pub fn new(stage: &GroupContext, name: &str, group: &'static str) -> Self {
         Self {
             stage: stage.clone(),
@@ -47,7 +48,7 @@ impl CoordinatorClient {
         self.call_within(PATIENCE, version, &mut request).await
     }
 
-    /// As [`Self::call`], for replies that may depend on other members.
+    /// Sends a request with the timeout `patience`, for responses that may wait for other members.
     pub async fn call_within<R: Request + 'static>(
         &mut self,
         patience: Duration,

@@ -1,4 +1,4 @@
-//! What the clients of groups saw, in order. [`super::check`] finds the violations in it.
+//! The ordered observations of group clients. [`super::check`] searches them for violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,8 +14,8 @@ pub type LogicalTime = u64;
 /// Never, or not known.
 pub const NEVER: LogicalTime = LogicalTime::MAX;
 
-/// An offset that a client asked to commit. It is stored with the commit's number, which tells
-/// readers what they see.
+/// An offset commit that a client sent. Its metadata holds the commit's number, so that readers can
+/// identify the commit.
 #[derive(Clone, Debug)]
 pub struct Commit {
     pub group: &'static str,
@@ -23,7 +23,7 @@ pub struct Commit {
     pub offset: i64,
     /// The member that commits; empty for a client that is not a member.
     pub member: String,
-    /// How often the member had been out of the group before.
+    /// How many times the member had left or been removed before this commit.
     pub life: u32,
     pub generation: i32,
     pub sent: LogicalTime,
@@ -43,7 +43,7 @@ pub struct Seen {
     pub told: LogicalTime,
 }
 
-/// A generation that a member was told of.
+/// A generation that a member joined.
 #[derive(Clone, Debug)]
 pub struct Joined {
     pub group: &'static str,
@@ -52,7 +52,7 @@ pub struct Joined {
     /// member's own epoch.
     pub leader: Option<String>,
     pub member: String,
-    /// How often the member had been out of the group before.
+    /// How many times the member had left or been removed before this join.
     pub life: u32,
     pub sent: LogicalTime,
     pub told: LogicalTime,
@@ -76,11 +76,11 @@ pub struct Assignment {
     pub generation: i32,
     pub member: String,
     pub partitions: BTreeSet<i32>,
-    /// The generation for which the leader made it, if that is noted in it.
+    /// The generation for which the leader computed the assignment, if embedded in the assignment.
     pub made_for: Option<i32>,
 }
 
-/// A member that is out of its group. If it comes back, it has another `life`.
+/// A member that left or was removed from its group. If it rejoins, it has a different `life`.
 #[derive(Clone, Debug)]
 pub struct Removed {
     pub group: &'static str,
@@ -89,7 +89,7 @@ pub struct Removed {
     pub told: LogicalTime,
 }
 
-/// A generation that was over, as a client of it was told.
+/// A generation that the coordinator reported to one of its members as ended.
 #[derive(Clone, Debug)]
 pub struct Over {
     pub group: &'static str,
@@ -109,21 +109,21 @@ pub struct Events {
     pub over: Vec<Over>,
     pub shown: Vec<Shown>,
     pub holds: Holds,
-    /// Instance ids by member id, where the latter does not show them, as for classic members of a
-    /// consumer group.
+    /// Instance ids by member id, for member ids that do not contain the instance id, such as those
+    /// of classic members in a consumer group.
     pub instances: BTreeMap<String, String>,
     /// How often a member of the consumer protocol was fenced.
     pub fenced: usize,
-    /// How often a member was told to give up partitions.
+    /// How often a member was asked to revoke partitions.
     pub revoked: usize,
     /// Violations that were found during the run.
     pub found: Vec<String>,
-    /// Requests without an answer.
+    /// The number of requests without a response.
     pub lost: usize,
     /// The last known coordinator of each group, and how often one was replaced.
     pub coordinators: BTreeMap<&'static str, i32>,
     pub failovers: usize,
-    /// Events that happened to members in churn.
+    /// The number of member events during churn.
     pub happened: usize,
     /// How often all groups kept their generations, when they had no reason to rebalance.
     pub kept: usize,
@@ -138,7 +138,7 @@ impl Log {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the position of what happens now.
+    /// Advances and returns the logical time.
     pub fn now(&self) -> LogicalTime {
         self.lock().now()
     }
@@ -187,7 +187,7 @@ impl Events {
         }
     }
 
-    /// Records that a member is out of its group.
+    /// Records that a member left or was removed from its group.
     pub fn is_out(&mut self, group: &'static str, member: &str, life: u32) {
         if !member.is_empty() {
             let told = self.now();
@@ -201,8 +201,8 @@ impl Events {
     }
 }
 
-/// Returns the instance id of a static member, which comes back under other member ids, or the id
-/// of a dynamic one.
+/// Returns a member's stable identity: the instance id of a static member, whose member id changes
+/// when it rejoins, or the member id of a dynamic member.
 pub fn who(member: &str) -> &str {
     const UUID_BYTES: usize = 36;
     let is_static = member.starts_with(super::INSTANCE);

@@ -9,23 +9,23 @@ pub enum GroupProtocols {
     Classic,
     /// ConsumerGroupHeartbeat (KIP-848).
     Consumer,
-    /// Both at the same time: the group migrates, back and forth.
+    /// Both protocols at once, so the group migrates back and forth.
     Both,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Group {
     pub name: &'static str,
-    /// How many of its members are static.
+    /// The number of static members.
     pub static_members: usize,
     pub speaks: GroupProtocols,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupSet {
-    /// Of the classic protocol: one with dynamic members, and one with static ones too.
+    /// Two classic groups: one with only dynamic members, and one that also has static members.
     Classic,
-    /// The same of the consumer protocol, and one that migrates.
+    /// Two consumer protocol groups, with and without static members, and one group that migrates.
     Consumer,
 }
 
@@ -61,7 +61,7 @@ const CONSUMER: [Group; 3] = [
 ];
 
 impl GroupSet {
-    /// The groups with members.
+    /// Returns the groups that have members.
     pub const fn groups(self) -> &'static [Group] {
         match self {
             Self::Classic => &CLASSIC,
@@ -85,8 +85,7 @@ impl GroupSet {
 }
 
 impl GroupProtocols {
-    /// Returns the kinds of which a group has at least one member each, at the beginning of each
-    /// phase.
+    /// Returns the member kinds that a group must contain at the start of each phase.
     pub const fn kinds(self, classic: Kind) -> (Kind, Option<Kind>) {
         match self {
             Self::Classic => (classic, None),

@@ -1,9 +1,9 @@
-//! Which member had which partition, and when, as the members saw it.
+//! Tracks partition ownership over time, as the members observed it.
 //!
-//! A member has a partition from the reply that assigned it until it *sends* that it has given it
-//! up, is told that it is out, or its session has run out. If another member gets the partition
-//! earlier, both have it (`dual-owner`). A member that an administrator or its static successor
-//! removes may not know that yet: this is no violation.
+//! A member owns a partition from the response that assigns it until the member *sends* the
+//! revocation acknowledgment, learns that it was removed, or its session expires. Assigning the
+//! partition to another member before then is a `dual-owner` violation. The exception is a member
+//! removed by an administrator or by its static successor, which may not know of the removal yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,13 @@ use tokio::time::Instant;
 use super::SESSION;
 use super::events::{Events, LogicalTime, NEVER};
 
-/// A partition that a member has or had.
+/// A period during which a member owns a partition.
 #[derive(Clone, Debug)]
 pub struct Ownership {
     pub group: &'static str,
     pub partition: i32,
     pub member: String,
-    /// Its instance id if it is static, else its member id.
+    /// The owner's instance id if it is static, otherwise its member id.
     pub whose: String,
     /// The member's epoch when it got the partition.
     pub epoch: i32,
@@ -37,9 +37,9 @@ pub struct Ownership {
 #[derive(Clone, Debug)]
 struct Forced {
     group: &'static str,
-    /// Its instance id.
+    /// The instance id of the member to remove.
     whom: String,
-    /// The member that takes its place, if its id is known.
+    /// The id of the replacing member, if known.
     by: String,
     sent: LogicalTime,
     told: LogicalTime,
@@ -52,7 +52,7 @@ pub struct Asked {
     pub time: Instant,
 }
 
-/// All partitions that members have or had.
+/// All current and past partition ownerships.
 #[derive(Debug, Default)]
 pub struct Holds {
     pub all: Vec<Ownership>,
@@ -156,7 +156,7 @@ impl Events {
         self.holds.forced.len() - 1
     }
 
-    /// Records whether the request was successful.
+    /// Records whether removal request `number` succeeded.
     pub fn has_forced(&mut self, number: usize, is_done: bool) {
         let told = self.now();
         let forced = &mut self.holds.forced[number];
@@ -169,9 +169,9 @@ impl Events {
 }
 
 impl Holds {
-    /// Returns whether a member has a partition at some point, and has had it since `epoch` or
-    /// before. What it has abandoned counts as its own until another member gets it, as for the
-    /// coordinator.
+    /// Returns whether a member owns a partition at time `at`, and has owned it since `epoch` or
+    /// earlier. Like the coordinator, treats an abandoned partition as owned until another member
+    /// gets it.
     pub fn has_had(
         &self,
         group: &str,
@@ -193,7 +193,7 @@ impl Holds {
             .any(|hold| at < hold.until || (hold.is_abandoned && is_free(hold.from)))
     }
 
-    /// Finds partitions that two members had at the same time.
+    /// Finds partitions that two members owned at the same time.
     pub fn violations(&self, found: &mut Vec<String>) {
         let mut of_partition: BTreeMap<(&str, i32), Vec<&Ownership>> = BTreeMap::new();
         for hold in &self.all {

@@ -1,4 +1,4 @@
-//! What members of both protocols have in common: identity, orders, reading and committing.
+//! Code shared by members of both protocols: identity, test commands, reading and committing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -44,28 +44,28 @@ impl Kind {
     }
 }
 
-/// How a member is started.
+/// The configuration of a member.
 #[derive(Clone, Debug)]
 pub struct Spec {
     pub group: &'static str,
-    /// Its client id, which no other client has.
+    /// The member's unique client id.
     pub name: String,
     /// The instance id of a static member.
     pub instance: Option<String>,
     pub kind: Kind,
-    /// Its member id, for protocols in which clients make it.
+    /// The member id, for protocols in which the client generates it.
     pub id: String,
     pub commits_every: Duration,
-    /// How long it takes to assign the partitions when it is the leader.
+    /// How long the member takes to compute assignments as the group leader.
     pub thinks: Duration,
 }
 
-/// What a member is told to do.
+/// A command from the test to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Leave, and continue to commit for a while.
     Leave,
-    /// Leave for a while. Only for static members of the consumer protocol.
+    /// Leave temporarily. Only for static members of the consumer protocol.
     Away,
     /// Rejoin under the same id without leaving. Only for the consumer protocol.
     Again,
@@ -77,17 +77,17 @@ pub enum Order {
 #[derive(Clone, Debug, Default)]
 pub struct Status {
     pub member: String,
-    /// Its generation, or its epoch.
+    /// The member's generation or epoch.
     pub generation: i32,
-    /// Its partitions; `None` while it does not know them.
+    /// The member's partitions, or `None` while its assignment is unknown.
     pub owned: Option<BTreeSet<i32>>,
-    /// How many of its commits were acknowledged.
+    /// The number of acknowledged commits.
     pub acked: u64,
-    /// Whether it has ended: it left, crashed, or was told that another has its place.
+    /// Whether the member has left, crashed, or been fenced by its replacement.
     pub gone: bool,
 }
 
-/// A member, for the test that gives it orders.
+/// The test's handle for controlling a member.
 pub struct Member {
     pub spec: Spec,
     stage: GroupContext,
@@ -95,7 +95,7 @@ pub struct Member {
     task: tokio::task::JoinHandle<()>,
 }
 
-/// A member, for its own task.
+/// The member task's handle to its own status and commands.
 #[derive(Clone)]
 pub struct Me {
     status: Arc<Mutex<Status>>,
@@ -111,12 +111,12 @@ impl Me {
         lock(&self.status)
     }
 
-    /// Returns the order that it has to follow now.
+    /// Returns the next pending command.
     pub fn order(&self) -> Option<Order> {
         lock(&self.orders).front().copied()
     }
 
-    /// Removes the order that it has followed.
+    /// Removes the completed command from the queue.
     pub fn obeyed(&self) {
         lock(&self.orders).pop_front();
     }
@@ -146,12 +146,12 @@ impl Member {
         self.me.status().clone()
     }
 
-    /// Gives it an order, which it follows after earlier ones.
+    /// Queues a command for the member.
     pub fn order(&self, order: Order) {
         lock(&self.me.orders).push_back(order);
     }
 
-    /// Returns whether it has followed all orders.
+    /// Returns whether the member has completed all commands.
     pub fn has_obeyed(&self) -> bool {
         lock(&self.me.orders).is_empty()
     }
@@ -175,9 +175,9 @@ pub struct Identity {
     pub instance: Option<String>,
     /// The generation, or the epoch; negative for a client that is no member.
     pub generation: i32,
-    /// How often it was out of the group before, and came back with the same id.
+    /// How many times the member has left or been removed and then rejoined with the same id.
     pub life: u32,
-    /// Whether its client uses the versions of requests that have member epochs.
+    /// Whether the client uses request versions that support member epochs.
     pub knows_epochs: bool,
 }
 
@@ -201,9 +201,9 @@ pub struct Reader {
     line: CoordinatorClient,
     /// The next offset in each partition.
     positions: BTreeMap<i32, i64>,
-    /// Partitions whose committed offsets it has not read yet.
+    /// Partitions whose committed offsets have not been fetched yet.
     unknown: BTreeSet<i32>,
-    /// The identity with which it reads committed offsets, in the consumer protocol.
+    /// The identity used to fetch committed offsets in the consumer protocol.
     identity: Option<Identity>,
 }
 
@@ -220,13 +220,13 @@ impl Reader {
         }
     }
 
-    /// Replaces its partitions. It starts at the group's committed offsets.
+    /// Replaces the assigned partitions. Reading restarts at the group's committed offsets.
     pub fn own(&mut self, partitions: &BTreeSet<i32>) {
         self.positions.clear();
         self.unknown = partitions.clone();
     }
 
-    /// Replaces its partitions. In those that it already had, it goes on where it is.
+    /// Replaces the assigned partitions, and keeps the positions of retained partitions.
     pub fn change(&mut self, partitions: &BTreeSet<i32>) {
         self.positions
             .retain(|partition, _| partitions.contains(partition));
@@ -237,7 +237,7 @@ impl Reader {
             .collect();
     }
 
-    /// Sets the identity with which it reads committed offsets.
+    /// Sets the identity used to fetch committed offsets.
     pub fn identify(&mut self, identity: &Identity) {
         self.identity = Some(identity.clone());
     }
@@ -310,8 +310,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Commits its offsets, all partitions in one request. Returns `None` if it has no partitions,
-    /// or no offsets yet.
+    /// Commits the positions of all partitions in one request. Returns `None` if the reader has no
+    /// partitions or no positions yet.
     pub async fn commit(
         &mut self,
         coordinator: &mut CoordinatorClient,
@@ -463,7 +463,7 @@ pub async fn offsets(
     ))
 }
 
-/// Does the same as a member of the consumer protocol, at its epoch.
+/// Fetches and records committed offsets as a consumer protocol member, at its epoch.
 async fn offsets_of_member(
     stage: &GroupContext,
     line: &mut CoordinatorClient,

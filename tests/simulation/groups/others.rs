@@ -1,4 +1,4 @@
-//! Clients that are not members: some only commit, some only look.
+//! Clients that are not group members. Some only commit, and others only observe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,7 @@ const VERSION_DESCRIBE_CONSUMERS: i16 = 1;
 /// How often a group of the consumer protocol is described.
 const WATCHED_EVERY: Duration = Duration::from_millis(100);
 
-/// Commits ever higher offsets of some partitions to a group without members.
+/// Commits increasing offsets for random partitions to a group without members.
 pub async fn commit_alone(stage: GroupContext, name: String, seed: u64) {
     let mut rng = Rng(seed);
     let mut line = CoordinatorClient::new(&stage, &name, MEMBERLESS);
@@ -41,7 +41,7 @@ pub async fn commit_alone(stage: GroupContext, name: String, seed: u64) {
     }
 }
 
-/// Reads the committed offsets of a group, again and again.
+/// Polls the committed offsets of a group forever.
 pub async fn observe(stage: GroupContext, group: &'static str) {
     let mut line = CoordinatorClient::new(&stage, "observer", group);
     loop {
@@ -57,7 +57,7 @@ pub struct Described {
     pub state: String,
     /// The group's epoch, in the consumer protocol.
     pub epoch: Option<i32>,
-    /// Its members' ids, sorted.
+    /// The sorted member ids.
     pub members: Vec<String>,
     /// Each member's epoch and partitions, in the consumer protocol.
     pub shares: BTreeMap<String, (i32, BTreeSet<i32>)>,
@@ -175,7 +175,7 @@ fn note_epochs(
     }
 }
 
-/// Describes a group of the consumer protocol, again and again.
+/// Polls the description of a consumer protocol group forever.
 pub async fn watch(stage: GroupContext, group: &'static str) {
     let mut line = CoordinatorClient::new(&stage, "watcher", group);
     loop {
@@ -184,7 +184,7 @@ pub async fn watch(stage: GroupContext, group: &'static str) {
     }
 }
 
-/// Commits to a group with members as a client that is not one, and returns the error code.
+/// Commits as a non-member to a group that has members, and returns the error code.
 pub async fn intrude(stage: &GroupContext, group: &'static str) -> ErrorCode {
     let mut line = CoordinatorClient::new(stage, "intruder", group);
     let no_member = Identity::no_member();

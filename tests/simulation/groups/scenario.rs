@@ -1,4 +1,4 @@
-//! What happens in a run, to members and to the broker.
+//! The sequence of member events and broker faults in a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,18 +20,18 @@ use crate::workload::{self, IdempotentProducer};
 const BATCHES: usize = 60;
 /// Members of each group at the beginning of a run and of each phase.
 const MEMBERS: usize = 3;
-/// How often the run checks a condition that it waits for.
+/// The poll interval while waiting for a condition.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// A fault strikes within this many disk operations: a rebalance takes about as many.
+/// A fault triggers within this many disk operations, which is about the length of a rebalance.
 const OPERATIONS_MAX: u64 = 40;
-/// The leader of a new generation hands in the assignments within about this many disk operations.
+/// The leader of a new generation submits the assignments within about this many disk operations.
 const OPERATIONS_OF_SHARING: u64 = 12;
-/// How many faults strike the broker in each phase of churn.
+/// The number of broker faults in each churn phase.
 const CHURN_STRIKES: [usize; 2] = [3, 2];
 /// Simulated time within which a planned fault must strike.
 const STRIKE_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// What happens to members in churn. Each phase of churn has all of it.
+/// An event during churn. Each churn phase includes every event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ChurnEvent {
     Crash,
@@ -44,7 +44,7 @@ enum ChurnEvent {
     Nap,
     /// A static member restarts at once.
     Restart,
-    /// A static member starts again while it still runs.
+    /// A second instance of a static member starts while the first is still running.
     Double,
     /// An administrator removes a static member.
     Kick,
@@ -65,7 +65,7 @@ const EVENTS: [ChurnEvent; 9] = [
     ChurnEvent::Refuse,
 ];
 
-/// What happens to the broker and to members when no group has a reason to rebalance.
+/// A broker or member event that must not cause a rebalance.
 #[derive(Clone, Copy, Debug)]
 enum QuietEvent {
     Power,
@@ -89,15 +89,15 @@ const CALM: [QuietEvent; 7] = [
     QuietEvent::RestartOfBoth,
 ];
 
-/// What a complete run has: faults that struck, events in churn, and how often all groups kept
-/// their generations.
+/// The expected counts of a complete run: triggered faults, churn events, and checks in which all
+/// groups kept their generations.
 pub const STRUCK: usize = CHURN_STRIKES[0] + CHURN_STRIKES[1] + 4;
 pub const HAPPENED: usize = 2 * EVENTS.len();
 pub const KEPT: usize = CALM.len();
 
 pub type Resting = BTreeMap<&'static str, Rest>;
 
-/// A group at rest.
+/// The state of a stable group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rest {
     /// The generation, or the epoch of every member.
@@ -110,8 +110,8 @@ pub struct Rest {
 /// The partitions of each member.
 type Shares = BTreeMap<String, BTreeSet<i32>>;
 
-/// Makes a member id, for protocols in which clients do. A static member's begins with its instance
-/// id.
+/// Generates a member id, for protocols in which the client does so. A static member's id starts
+/// with its instance id.
 fn member_id(instance: Option<&str>, seed: u64, born: usize) -> String {
     let mut rng = Rng(seed ^ (born as u64).rotate_left(32));
     let mut hex = |digits: usize| {
@@ -149,7 +149,7 @@ impl Scenario {
         }
     }
 
-    /// Runs all phases, and records what went wrong.
+    /// Runs all phases and records any violations.
     pub async fn play(mut self) {
         workload::create_topic(&self.stage.wire, TOPIC).await;
         let (mut producers, mut others) = (JoinSet::new(), JoinSet::new());
@@ -193,16 +193,16 @@ impl Scenario {
         workload::read_all(&self.stage.wire, TOPIC).await;
     }
 
-    /// Starts the members that groups lack, and waits until every group is at rest.
+    /// Starts missing members and waits until every group is stable.
     ///
     /// # Errors
-    /// If a group does not come to rest.
+    /// Fails if a group does not stabilize.
     pub async fn settle(&mut self) -> Result<Resting, Broken> {
         self.fill_up();
         self.come_to_rest().await
     }
 
-    /// Lets something happen to a member, and waits a while.
+    /// Applies a random event to a member, then waits for a random time.
     pub async fn happen_to_a_member(&mut self) {
         let events = EVENTS.len() as u64 - 1;
         // The last event is about the coordinators, not about a member.
@@ -211,11 +211,10 @@ impl Scenario {
         tokio::time::sleep(self.rng.between(100, 700)).await;
     }
 
-    /// Waits until every group is at rest, and checks that it rests as before: no group had a
-    /// reason to rebalance.
+    /// Waits until every group is stable, and checks that no group has rebalanced since `before`.
     ///
     /// # Errors
-    /// If a group does not rest as before, or a member was fenced.
+    /// Fails if a group does not stabilize in its previous state, or if a member was fenced.
     pub async fn must_rest_as(
         &mut self,
         before: &Resting,
@@ -258,8 +257,7 @@ impl Scenario {
         self.read_to_the_end().await
     }
 
-    // ----
-    // members ----------------------------------------------------------------------------------------------------
+    // ---- Members ----
 
     const fn groups(&self) -> &'static [Group] {
         self.cast.groups()
@@ -310,7 +308,7 @@ impl Scenario {
             .filter(|(_, status)| !status.gone)
     }
 
-    /// Starts members until every group has as many as at the beginning, at least.
+    /// Starts members until every group has at least its initial size.
     fn fill_up(&mut self) {
         for Group {
             name: group,
@@ -342,7 +340,7 @@ impl Scenario {
         }
     }
 
-    /// Draws a live member, static or dynamic.
+    /// Picks a random live member that is static or dynamic, as `is_static` specifies.
     fn pick(&mut self, is_static: bool) -> usize {
         let fitting = |members: &[Member]| {
             let fits = |member: &Member| {
@@ -412,11 +410,10 @@ impl Scenario {
         self.stage.front.refuse(false);
     }
 
-    // ----
-    // acts -------------------------------------------------------------------------------------------------------
+    // ---- Phases ----
 
-    /// Lets every event happen, in a random order. Faults strike the broker right after some,
-    /// always after `Leave`.
+    /// Applies every churn event in random order. A broker fault follows some events, and always
+    /// follows `Leave`.
     async fn churn(&mut self, strikes: usize) -> Result<(), Broken> {
         let (mut events, mut struck) = (EVENTS, EVENTS);
         self.rng.shuffle(&mut events);
@@ -439,11 +436,11 @@ impl Scenario {
         Ok(())
     }
 
-    /// Waits for a moment at which a coordinator that crashes may forget something, or for none.
-    /// Returns within how many disk operations the fault must strike.
+    /// Randomly either returns at once or waits for a moment when a coordinator crash could lose
+    /// state. Returns the number of disk operations within which the fault must trigger.
     ///
-    /// At such a moment a member was just told that it has left, that there is a generation whose
-    /// assignments are not handed in yet, or what it has to give up.
+    /// Such a moment is just after a member learns that it has left, that a generation without
+    /// assignments has started, or that it must revoke partitions.
     async fn moment_after(&mut self, event: ChurnEvent) -> u64 {
         if event != ChurnEvent::Leave && self.rng.below(2) == 0 {
             return OPERATIONS_MAX;
@@ -464,7 +461,7 @@ impl Scenario {
         OPERATIONS_OF_SHARING
     }
 
-    /// Lets a fault strike the broker at one of its next disk operations, and waits for it.
+    /// Injects a broker fault at one of the next disk operations, and waits until it triggers.
     async fn strike(&mut self, how: Option<QuietEvent>, within: u64) -> Result<(), Broken> {
         let world = self.stage.broker.clone().expect("there is one broker");
         let at = world.disk().ops() + 1 + self.rng.below(within);
@@ -486,7 +483,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// Lets everything happen that is no reason to rebalance, and checks that no group does.
+    /// Applies every event that must not cause a rebalance, and checks that no group rebalances.
     async fn quiet(&mut self, before: &Resting) -> Result<(), Broken> {
         let mut events = CALM;
         self.rng.shuffle(&mut events);
@@ -544,8 +541,8 @@ impl Scenario {
         }
     }
 
-    /// Stops a static member that will be back, so that its place is kept. In the classic protocol
-    /// it does not say so.
+    /// Stops a static member temporarily, so that it keeps its assignment. A classic member stops
+    /// without notifying the coordinator.
     async fn go_away(&self, at: usize) {
         let member = &self.members[at];
         if member.spec.kind != Kind::Consumer {
@@ -557,8 +554,8 @@ impl Scenario {
         }
     }
 
-    /// Waits until every group is stable, its live members have all partitions, and each has
-    /// committed since.
+    /// Waits until every group is stable, all partitions are assigned to live members, and each
+    /// member with partitions has committed since this call.
     async fn come_to_rest(&mut self) -> Result<Resting, Broken> {
         let began = Instant::now();
         let acked: Vec<u64> = self
@@ -613,8 +610,7 @@ impl Scenario {
         Ok(all)
     }
 
-    /// Returns the generation of a group at rest and each member's partitions, or why it is not at
-    /// rest.
+    /// Returns a stable group's generation and assignments, or the reason why it is not stable.
     fn resting(&self, group: &'static str, acked: &[u64]) -> Result<(i32, Shares), String> {
         let (mut owned, mut generations, mut members) =
             (Vec::new(), BTreeSet::new(), Shares::new());
@@ -650,8 +646,7 @@ impl Scenario {
         Ok((generations.into_iter().next().expect("one"), members))
     }
 
-    /// Waits until the offsets of every group are at the ends of the logs, when everything was
-    /// produced.
+    /// Waits until every group has committed the log end offsets. The producers must have finished.
     async fn read_to_the_end(&mut self) -> Result<(), Broken> {
         let mut ends = BTreeMap::new();
         for partition in 0..TOPIC.partitions {

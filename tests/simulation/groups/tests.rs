@@ -1,4 +1,4 @@
-//! Runs without a bug, which must be clean and have seen enough, and runs with each planted bug.
+//! Tests that runs without a bug pass with enough coverage, and that each planted bug is caught.
 
 use super::bugs::Bug;
 use super::check::Coverage;
@@ -15,7 +15,7 @@ const BUG_SEEDS: u64 = 16;
 /// Seeds of the runs without a bug, in the consumer protocol.
 const CONSUMER_SEEDS: u64 = 2;
 
-/// What a run must have seen at least.
+/// Returns the minimum coverage that a run must reach.
 const fn least(cast: GroupSet) -> Coverage {
     let classic = Coverage {
         acked: 500,
@@ -45,7 +45,7 @@ const fn least(cast: GroupSet) -> Coverage {
     }
 }
 
-/// Runs a seed without a bug, and checks that nothing was wrong and that the run saw enough.
+/// Runs a seed without a bug, and asserts that there are no violations and enough coverage.
 fn check(seed: u64, cast: GroupSet) -> Outcome {
     let outcome = run(seed, cast, None);
     let first: Vec<_> = outcome.violations.iter().take(5).collect();
@@ -86,7 +86,7 @@ fn groups_of_the_consumer_protocol_survive_it_too() {
     let outcomes: Vec<Outcome> = seeds(CONSUMER_SEEDS)
         .map(|seed| check(seed, GroupSet::Consumer))
         .collect();
-    // These are rare: one run in some hundred sees none.
+    // These cases are rare: about one run in a few hundred has none.
     let (kept, fenced) = outcomes.iter().fold((0, 0), |(kept, fenced), outcome| {
         (
             kept + outcome.coverage.kept,

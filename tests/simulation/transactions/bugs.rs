@@ -1,7 +1,7 @@
-//! Bugs that the checks of transactions must catch, by what clients see.
+//! Planted transaction bugs that the checks must catch from client observations alone.
 //!
-//! Each has a script that leads to the moment in which it does harm, so it is caught on every seed.
-//! Without the bug the same script must be clean, and none of its requests may be refused.
+//! Each bug has a script that triggers it, so it is caught on every seed. Without the bug, the same
+//! script must pass with no rejected requests.
 
 use std::time::Duration;
 
@@ -15,14 +15,15 @@ use super::readers::{Reader, settle};
 use super::{Plan, Script, check, run};
 use crate::cluster::schedule::{BROKERS, Fault, LinkFault, Step, between};
 
-/// The brokers: that of the producer's coordinator, one to which its markers are held up, and one
-/// that gets them.
+/// Broker roles: `COORDINATOR` is the transaction coordinator, markers to `FAR` are delayed, and
+/// markers to `NEAR` arrive normally.
 const COORDINATOR: usize = 0;
 const FAR: usize = GROUP_COORDINATOR;
 const NEAR: usize = 2;
 const BOTH: &[Protocol] = &[Protocol::V1, Protocol::V2];
 
-/// Starts a producer on [`COORDINATOR`] for a script. Seeds take turns with the protocols.
+/// Wraps `script` with a producer whose coordinator is [`COORDINATOR`]. The seed selects the
+/// protocol.
 fn with_producer<S>(seed: u64, protocols: &[Protocol], script: S) -> impl Script + use<S>
 where
     S: AsyncFn(&Context, Producer) -> Done + Copy + Send + 'static,
@@ -44,8 +45,8 @@ where
     }
 }
 
-/// Runs a script without a bug, and with each of `bugs`. Only the violation that is named with a
-/// bug counts.
+/// Runs a script without a bug, and then with each of `bugs`. Each bug must cause the violation
+/// that it is paired with.
 fn caught<S>(bugs: &[(Flaw, &str)], protocols: &[Protocol], schedule: &[Step], script: S)
 where
     S: AsyncFn(&Context, Producer) -> Done + Copy + Send + 'static,
@@ -76,8 +77,8 @@ where
     }
 }
 
-/// A step that begins when the script says so. It undoes its faults, and all earlier ones, as soon
-/// as they have struck.
+/// Returns a step that the script starts. As soon as its faults have triggered, the step reverts
+/// them and all earlier faults.
 fn step(faults: impl IntoIterator<Item = Fault>) -> Step {
     Step::new(
         faults
@@ -104,8 +105,8 @@ fn cut_coordinator_off() -> Step {
     }
 }
 
-/// Commits while the first step holds up the marker for [`FAR`]. When the one for [`NEAR`] has
-/// arrived, the second step strikes the coordinator. Returns the partition on [`FAR`].
+/// Commits while the first step delays the marker for [`FAR`]. Once the marker for [`NEAR`] has
+/// arrived, the second step injects a coordinator fault. Returns the partition on [`FAR`].
 async fn commit_by_half(context: &Context, producer: &mut Producer) -> Result<i32, ErrorCode> {
     let (near, far) = (
         context.partition_on(NEAR).await,
@@ -134,7 +135,7 @@ fn a_commit_that_is_answered_before_it_is_stored_is_caught() {
             producer.begin(&[0, 1, 2]).await?;
             context.next_step().await;
             producer.end(true).await?;
-            // The next coordinator aborts what it finds open.
+            // The next coordinator aborts the transaction if it is still open.
             Producer::start(context, &producer.id, producer.protocol, TIMEOUT).await;
             Ok(())
         },
@@ -244,7 +245,7 @@ fn a_marker_in_a_topic_that_was_made_again_is_caught() {
             producer.write_to_recreated().await?;
             context.recreate().await;
             producer.end(true).await?;
-            // A new epoch waits until no marker is owed.
+            // The epoch bump waits until all pending markers are written.
             producer.next_epoch().await
         },
     );
@@ -329,7 +330,7 @@ fn a_transaction_that_never_times_out_is_caught() {
     );
 }
 
-/// No bug is planted here: the topic's durability alone would lose the records.
+/// Plants no bug: with only the topic's page-cache durability, the records would be lost.
 #[test]
 fn a_commit_to_a_page_cache_topic_outlasts_a_power_cut_everywhere() {
     for seed in crate::seeds(1) {

@@ -1,5 +1,4 @@
-//! A client's connections to leaders and coordinators. It looks them up and retries, as real
-//! clients do.
+//! A client's connections to leaders and coordinators, with lookups and retries like a real client.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +14,13 @@ use super::context::Context;
 use crate::client::{Client, Lost};
 use crate::cluster::clients::{leader_in, pause};
 
-/// After these codes a client asks the same broker again, over the same connection.
+/// Error codes after which a client retries on the same connection.
 const RETRY_IN_PLACE: [ErrorCode; 2] = [
     ErrorCode::CONCURRENT_TRANSACTIONS,
     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
 ];
 
-/// The broker for which a request is meant.
+/// The destination broker of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
     Leader(&'static str, i32),
@@ -31,8 +30,8 @@ pub enum Target {
     Transaction(String),
 }
 
-/// A request that hangs in a connection which its client has given up. It reaches the broker when
-/// this is awaited.
+/// A delayed request on a connection that its client has abandoned. Awaiting the future delivers
+/// the request to the broker.
 pub type Late = LocalBoxFuture<'static, ()>;
 
 pub struct Connections {
@@ -52,8 +51,8 @@ impl Connections {
         }
     }
 
-    /// Sends a request until it succeeds, or fails for good. `code` finds the error code in a
-    /// reply.
+    /// Retries a request until it succeeds or fails with a non-retriable error. `code` extracts the
+    /// error code from a response.
     pub async fn call<R: Request>(
         &mut self,
         target: &Target,
@@ -99,7 +98,7 @@ impl Connections {
         Ok(reply)
     }
 
-    /// Has a request hang in the present connection. Later requests take a new one.
+    /// Delays a request on the current connection. Later requests use a new connection.
     pub async fn hold<R: Request + 'static>(
         &mut self,
         target: &Target,
@@ -127,7 +126,7 @@ impl Connections {
         }
     }
 
-    /// Returns the host of a target, as some broker names it.
+    /// Looks up the target's host on a random broker.
     pub async fn find(&self, target: &Target) -> String {
         loop {
             let found = match target {
@@ -146,7 +145,7 @@ impl Connections {
         }
     }
 
-    /// Returns the id of a topic, if the broker that is asked knows one.
+    /// Returns a topic's id, if the queried broker knows the topic.
     pub async fn topic_id(&self, topic: &str) -> Option<TopicId> {
         let topic = self.metadata(topic).await?.topics.pop()?;
         (topic.error_code == ErrorCode::NONE).then_some(topic.topic_id)

@@ -1,4 +1,4 @@
-//! What the clients of one run share, and what they do as administrators.
+//! State shared by the clients of one run, and their admin operations.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::rc::Rc;
@@ -18,12 +18,12 @@ use crate::sim_broker::SimBroker;
 /// The topic that the readers follow.
 pub const TOPIC: &str = "transacted";
 pub const PARTITIONS: i32 = 3;
-/// A topic of one partition, which is deleted and made again during a transaction.
+/// A single-partition topic that is deleted and re-created during a transaction.
 pub const RECREATED: &str = "recreated";
 /// The broker that coordinates the group when a run begins.
 pub const GROUP_COORDINATOR: usize = 1;
-/// How long clients wait for a reply: less than brokers wait for each other, so that retries
-/// overtake their requests.
+/// The client request timeout. It is shorter than the inter-broker timeout, so that retries
+/// overtake the original requests.
 const PATIENCE: Duration = Duration::from_millis(600);
 
 #[derive(Clone)]
@@ -63,7 +63,7 @@ impl Context {
         self.history.borrow_mut()
     }
 
-    /// Draws a number smaller than `below`.
+    /// Returns a random number less than `below`.
     pub fn draw(&self, below: u64) -> u64 {
         let mut state = self.draws.get();
         let drawn = crate::draw(&mut state, below);
@@ -77,8 +77,8 @@ impl Context {
 
     /// Creates the topics, and chooses the group.
     pub async fn set_up(&mut self) {
-        // Each broker is to lead its share from the start. One that is not heard yet would get it
-        // only by a rebalance.
+        // Wait until all brokers are reachable, so that leadership is balanced from the start. A
+        // broker that is still unreachable would get partitions only through a rebalance.
         let hears_all = |broker: &SimBroker| {
             broker
                 .running()
@@ -126,8 +126,8 @@ impl Context {
         }
     }
 
-    /// Deletes [`RECREATED`] and makes it again. It is deleted by id, or a late request could
-    /// delete the new one.
+    /// Deletes and re-creates [`RECREATED`]. Deletes by id, so that a delayed request cannot delete
+    /// the new topic.
     pub async fn recreate(&self) {
         let connections = Connections::new(self);
         let old = loop {
@@ -161,8 +161,8 @@ impl Context {
         }
     }
 
-    /// Lets the next step of the fault schedule begin, and waits until it is over. Its faults may
-    /// go on.
+    /// Starts the next step of the fault schedule and waits for it to finish. Its faults may stay
+    /// active.
     pub async fn next_step(&self) {
         let cluster = &self.clients.cluster;
         let before = cluster.scenes_over();

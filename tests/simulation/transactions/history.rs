@@ -1,16 +1,16 @@
-//! What producers sent and were told, and the checks of what readers get against it.
+//! Records the producers' requests and responses, and checks the readers' results against them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The value of a record: its transaction, and its place among the records of that. Transactions
-/// are numbered over the whole run, and each commits its number as the group's offset.
+/// A record value: the transaction number and the record's index in that transaction. Transactions
+/// are numbered across the run, and each commits its number as the group's offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Value {
     pub transaction: usize,
     pub nth: usize,
 }
 
-/// What stands at an offset, as a read_committed reader understands it.
+/// The log entry at an offset, as a `read_committed` consumer interprets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
     Record {
@@ -23,36 +23,36 @@ pub enum Entry {
     },
 }
 
-/// What a producer knows of its transaction's end.
+/// The outcome of a transaction, as far as its producer knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum End {
-    /// It has not asked for one.
+    /// The producer has not requested a commit or an abort.
     #[default]
     Open,
-    /// It has asked for an abort, or its only request for a commit was refused.
+    /// The producer requested an abort, or its only commit request was rejected.
     Aborted,
-    /// It has asked for a commit after its successor had an epoch.
+    /// The producer requested a commit after its successor had obtained an epoch.
     Fenced,
-    /// It has asked for a commit, which may count or not.
+    /// The producer requested a commit, and the outcome is unknown.
     Maybe,
     Committed,
 }
 
 #[derive(Default)]
 pub struct Transaction {
-    /// Its producer, for reports.
+    /// A description of the producer, for violation reports.
     pub owner: String,
     /// The partition of each record, and its offset if it was acknowledged.
     pub records: Vec<(i32, Option<i64>)>,
-    /// The partition for which it has sent the group's offset. No two transactional ids use the
-    /// same.
+    /// The partition for which the transaction sent a group offset. Each transactional id uses a
+    /// different partition.
     pub consumed: Option<i32>,
     pub end: End,
-    /// Whether a reader has got one of its records, or its offset.
+    /// Whether a reader has seen one of the transaction's records, or its group offset.
     pub is_seen: bool,
 }
 
-/// How much has happened in a run.
+/// Counts of the situations that a run exercised.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Coverage {
     pub committed: usize,
@@ -60,7 +60,7 @@ pub struct Coverage {
     pub retried: usize,
     /// Requests for a commit from producers that had a successor.
     pub zombies: usize,
-    /// Requests that came over a connection which their client had given up, and were answered.
+    /// Delayed requests on abandoned connections that received a response.
     pub late: usize,
     /// Offsets that were withheld from a reader, because a transaction was open.
     pub unstable: usize,
@@ -74,9 +74,9 @@ pub struct History {
     /// Transactional ids with an InitProducerId that got no reply. It may still fence a later
     /// producer.
     pub unanswered_inits: BTreeSet<String>,
-    /// What the first reader of each partition and offset got.
+    /// The entry first read at each partition and offset.
     entries: BTreeMap<(i32, i64), Entry>,
-    /// The group's highest offset that a reader was told, by partition.
+    /// The highest group offset returned to a reader, by partition.
     offsets: BTreeMap<i32, Option<usize>>,
     pub coverage: Coverage,
     pub violations: Vec<String>,
@@ -113,7 +113,7 @@ impl History {
             .count()
     }
 
-    /// Checks what a reader has just got.
+    /// Checks an entry that a reader has just fetched.
     pub fn polled(&mut self, partition: i32, offset: i64, entry: Entry) {
         let place = format!("offset {offset} of partition {partition}");
         if let Entry::Record {
@@ -147,8 +147,7 @@ impl History {
         }
     }
 
-    /// Returns the lowest offset that the group may have in the answer to a request that is sent
-    /// now.
+    /// Returns the lowest group offset that is valid in the response to a request sent now.
     pub fn offset_floor(&self, partition: i32, require_stable: bool) -> Option<usize> {
         if !require_stable {
             return self.offsets.get(&partition).copied().flatten();
@@ -158,7 +157,7 @@ impl History {
         })
     }
 
-    /// Checks the group's offset that a reader has just got. `floor` was known when it asked.
+    /// Checks a fetched group offset. `floor` is the lowest valid offset when the request was sent.
     pub fn fetched_offset(
         &mut self,
         partition: i32,
@@ -250,7 +249,7 @@ impl History {
         self.check_markers(logs);
     }
 
-    /// A producer's markers must stand between its transactions, and nowhere else.
+    /// Checks that a producer's markers appear between its transactions and nowhere else.
     fn check_markers(&mut self, logs: &BTreeMap<(i32, i64), Entry>) {
         let (mut open, mut ended) = (BTreeMap::new(), BTreeSet::new());
         for (&(partition, offset), entry) in logs {

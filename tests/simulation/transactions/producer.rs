@@ -1,4 +1,4 @@
-//! A transactional producer of either protocol. It records all that it sends and is told.
+//! A transactional producer for either protocol. Records its requests and responses in the history.
 
 use std::cell::RefMut;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ use crate::sim_broker::SimClock;
 
 /// The longest transaction timeout in a run: most transactions with it outlast a failover.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout of transactions that are meant to run into it.
+/// The timeout of transactions that are meant to time out.
 pub const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Whether a request has succeeded, after all retries.
@@ -58,17 +58,17 @@ pub struct Producer {
     pub id: String,
     pub protocol: Protocol,
     pub timeout: Duration,
-    /// Its place among the producers of its transactional id.
+    /// The sequence number of this producer among those with the same transactional id.
     instance: usize,
     producer_id: i64,
     epoch: i16,
     sequences: BTreeMap<Target, i32>,
-    /// Its present transaction, and the partitions that it has added to that.
+    /// The current transaction's number. `added` holds the partitions added to that transaction.
     number: usize,
     added: BTreeSet<Target>,
-    /// Whether a request may be on its way that only a new epoch keeps out of the next transaction.
-    /// V1 cannot tell to which one a batch that was given up, or a repeated TxnOffsetCommit,
-    /// belongs (decision 17).
+    /// Whether the epoch must be bumped to keep a request that may be in flight out of the next
+    /// transaction. V1 cannot tell which transaction an abandoned batch or a retried
+    /// TxnOffsetCommit belongs to (decision 17).
     needs_epoch: bool,
 }
 
@@ -101,7 +101,7 @@ impl Producer {
         this
     }
 
-    /// Asks for a new epoch by the present one (KIP-360). This aborts an open transaction.
+    /// Bumps the producer's epoch (KIP-360), which aborts any open transaction.
     pub async fn next_epoch(&mut self) -> Done {
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.as_str().into()),
@@ -134,8 +134,8 @@ impl Producer {
         self.context.history().instances[&self.id] > self.instance
     }
 
-    /// Checks that the brokers had a reason to refuse a transaction of this age, whose producer has
-    /// no successor.
+    /// Checks that the brokers had a reason to reject a transaction of this age. The producer must
+    /// have no successor.
     pub fn check_refusal(&self, code: ErrorCode, age: Duration) {
         let mut history = self.context.history();
         if age < self.timeout && !history.unanswered_inits.contains(&self.id) {
@@ -184,14 +184,14 @@ impl Producer {
         self.send_record(partition, &request).await
     }
 
-    /// Writes a record at the second attempt. Returns the first.
+    /// Writes a record with a retry, and returns the delayed first attempt.
     pub async fn write_twice(&mut self, partition: i32) -> Result<Late, ErrorCode> {
         let request = self.next_record(partition).await?;
         let late = self.hold_record(partition, request.clone()).await;
         self.send_record(partition, &request).await.map(|()| late)
     }
 
-    /// Gives up a record that has not arrived yet, and aborts. Returns its request.
+    /// Abandons a record that is still in flight, and aborts. Returns the delayed Produce request.
     pub async fn give_up(&mut self, partition: i32) -> Result<Late, ErrorCode> {
         let request = self.next_record(partition).await?;
         let late = self.hold_record(partition, request).await;
@@ -248,8 +248,8 @@ impl Producer {
         Ok(call.await?.responses[0].partition_responses[0].base_offset)
     }
 
-    /// Makes the request for a partition's next batch. Under V1 the partition is added to the
-    /// transaction before.
+    /// Builds the request for a partition's next batch. Under V1, first adds the partition to the
+    /// transaction.
     async fn next_batch(
         &mut self,
         topic: &'static str,
@@ -350,7 +350,7 @@ impl Producer {
         Ok(())
     }
 
-    /// As [`Self::send_offset`], at the second attempt. Returns the first.
+    /// Calls [`Self::send_offset`] as a retry, and returns the delayed first attempt.
     pub async fn send_offset_twice(&mut self, partition: i32) -> Result<Late, ErrorCode> {
         let (group, request) = (
             Target::Group(self.context.group.clone()),
@@ -429,7 +429,7 @@ impl Producer {
         }
     }
 
-    /// As [`Self::end`], at the second attempt. Returns the first.
+    /// Calls [`Self::end`] as a retry, and returns the delayed first attempt.
     pub async fn end_twice(&mut self, commits: bool) -> Result<Late, ErrorCode> {
         let request = self.end_request(commits);
         let late = self

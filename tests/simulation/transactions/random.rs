@@ -1,4 +1,4 @@
-//! Runs in which the faults, and what the producers do, are drawn from the seed.
+//! Runs whose faults and producer actions are generated from the seed.
 
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ const KINDS: [FaultKind; 8] = [
     FaultKind::AllDark,
     FaultKind::DarkAndKill,
 ];
-/// A run goes on until partition 0 has so many aborts: its machine keeps 16, and only the log knows
-/// the others.
+/// A run continues until partition 0 has this many aborts. The state machine keeps only 16, so the
+/// others must be looked up in the log.
 const ABORTS_MIN: usize = 18;
-/// How a producer learns that it was fenced, or that its transaction has timed out.
+/// The error codes that mean a producer was fenced or its transaction timed out.
 const ENDED: [ErrorCode; 4] = [
     ErrorCode::PRODUCER_FENCED,
     ErrorCode::INVALID_PRODUCER_EPOCH,
@@ -34,13 +34,13 @@ const ENDED: [ErrorCode; 4] = [
     ErrorCode::TRANSACTION_ABORTABLE,
 ];
 
-/// An application with one transactional id, whose producers follow each other.
+/// An application that runs successive producers with one transactional id.
 struct Application {
     context: Context,
     producer: Producer,
-    /// The partition for which it commits the group's offset.
+    /// The partition for which the application commits the group's offset.
     consumes: i32,
-    /// What its old connections and its zombies still have to deliver.
+    /// Delayed requests from abandoned connections and zombie producers.
     late: Vec<Late>,
 }
 
@@ -109,7 +109,7 @@ impl Application {
                     .push(Box::pin(go_on_as_zombie(context, zombie, self.consumes)));
             }
             1 => {
-                // The process ends while it waits for its commit, unless the answer is quick.
+                // The process exits while it waits for the commit, unless the response is fast.
                 let patience = Duration::from_millis(context.draw(10));
                 tokio::time::timeout(patience, self.producer.end(true))
                     .await
@@ -133,7 +133,7 @@ impl Application {
         futures::future::join_all(due).await;
     }
 
-    /// Starts the next producer, and returns the last.
+    /// Starts a new producer and returns the previous one.
     async fn restart(&mut self) -> Producer {
         let context = &self.context;
         let protocol = if context.one_in(3) {
@@ -151,7 +151,8 @@ impl Application {
     }
 }
 
-/// Returns whether requests have succeeded. They may fail only because their transaction has ended.
+/// Returns whether the requests succeeded. Panics on any error that does not mean the transaction
+/// has ended.
 fn succeeded(done: Done) -> bool {
     done.inspect_err(|code| {
         assert!(
@@ -177,7 +178,7 @@ fn any_protocol(context: &Context) -> Protocol {
     }
 }
 
-/// Tries all that a producer can, whatever it is told.
+/// Attempts every producer operation as a zombie, and continues after fencing errors.
 async fn go_on_as_zombie(context: Context, mut zombie: Producer, consumes: i32) {
     succeeded(zombie.write(any_partition(&context)).await);
     succeeded(zombie.send_offset(consumes).await);
@@ -185,7 +186,7 @@ async fn go_on_as_zombie(context: Context, mut zombie: Producer, consumes: i32) 
     succeeded(zombie.next_epoch().await);
 }
 
-/// Opens a transaction and leaves for good.
+/// Opens a transaction and never ends it.
 async fn abandon(context: Context) {
     sleep(Duration::from_millis(context.draw(3_000))).await;
     let mut producer =
@@ -193,7 +194,7 @@ async fn abandon(context: Context) {
     succeeded(producer.begin(&[0, any_partition(&context)]).await);
 }
 
-/// Ends a transaction after one of its topics was deleted and made again.
+/// Ends a transaction after one of its topics was deleted and re-created.
 async fn outlive_a_topic(context: Context) {
     sleep(Duration::from_millis(context.draw(2_000))).await;
     let mut producer = Producer::start(&context, "outlives", any_protocol(&context), TIMEOUT).await;
@@ -213,8 +214,8 @@ async fn all_producers(context: &Context) {
     producers.join_all().await;
 }
 
-/// Two steps of faults, whose kinds come in every pair over the seeds. Each lasts just long enough
-/// for a failover.
+/// Returns a plan with two fault steps, each just long enough for a failover. Together, the seeds
+/// cover every pair of fault kinds.
 fn plan(seed: u64) -> Plan {
     let kinds = KINDS.len() as u64;
     let steps = (0..)

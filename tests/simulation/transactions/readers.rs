@@ -1,5 +1,5 @@
-//! Readers of committed records and of the group's offsets: some all the time, one from the start
-//! when all is over.
+//! Readers of committed records and group offsets. Some run continuously, and one reads everything
+//! from the start at the end of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,10 +22,10 @@ use crate::cluster::clients::pause;
 
 const READ_UNCOMMITTED: i8 = 0;
 pub const READ_COMMITTED: i8 = 1;
-/// The key of a marker that aborts: its version and its type.
+/// The key of an abort marker: its version and type.
 const ABORT: [u8; 4] = [0; 4];
-/// How much longer than its timeout a transaction may stay open: brokers need that to find a
-/// connection dead.
+/// How long a transaction may stay open past its timeout. Brokers need this time to detect a dead
+/// connection.
 const SLACK: Duration = Duration::from_secs(3);
 
 pub struct Reader {
@@ -41,7 +41,7 @@ impl Reader {
         }
     }
 
-    /// Fetches once, checks what it gets, and moves `position` behind that.
+    /// Fetches once, checks the returned entries, and advances `position` past them.
     async fn poll(&mut self, partition: i32, position: &mut i64) -> Vec<(i64, Entry)> {
         // Few batches at a time, so that fetches begin and end within transactions.
         let partition_max_bytes = 100 + i32::try_from(self.context.draw(1_500)).expect("small");
@@ -83,7 +83,7 @@ impl Reader {
         entries
     }
 
-    /// Returns where a partition ends for readers of this isolation level.
+    /// Returns a partition's end offset at this isolation level.
     async fn end(&mut self, topic: &'static str, partition_index: i32, isolation_level: i8) -> i64 {
         let partitions = vec![ListOffsetsPartition {
             partition_index,
@@ -126,7 +126,7 @@ impl Reader {
         read
     }
 
-    /// Fetches and checks the group's offsets. Returns whether it was told all.
+    /// Fetches and checks the group's offsets. Returns whether all partitions had a result.
     pub async fn offsets(&mut self, require_stable: bool) -> bool {
         let floor = |partition| {
             (
@@ -178,7 +178,7 @@ impl Reader {
         told == PARTITIONS
     }
 
-    /// Returns what still waits for the end of a transaction.
+    /// Returns the name of a partition or group that still has an open transaction.
     async fn unsettled(&mut self) -> Option<String> {
         for partition in 0..PARTITIONS {
             if !self.is_stable(partition).await {
@@ -189,9 +189,9 @@ impl Reader {
     }
 }
 
-/// Reads a reply as Kafka's consumers do: a producer's records are dropped from the first offset of
-/// an aborted transaction up to its next marker that aborts. Returns each record, and whether an
-/// application gets it.
+/// Decodes a response like a Kafka consumer: drops a producer's records from the first offset of an
+/// aborted transaction up to its next abort marker. Returns each record and whether it is visible
+/// to the application.
 pub fn records(data: &PartitionData) -> Vec<(BatchHeader, Record, bool)> {
     let mut ahead: Vec<_> = data.aborted_transactions.iter().flatten().collect();
     let (mut aborting, mut records) = (BTreeSet::new(), Vec::new());
@@ -286,8 +286,8 @@ pub async fn watch_offsets(context: Context) {
     }
 }
 
-/// Waits until no transaction is open, while no producer writes and no fault lasts. Returns whether
-/// that came in time.
+/// Waits until no transaction is open, and returns `false` on timeout. No producer or fault may be
+/// active.
 pub async fn settle(context: &Context) -> bool {
     let (mut reader, began) = (Reader::new(context), Instant::now());
     loop {

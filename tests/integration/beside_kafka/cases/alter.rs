@@ -51,7 +51,7 @@ fn change(kind: i8, name: &str, changes: &[Change<'_>]) -> IncrementalAlterConfi
     }
 }
 
-/// Changes the topic's configs in every version, and then asks for their values.
+/// Alters the topic's configs in every version, and then describes them.
 fn change_and_look(run: &mut Run, step: &str, changes: &[Change<'_>]) {
     let keys = [
         "retention.ms",

@@ -1,5 +1,5 @@
-//! Requests that our own codec would not write: unknown tags, extra bytes, invalid text. And
-//! several requests at a time.
+//! Tests pipelined requests, and requests that Ottla's codec would never write: unknown tags, extra
+//! bytes and invalid text.
 
 use ottla_protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, ProduceRequest,

@@ -122,7 +122,7 @@ fn fetch(group: &str, member: Option<&str>, epoch: i32) -> OffsetFetchRequest {
     }
 }
 
-/// One member, from its first request to its last.
+/// Tests the full lifecycle of a single member.
 fn alone(run: &mut Run, topic: TopicId) {
     run.case("a consumer alone");
     for version in VERSIONS {
@@ -399,7 +399,7 @@ fn errors(run: &mut Run, topic: TopicId) {
     }
 }
 
-/// Two members: the second is assigned what the first gives up.
+/// Tests two members, where the second is assigned the partitions that the first revokes.
 fn two(run: &mut Run, topic: TopicId) {
     run.case("two consumers");
     for version in VERSIONS {
@@ -518,7 +518,7 @@ fn two(run: &mut Run, topic: TopicId) {
     }
 }
 
-/// Static members, which come back.
+/// Tests static members that rejoin.
 fn statics(run: &mut Run, topic: TopicId) {
     run.case("static consumers");
     for version in VERSIONS {
@@ -565,7 +565,7 @@ fn statics(run: &mut Run, topic: TopicId) {
     }
 }
 
-/// Topics by regular expression.
+/// Tests subscriptions by regular expression.
 fn expressions(run: &mut Run) {
     run.case("regular expressions");
     let first = create(run, "expressed-1", 1, &[]);

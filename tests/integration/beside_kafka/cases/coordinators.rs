@@ -1,5 +1,5 @@
-//! FindCoordinator, and InitProducerId for transactions. They come late: Kafka creates its internal
-//! topics for them.
+//! Tests FindCoordinator and transactional InitProducerId. These cases run late because they make
+//! Kafka create its internal topics.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataRequestTopic;
@@ -20,7 +20,7 @@ pub fn cases(run: &mut Run) {
     internal(run);
 }
 
-/// Tools that look at the coordinators' topic (Burrow) ask for it before there is a group.
+/// Tools such as Burrow request the coordinators' internal topic before any group exists.
 fn by_name(run: &mut Run) {
     run.case("the coordinators' topic, by name");
     let asked = |allow_auto_topic_creation| MetadataRequest {
@@ -54,7 +54,7 @@ pub(super) fn find(kind: i8, keys: &[&str], version: i16) -> FindCoordinatorRequ
     }
 }
 
-/// Asks until there is a coordinator.
+/// Polls until a coordinator is available.
 pub(super) fn await_coordinator(run: &mut Run, kind: i8) {
     run.await_answer(&find(kind, &["warm"], 6), |response| {
         response.coordinators[0].error_code == ErrorCode::NONE

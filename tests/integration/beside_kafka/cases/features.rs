@@ -7,7 +7,7 @@ use crate::beside_kafka::run::Run;
 
 const GROUPS: &str = "group.version";
 
-/// The cases. None changes what the next ones find.
+/// Runs the cases. None of them changes state that later cases see.
 pub fn cases(run: &mut Run) {
     run.case("UpdateFeatures");
     let of = |features: &[(&str, i16)]| {

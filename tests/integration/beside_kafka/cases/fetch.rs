@@ -10,7 +10,7 @@ use ottla_protocol::record::BatchBuilder;
 use super::kit::{NO_TOPIC, TIMEOUT_MS, append, batch, batch_of, create, sequenced, versions};
 use crate::beside_kafka::run::Run;
 
-/// What a request wants of one partition.
+/// The fetch parameters for one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Want<'a> {
     pub topic: (&'a str, TopicId),
@@ -128,7 +128,8 @@ fn reading(run: &mut Run, topic: (&str, TopicId)) {
     });
 }
 
-/// The replica id names the caller: -1 a consumer, -2 a debugger, others a broker.
+/// The replica id identifies the caller: -1 is a consumer, -2 a debugging client, and any other
+/// value a broker.
 fn as_another(run: &mut Run, topic: (&str, TopicId)) {
     run.case("as another");
     for replica in [-2, 1, 5] {

@@ -173,8 +173,8 @@ fn nobody_commits(run: &mut Run) {
     run.step_once("the group", DESCRIBE, &describe(&["simple-v9"]));
 }
 
-/// Consumers that assign partitions to themselves are in no generation. Some send a member or
-/// instance id all the same.
+/// Consumers with manual assignment have no generation, but some still send a member id or instance
+/// id.
 fn assigned_commit(run: &mut Run) {
     run.case("offsets of a consumer that assigns itself its partitions");
     let group = "assigned";

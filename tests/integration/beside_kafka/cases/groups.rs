@@ -111,7 +111,7 @@ pub(super) fn describe(groups: &[&str]) -> DescribeGroupsRequest {
     }
 }
 
-/// Joins as the version demands, and returns the member's answer.
+/// Joins the group as `version` requires, and returns the JoinGroup response.
 pub(super) fn join_in(run: &mut Run, step: &str, version: i16, group: &str) -> JoinGroupResponse {
     let first = run
         .step_once(step, version, &join(group, &Text::default()))
@@ -126,7 +126,7 @@ pub(super) fn join_in(run: &mut Run, step: &str, version: i16, group: &str) -> J
     }
 }
 
-/// Sends a request in the version of the member's join, but in none after `last`.
+/// Sends a request in the same version as the member's JoinGroup, capped at `last`.
 fn as_in<R: ottla_protocol::wire::Request + 'static>(
     run: &mut Run,
     version: i16,
@@ -144,7 +144,7 @@ fn as_in<R: ottla_protocol::wire::Request + 'static>(
     run.step_once(&name, version.min(last), request);
 }
 
-/// One member, from its first request to its last, in every version.
+/// Tests the full lifecycle of a single member in every version.
 fn alone(run: &mut Run) {
     run.case("a member alone");
     create(run, "grouped", 3, &[]);

@@ -1,4 +1,4 @@
-//! Requests that many cases make.
+//! Request helpers shared by the cases.
 
 use bytes::{Bytes, BytesMut};
 use ottla_base::ids::TopicId;
@@ -23,7 +23,7 @@ use crate::beside_kafka::run::Run;
 /// How long a broker may take for a request.
 pub const TIMEOUT_MS: i32 = 30_000;
 
-/// Warms the broker up, so that its first answers are like later ones, and learns the first leader
+/// Warms up the broker so that its first responses match later ones, and learns the first leader
 /// epoch.
 pub fn warm_up(run: &mut Run) {
     create(run, "warm-up", 1, &[]);
@@ -38,7 +38,7 @@ pub fn versions<R: Request>() -> impl Iterator<Item = i16> {
     R::API.spec().versions.clone()
 }
 
-/// A topic that keeps its records for ever (they are from 1970), with these configs.
+/// Builds a topic with these configs and unlimited retention, because test records are dated 1970.
 pub fn topic(name: &str, partitions: i32, configs: &[(&str, &str)]) -> CreatableTopic {
     let configs = configs.iter().chain(&[("retention.ms", "-1")]);
     let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
@@ -72,8 +72,7 @@ pub fn create(run: &mut Run, name: &str, partitions: i32, configs: &[(&str, &str
     response.topics[0].topic_id
 }
 
-/// Deletes a topic, creates it again, and waits until the new one has leaders. No topic has the old
-/// id then.
+/// Deletes and re-creates a topic, and waits until it has leaders. The old topic id is then unused.
 pub fn recreate(run: &mut Run, name: &str, partitions: i32) -> TopicId {
     let state = DeleteTopicState {
         name: Some(name.into()),
@@ -113,7 +112,7 @@ pub fn batch(timestamp: i64, values: &[&str]) -> Bytes {
     batch_of(BatchBuilder::new(Compression::None), timestamp, values)
 }
 
-/// The same with a given builder.
+/// Builds a batch like [`batch`], using the given builder.
 pub fn batch_of(mut builder: BatchBuilder, timestamp: i64, values: &[&str]) -> Bytes {
     for (at, value) in (0..).zip(values) {
         let (key, value) = (Some(&b"k"[..]), Some(value.as_bytes()));
@@ -137,7 +136,7 @@ pub fn sequenced(id: i64, epoch: i16, base_sequence: i32, values: &[&str]) -> By
     batch_of(builder, 1000, values)
 }
 
-/// The batch with another header, and the CRC that fits it.
+/// Returns the batch with a modified header and a recomputed CRC.
 pub fn with_header(batch: &Bytes, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
     let mut header = BatchHeader::parse(batch).unwrap();
     change(&mut header);

@@ -172,7 +172,7 @@ fn cluster(run: &mut Run) {
     }
 }
 
-/// They stand here, where there are few topics.
+/// Runs the log directory cases. They are in this group because few topics exist at this point.
 fn log_dirs(run: &mut Run) {
     run.case("DescribeLogDirs");
     run.step("all topics", |_| DescribeLogDirsRequest { topics: None });

@@ -130,7 +130,7 @@ fn elected(run: &mut Run) {
             ..Default::default()
         }
     };
-    // All partitions would include those of other cases.
+    // Listing all partitions would include those of other cases.
     run.step("none", |_| of(Some(&[])));
     run.step("led as they are to be", |_| of(Some(&[("moves", &[0, 1])])));
     run.step("not there", |_| {

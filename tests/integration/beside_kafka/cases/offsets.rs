@@ -111,8 +111,8 @@ fn list_offsets(run: &mut Run) {
     });
 }
 
-/// Times within batches that are compressed, or carry the broker's time, or are not in order of
-/// time.
+/// Tests timestamp lookups in batches that are compressed, use log append time, or have unordered
+/// timestamps.
 fn stored_otherwise(run: &mut Run) {
     run.case("ListOffsets in other batches");
     create(run, "offsets-packed", 1, &[]);

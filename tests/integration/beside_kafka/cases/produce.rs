@@ -36,7 +36,7 @@ fn one(records: Option<Bytes>) -> ProduceRequest {
     produce(-1, &[(TOPIC, 0, records)])
 }
 
-/// Sends the same bytes in every version to a topic of their own: later steps must not depend on
+/// Sends the same bytes in every version to a dedicated topic, so that later steps do not depend on
 /// whether they are accepted.
 fn alone(run: &mut Run, step: &str, records: Bytes) {
     let name = format!(
@@ -211,7 +211,7 @@ fn no_batch(run: &mut Run) {
     }
 }
 
-/// A message set of before Kafka 0.11, with one message; its CRC is wrong.
+/// Builds a pre-0.11 message set with one message and an invalid CRC.
 fn old(magic: u8) -> Bytes {
     let mut message = BytesMut::new();
     message.put_i64(0);
@@ -246,7 +246,7 @@ fn damaged(run: &mut Run) {
         bytes[HEADER_BYTES + at] = to;
         with_header(&bytes.freeze(), |_| {})
     };
-    // Of the first record: its length, attributes, time, offset, then the length of its key.
+    // The first record starts with its length, attributes, timestamp, offset and key length.
     alone(run, "a record's length is too large", framing(0, 60));
     alone(run, "a record's length is too small", framing(0, 8));
     alone(run, "a record's attributes", framing(1, 7));

@@ -1,4 +1,4 @@
-//! DescribeQuorum, as far as its answer does not depend on how many controllers there are.
+//! Tests the parts of DescribeQuorum that do not depend on the number of controllers.
 
 use ottla_protocol::messages::DescribeQuorumRequest;
 use ottla_protocol::messages::describe_quorum::{

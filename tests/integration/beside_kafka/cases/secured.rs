@@ -1,8 +1,8 @@
 //! The cases for a broker with users, ACLs and a listener of each kind.
 //!
-//! Clients get rights on names that begin with `ours`, and never on those with `theirs`. Most
-//! requests name both, and of each one that exists and one that does not: so one answer shows what
-//! is allowed, refused and hidden.
+//! Clients get permissions on names that start with `ours`, and never on names that start with
+//! `theirs`. Most requests include an existing and a missing resource of each kind, so one response
+//! shows what is allowed, denied and hidden.
 
 mod acls;
 mod cluster;
@@ -30,8 +30,8 @@ use crate::beside_kafka::site::{Site, USERS};
 type Group = (&'static str, fn(&mut Run, &Site));
 
 const GROUPS: &[Group] = &[
-    // Before all others that create topics: it asks for all topics, and for internal ones that are
-    // not there yet.
+    // Must run before other groups create topics, because it requests all topics and internal
+    // topics that do not exist yet.
     ("secured_topics", topics::cases),
     ("secured_sasl", sasl::cases),
     ("secured_tokens", tokens::cases),
@@ -48,7 +48,7 @@ pub fn groups() -> impl Iterator<Item = &'static str> {
     GROUPS.iter().map(|(name, _)| *name)
 }
 
-/// Runs all cases against a broker that was just started, and returns its answers by group.
+/// Runs all cases against a newly started broker and returns the recording of each group.
 pub fn run_all(site: &Site) -> Vec<(&'static str, Recording)> {
     let mut run = Run::new(site.peer());
     run.enter(site.user(ADMIN));
@@ -62,7 +62,7 @@ pub fn run_all(site: &Site) -> Vec<(&'static str, Recording)> {
     answers.collect()
 }
 
-/// Makes the topics, the users, and the rights that stay.
+/// Creates the topics, users and permanent ACLs.
 fn prepare(run: &mut Run) {
     warm_up(run);
     for topic in [OURS, THEIRS] {

@@ -1,4 +1,4 @@
-//! What a listener without security answers a client that expects it.
+//! Tests how an unsecured listener responds to a client that expects security.
 
 use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_protocol::messages::delete_acls::DeleteAclsFilter;

@@ -43,7 +43,7 @@ pub(super) fn create_all(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
     }
 }
 
-/// A request for one topic that is only checked.
+/// Builds a validate-only request for one topic.
 fn checked(topic: CreatableTopic) -> CreateTopicsRequest {
     CreateTopicsRequest {
         validate_only: true,
@@ -232,7 +232,7 @@ fn configs(run: &mut Run) {
     }
 }
 
-/// Values that a config does not take, and some at the edge that it does.
+/// Invalid config values, and some valid boundary values.
 pub const BAD_VALUES: &[(&str, &str)] = &[
     ("retention.ms", "x"),
     ("retention.ms", ""),

@@ -1,12 +1,11 @@
-//! Brings transactional producers into the state that a case begins with. Nothing of it is
-//! recorded.
+//! Sets up transactional producers for the cases. These requests are not recorded.
 
 use ottla_protocol::error_code::ErrorCode;
 
 use crate::beside_kafka::run::Run;
 use crate::support::transactional::{ADD, Identity, Protocol};
 
-/// Added to a producer id, it gives one that no producer has.
+/// Adding this value to a producer id yields an unused id.
 pub const OTHER_ID: i64 = 1_000_000;
 
 /// Waits until the topic of the transaction coordinators exists.
@@ -27,7 +26,7 @@ pub fn init(run: &mut Run, producer: &Identity) -> Identity {
     }
 }
 
-/// Starts a producer of epoch 1, so that there is an epoch before its own.
+/// Starts a producer at epoch 1, so that an older epoch exists.
 pub fn start(run: &mut Run, name: &str) -> Identity {
     init(run, &Identity::new(name));
     init(run, &Identity::new(name))
@@ -42,7 +41,8 @@ pub fn add(run: &mut Run, producer: &Identity, topic: &str) {
     );
 }
 
-/// Ends the transaction, waits for its markers, and returns the producer of the next one.
+/// Ends the transaction, waits for its markers, and returns the producer identity for the next
+/// transaction.
 pub fn end(run: &mut Run, producer: &Identity, protocol: Protocol, commits: bool) -> Identity {
     assert_eq!(
         run.ask_in(protocol.end, &producer.end(commits)).error_code,
@@ -52,8 +52,8 @@ pub fn end(run: &mut Run, producer: &Identity, protocol: Protocol, commits: bool
     await_markers(run, producer)
 }
 
-/// Waits until the transaction is complete, and returns the producer as its coordinator has it
-/// then.
+/// Waits for the transaction to complete and returns the producer identity that the coordinator
+/// then holds.
 pub fn await_markers(run: &mut Run, producer: &Identity) -> Identity {
     let told = run.await_answer(&producer.describe(), |told| {
         told.transaction_states[0]

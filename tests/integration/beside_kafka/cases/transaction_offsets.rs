@@ -1,4 +1,4 @@
-//! Offsets in transactions: when they count, and which members may commit them (KIP-447).
+//! Tests when transactional offsets become visible and which members may commit them (KIP-447).
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::*;
@@ -176,7 +176,7 @@ fn pending(run: &mut Run) {
     }
 }
 
-/// What happens to an offset between its TxnOffsetCommit and its marker.
+/// Tests events that occur between a TxnOffsetCommit and its transaction marker.
 fn overtaken(run: &mut Run) {
     let mut case = |case: &str, group: &str, meanwhile: fn(&mut Run, &str)| {
         run.case(case);
@@ -235,7 +235,7 @@ fn overtaken(run: &mut Run) {
     });
 }
 
-/// Commits in the names of the static member "i" and of others.
+/// Commits offsets as the static member "i" and as other members.
 fn members(run: &mut Run, group: &str, member: &str, generation: i32) {
     let producer = begin(run, group, group);
     run.step("no member", |_| producer.commit_offset(group, TOPIC, 1));

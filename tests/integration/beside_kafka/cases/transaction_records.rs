@@ -101,7 +101,8 @@ fn in_v1(run: &mut Run, version: i16, producer: &Identity) {
         3,
     );
     send(run, "the successor begins at 0", version, &successor, 0);
-    // Last: after such a retry, Kafka refuses the producer's next sequence.
+    // This step runs last, because Kafka rejects the producer's next sequence number after such a
+    // retry.
     end(run, &successor, V1, COMMIT);
     send(run, "a late retry", version, &successor, 0);
 }
@@ -142,8 +143,8 @@ fn read(topic: (&str, TopicId), offset: i64, isolation_level: i8, version: i16) 
 
 fn reading(run: &mut Run) {
     let name = "isolated";
-    // Markers are decades younger than these records: Kafka would begin a segment, and end its
-    // answer there.
+    // Markers are decades newer than these records, so Kafka would roll a segment and end its
+    // response there.
     let topic = (
         name,
         create(run, name, 1, &[("segment.ms", &i64::MAX.to_string())]),

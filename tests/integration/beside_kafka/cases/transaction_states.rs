@@ -1,5 +1,5 @@
-//! The coordinator's table: each request, from each kind of sender, after each history of a
-//! transactional id.
+//! Tests the coordinator's state transitions for each combination of request, sender and
+//! transactional id history.
 
 use ottla_protocol::error_code::ErrorCode;
 
@@ -16,7 +16,7 @@ enum Event {
     Bump,
     Begin,
     End(Protocol, bool),
-    /// A new producer has the transaction aborted, and has not asked again yet.
+    /// A new producer triggers an abort of the transaction and has not retried yet.
     Fence,
     TimeOut,
 }
@@ -76,8 +76,8 @@ pub fn cases(run: &mut Run) {
     await_coordinators(run);
     for (history, events) in HISTORIES {
         run.case(history);
-        // Each request has a transactional id of its own. All begin first: Kafka looks for timeouts
-        // every ten seconds.
+        // Each request has its own transactional id. Set them all up first, because Kafka checks
+        // for timeouts only every ten seconds.
         let mut steps = Vec::new();
         for (sender, id, epoch) in SENDERS {
             for (request, ask) in REQUESTS {

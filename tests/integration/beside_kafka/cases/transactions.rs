@@ -144,7 +144,7 @@ fn end_transaction(run: &mut Run) {
     }
 }
 
-/// Older versions have another code for a producer that is fenced.
+/// Older versions return a different error code for a fenced producer.
 fn strangers(run: &mut Run) {
     let producer = start(run, "known");
     add(run, &producer, TOPIC);

@@ -1,4 +1,4 @@
-//! ApiVersions, and frames that are no request.
+//! Tests ApiVersions and frames that are not valid requests.
 
 use ottla_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
 
@@ -49,7 +49,7 @@ fn api_versions(run: &mut Run) {
     );
 }
 
-/// A client says which broker it means to reach (KIP-1242).
+/// Tests clients that name the broker they intend to reach (KIP-1242).
 fn destinations(run: &mut Run) {
     let cluster = run.ask(&DescribeClusterRequest::default()).cluster_id;
     for (what, cluster_id, node_id) in [

@@ -1,4 +1,5 @@
-//! Clients of the compacted partition: writers of keys, readers from the start, and an operator.
+//! Clients of the compacted partition: writers of keyed records, readers that start at the
+//! beginning of the log, and an admin client.
 
 use std::time::Duration;
 
@@ -27,16 +28,17 @@ use crate::transactions::readers::{READ_COMMITTED, records};
 
 const LEADER: Target = Target::Leader(TOPIC, 0);
 const YEAR_MS: i64 = 365 * 24 * 3_600_000;
-/// Longer than any run: only its writer ends a transaction.
+/// A timeout longer than any run, so that only the writer ends a transaction.
 const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
 
-/// An idempotent producer. With a transactional id it commits and aborts, under one producer id.
+/// An idempotent producer. If it has a transactional id, it commits and aborts transactions, all
+/// with the same producer id.
 pub struct Writer {
     run: Run,
     connections: Connections,
     id: Option<&'static str>,
     producer: Producer,
-    /// How old its records are when it sends them.
+    /// The age of the record timestamps at send time.
     age_ms: i64,
 }
 
@@ -96,8 +98,8 @@ impl Writer {
         }
     }
 
-    /// A few keys are written all the time, and many so seldom that only cleaned segments have
-    /// them.
+    /// Generates a record. A few keys are written constantly, and many so rarely that they exist
+    /// only in cleaned segments.
     fn record(&self, offset: i64) -> Record {
         let context = &self.run.context;
         let key = Some(
@@ -212,7 +214,7 @@ impl Writer {
     }
 }
 
-/// Asks for log start, which only [`trim`] may move.
+/// Queries the log start offset, which only [`trim`] may advance.
 async fn log_start(run: &Run, connections: &mut Connections) -> i64 {
     let partitions = vec![ListOffsetsPartition {
         timestamp: -2,
@@ -271,7 +273,7 @@ async fn fetch(
     Ok(reply.responses[0].partitions.remove(0))
 }
 
-/// Reads from the start until a fetch finds nothing more. Returns `None` if it is refused.
+/// Reads from the log start offset to the last stable offset. Returns `None` if a fetch fails.
 async fn read(run: &Run, connections: &mut Connections, rest_ms: u64) -> Option<Read> {
     let (mut position, mut read) = (log_start(run, connections).await, Vec::new());
     let (began, who) = (
@@ -307,7 +309,7 @@ async fn read(run: &Run, connections: &mut Connections, rest_ms: u64) -> Option<
                 sees_deletions,
             });
         }
-        // Like the simplest clients, it advances only by records.
+        // Like the simplest clients, advance the position only past records that were received.
         let from = position;
         for (_, record, is_visible) in records(&data)
             .into_iter()
@@ -328,7 +330,7 @@ async fn read(run: &Run, connections: &mut Connections, rest_ms: u64) -> Option<
     }
 }
 
-/// Reads again and again, forever, with up to `rest_ms` between two fetches.
+/// Reads the partition in an endless loop, waiting up to `rest_ms` between fetches.
 pub async fn keep_reading(run: Run, rest_ms: u64) {
     let mut connections = Connections::new(&run.context);
     loop {
@@ -340,7 +342,7 @@ pub async fn keep_reading(run: Run, rest_ms: u64) {
     }
 }
 
-/// Reads once more, when all is cleaned.
+/// Performs the final read, after the whole log has been compacted.
 pub async fn read_last(run: &Run) {
     let read = read(run, &mut Connections::new(&run.context), 1)
         .await
@@ -357,7 +359,7 @@ pub async fn read_last(run: &Run) {
     });
 }
 
-/// Asks the leader for cleanings, forever.
+/// Requests compaction passes from the leader in an endless loop.
 pub async fn ask_for_cleanings(run: Run) {
     let configs = vec![AlterableConfig {
         name: "ottla.compact".into(),
@@ -375,7 +377,7 @@ pub async fn ask_for_cleanings(run: Run) {
     };
     loop {
         sleep(ms(100 + run.context.draw(700))).await;
-        // A former leader would not refuse, so the leader is looked up each time.
+        // A former leader would not reject the request, so look up the leader each time.
         let reply = Connections::new(&run.context)
             .call(&LEADER, 1, &request, |it| it.responses[0].error_code)
             .await;
@@ -383,7 +385,7 @@ pub async fn ask_for_cleanings(run: Run) {
     }
 }
 
-/// Deletes some of the oldest records now and then, while writers write.
+/// Periodically deletes some of the oldest records until the writers stop.
 pub async fn trim(run: Run) {
     let (mut connections, mut offset) = (Connections::new(&run.context), 0);
     while !run.ends.get() {

@@ -1,5 +1,5 @@
-//! Looks at the replicas' segments: counts what happens to them, damages some, and compares them in
-//! the end.
+//! Inspects the replicas' segments: counts compaction events, injects corruption, and compares the
+//! replicas at the end of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,16 @@ use super::{Run, SETTLE_TIME_MAX, ms, pick};
 use crate::cluster::replicas;
 use crate::cluster::schedule::BROKERS;
 
-/// What was seen to happen in a run, on all replicas together.
+/// Counts of the events observed in a run, summed over all replicas.
 #[derive(Debug, Default)]
 pub struct Coverage {
-    /// How often a cleaned end has moved, and how often that left a part of the cleaning to do.
+    /// The number of times that the end of a replica's cleaned segments advanced.
     cleanings: usize,
+    /// The number of compaction passes that stopped short of their target offset.
     partial: usize,
     cuts: usize,
-    /// Cuts past the end of a replica's own log.
+    /// The number of Raft log purges past the end of a replica's own log, each of which implies a
+    /// copy of cleaned segments.
     pub copies: usize,
     mended: u64,
     pub commits: usize,
@@ -32,7 +34,8 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Copies aside, which do not come with time alone.
+    /// Returns whether the coverage targets are met. Segment copies are excluded, because waiting
+    /// longer does not cause them.
     pub fn is_enough(&self) -> bool {
         let has_cleaned =
             self.cleanings >= 15 && self.partial > 0 && self.cuts >= 6 && self.mended > 0;
@@ -40,7 +43,7 @@ impl Coverage {
     }
 }
 
-/// A replica at one moment.
+/// The state of a replica at one poll.
 #[derive(Clone, Copy, Default)]
 struct Look {
     cleaned_end: Offset,
@@ -48,7 +51,7 @@ struct Look {
     last: Option<LogId>,
 }
 
-/// Counts what replicas do, forever.
+/// Polls the replicas in an endless loop and updates the coverage counters.
 pub async fn watch(run: Run) {
     let (stage, mut looks, mut mended) = (
         &run.context.clients,
@@ -81,7 +84,8 @@ pub async fn watch(run: Run) {
     }
 }
 
-/// Lets the step after the first fault begin when a replica has its copy, but not its snapshot yet.
+/// Starts the step that follows the first fault once a replica has copied the cleaned segments but
+/// has not yet installed the snapshot.
 pub async fn open_gate_at_copy(run: &Run) {
     let stage = &run.context.clients;
     while stage.cluster.scenes_over() < 2 {
@@ -96,8 +100,8 @@ pub async fn open_gate_at_copy(run: &Run) {
     stage.cluster.open_gate();
 }
 
-/// Flips bits of cleaned segments while writers write. It keeps to one broker, so that others can
-/// mend them.
+/// Flips bits in cleaned segments until the writers stop. Only one broker is affected, so that it
+/// can repair its segments from the other replicas.
 pub async fn flip_bits(run: Run) {
     let (context, broker) = (&run.context, pick(&[0, 1, 2], run.context.draw(3)));
     while !run.ends.get() {
@@ -139,8 +143,8 @@ pub async fn flip_bits(run: Run) {
     }
 }
 
-/// Returns an error unless all replicas are wholly cleaned and cut, and hold the same records: the
-/// table.
+/// Returns an error unless all replicas are fully compacted, have purged their Raft logs, and hold
+/// the same records.
 pub fn compare(run: &Run) -> Result<(), String> {
     let held = run
         .context
@@ -157,7 +161,7 @@ pub fn compare(run: &Run) -> Result<(), String> {
     replicas::compare(&run.context.clients.cluster)
 }
 
-/// Checks one replica, and returns what the others must hold too.
+/// Checks one replica and returns the records that the other replicas must also hold.
 fn table_of(run: &Run, replica: &Replica) -> Result<Vec<Record>, String> {
     let (log, who) = (replica.log(), format!("replica {}", replica.group().me()));
     let (start, cleaned, segments) = (
@@ -206,7 +210,8 @@ fn table_of(run: &Run, replica: &Replica) -> Result<Vec<Record>, String> {
             return Err(format!("{who} keeps the tombstone {record:?}: {cleaned:?}"));
         }
     }
-    // A marker may stay for records below log start, of which each replica has other ones left.
+    // A transaction marker may be kept for records below the log start offset, and those leftover
+    // records differ between replicas. Compare markers only if the log starts at 0.
     Ok(read
         .records
         .into_iter()
@@ -214,7 +219,7 @@ fn table_of(run: &Run, replica: &Replica) -> Result<Vec<Record>, String> {
         .collect())
 }
 
-/// Returns the records and the markers in a replica's cleaned segments, from an offset on.
+/// Returns the records and transaction markers in a replica's cleaned segments, starting at `from`.
 fn cleaned_records(replica: &Replica, from: Offset) -> Result<(Vec<Record>, Vec<Record>), String> {
     let (log, mut records, mut markers) = (replica.log(), Vec::new(), Vec::new());
     let mut left = log.local_log_start_offset()..log.cleaned().end;
@@ -226,7 +231,7 @@ fn cleaned_records(replica: &Replica, from: Offset) -> Result<(Vec<Record>, Vec<
         while !lent.entries.is_empty() {
             let header = BatchHeader::parse(&lent.entries).expect("an entry has a header");
             let batch = lent.entries.split_to(header.size_bytes());
-            // A placeholder is only a header.
+            // Skip placeholder batches, which consist of only a header.
             if batch.len() > HEADER_BYTES {
                 let read = read_records(&batch, 1 << 20)
                     .expect("a batch")

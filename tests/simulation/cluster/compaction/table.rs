@@ -1,18 +1,19 @@
-//! What was written and read. Writers retry until they are answered, so in the end each offset's
-//! fate is known.
+//! The history of writes and reads. Writers retry until they get a response, so the outcome of
+//! every write is known at the end of a run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_protocol::record::Record;
 
-/// One read from the start to the end.
+/// One complete read of the partition.
 pub struct Read {
     pub who: String,
     pub records: Vec<Record>,
-    /// From log start to the last stable offset, when it ended.
+    /// The range from the log start offset to the last stable offset at the end of the read.
     pub offsets: Range<i64>,
-    /// Whether it was quick enough to get the tombstone of each value that it got.
+    /// Whether the read was fast enough that it must see the tombstone of any deleted value it
+    /// read.
     pub sees_deletions: bool,
 }
 
@@ -27,21 +28,21 @@ pub struct History {
 }
 
 impl History {
-    /// Returns the offset behind the last record whose fate is known.
+    /// Returns the offset after the last record whose outcome is known.
     pub fn end(&self) -> i64 {
         self.written
             .last_key_value()
             .map_or(0, |(offset, _)| offset + 1)
     }
 
-    /// Checks the reads so far. No write may be under way.
+    /// Checks the reads recorded so far. Must not be called while a write is in flight.
     pub fn check_reads(&mut self) {
         for read in std::mem::take(&mut self.reads) {
             self.violations.extend(self.check(&read).err());
         }
     }
 
-    /// Returns the first violation of a read.
+    /// Checks a read against the writes and returns the first violation as an error.
     pub fn check(&self, read: &Read) -> Result<(), String> {
         let (who, mut table) = (
             format!("{} of {:?}", read.who, read.offsets),

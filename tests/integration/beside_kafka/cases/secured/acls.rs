@@ -17,7 +17,7 @@ const LISTED: &str = "User:listed";
 const MATCH: i8 = 2;
 const LITERAL: i8 = Pattern::Literal.code();
 const PREFIXED: i8 = Pattern::Prefixed.code();
-/// A code that stands for nothing.
+/// An undefined enum code.
 const NO_CODE: i8 = 99;
 
 pub fn cases(run: &mut Run, site: &Site) {
@@ -273,12 +273,11 @@ fn filtered(run: &mut Run) {
     run.step_once("what is left", 3, &describe(of(LISTED)));
 }
 
-/// What each operation implies where it is allowed, and where it is denied, as
-/// `authorized_operations` tell it.
+/// Tests which operations an allow or deny ACL implies, as reported by `authorized_operations`.
 fn implied(run: &mut Run, site: &Site) {
     let ask = |run: &mut Run, step: &str| {
         run.step_once(step, 10, &metadata(&[OURS], 10));
-        // A group that is not there has operations in this version, too.
+        // In this version, authorized operations are also returned for a nonexistent group.
         let group = DescribeGroupsRequest {
             include_authorized_operations: true,
             ..groups::describe(&[NAMES[2]])

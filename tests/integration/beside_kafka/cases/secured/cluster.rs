@@ -1,4 +1,4 @@
-//! Rights on the cluster.
+//! Tests permissions on the cluster resource.
 
 use ottla_protocol::messages::describe_log_dirs::DescribableLogDirTopic;
 use ottla_protocol::messages::describe_quorum::{
@@ -38,7 +38,7 @@ pub fn cases(run: &mut Run, site: &Site) {
     });
 }
 
-/// A step in the case that has the API's name, in every version.
+/// Records a step for every version, in the case named after the API.
 fn each<R: ottla_protocol::wire::Request + Clone + 'static>(
     run: &mut Run,
     rights: &str,

@@ -1,4 +1,4 @@
-//! Rights on records: who writes, reads and deletes them.
+//! Tests permissions to write, read and delete records.
 
 use ottla_base::ids::TopicId;
 use ottla_protocol::messages::fetch::ReplicaState;

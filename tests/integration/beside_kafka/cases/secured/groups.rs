@@ -1,4 +1,4 @@
-//! Rights on groups, in both protocols, and on their offsets.
+//! Tests permissions on groups of both protocols and on their offsets.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_delete::{

@@ -1,4 +1,4 @@
-//! The APIs for quotas. None of these quotas is for a client of the cases.
+//! Tests the quota APIs. None of these quotas applies to a test client.
 
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::describe_client_quotas::{ComponentData, EntityData};
@@ -72,7 +72,7 @@ fn refused(run: &mut Run) {
             "an address with a user",
             set(&[ADDRESS, BOB], &[(CONNECT, 1.0)]),
         ),
-        // A name would make Kafka ask the DNS.
+        // A hostname would make Kafka perform a DNS lookup.
         (
             "no address",
             set(&[("ip", Some("1::2::3"))], &[(CONNECT, 1.0)]),

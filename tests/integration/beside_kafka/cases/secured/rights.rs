@@ -1,4 +1,5 @@
-//! Gives clients rights, and sends one request with too few of them and with enough.
+//! Grants permissions to clients, and sends a request with insufficient and with sufficient
+//! permissions.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_acls::AclCreation;
@@ -16,31 +17,31 @@ use ottla_state::access::{CLUSTER_NAME, Operation, Pattern, Permission, Resource
 use crate::beside_kafka::run::Run;
 use crate::beside_kafka::site::Site;
 
-/// The step of a client without any right. The test looks for it in the case that has an API's
-/// name.
+/// The step name for a client without permissions. The test expects this step in each case named
+/// after an API.
 pub const NO_RIGHTS: &str = "no rights";
-/// A topic, group or transactional id that exists, and on which clients get rights. Their ACLs have
-/// it as prefix.
+/// An existing topic, group or transactional id on which clients get permissions through prefixed
+/// ACLs.
 pub const OURS: &str = "ours";
-/// One that exists, and on which they get none.
+/// An existing resource on which clients get no permissions.
 pub const THEIRS: &str = "theirs";
-/// Those two, and two like them that do not exist.
+/// [`OURS`], [`THEIRS`], and a nonexistent counterpart of each.
 pub const NAMES: [&str; 4] = [THEIRS, OURS, "ours-none", "theirs-none"];
 pub const KINDS: [ResourceType; 4] = [Topic, Group, TransactionalId, Cluster];
 /// In a filter, the code for any value.
 pub const ANY: i8 = 1;
-/// The user whose rights change from step to step.
+/// The user whose permissions change between steps.
 const ANN: &str = "ann";
 
 pub type Right = (Operation, ResourceType);
 
-/// [`NAMES`] for a request that has ids from version `by_id` on: all topics that do not exist have
-/// the same id then.
+/// Returns the [`NAMES`] to use in a request that has topic ids from version `by_id`. In those
+/// versions, all nonexistent topics share one id.
 pub fn names(version: i16, by_id: i16) -> &'static [&'static str] {
     if version < by_id { &NAMES } else { &NAMES[..3] }
 }
 
-/// The ACL that gives a right on the cluster, or on all that is ours.
+/// Returns the ACL that grants a permission on the cluster or on the [`OURS`] prefix.
 pub fn allow((operation, kind): Right) -> AclCreation {
     let (name, pattern) = if kind == Cluster {
         (CLUSTER_NAME, Pattern::Literal)
@@ -90,7 +91,7 @@ pub fn describe(filter: DeleteAclsFilter) -> DescribeAclsRequest {
     }
 }
 
-/// Leaves a principal with these ACLs and no others. The client must be the super user.
+/// Replaces all ACLs of a principal. The client must be the super user.
 pub fn replace(run: &mut Run, principal: &str, acls: &[AclCreation]) {
     let await_count = |run: &mut Run, count: usize| {
         run.await_answer(&describe(of(principal)), |found| {
@@ -123,14 +124,14 @@ pub fn replace(run: &mut Run, principal: &str, acls: &[AclCreation]) {
     await_count(run, acls.len());
 }
 
-/// Goes on as a client with these ACLs.
+/// Switches to a client with these ACLs.
 pub fn under(run: &mut Run, site: &Site, acls: &[AclCreation]) {
     run.enter(site.user(ADMIN));
     replace(run, &format!("User:{ANN}"), acls);
     run.enter(site.user(ANN));
 }
 
-/// Goes on as a client with these rights.
+/// Switches to a client with these permissions.
 pub fn with(run: &mut Run, site: &Site, rights: &[Right]) {
     under(
         run,
@@ -139,8 +140,8 @@ pub fn with(run: &mut Run, site: &Site, rights: &[Right]) {
     );
 }
 
-/// Has `steps` done by clients that lack what it `needs` in different ways, and at last by one that
-/// has just that. It is given a name for the client's rights.
+/// Runs `steps` as clients that lack different parts of `needs`, and finally as a client with
+/// exactly `needs`. `steps` receives a label for the client's permissions.
 pub fn stages(run: &mut Run, site: &Site, needs: &[Right], mut steps: impl FnMut(&mut Run, &str)) {
     let is_of_cluster = needs.iter().any(|(_, kind)| *kind == Cluster);
     let fixed = [
@@ -167,7 +168,7 @@ pub fn stages(run: &mut Run, site: &Site, needs: &[Right], mut steps: impl FnMut
     steps(run, "just the rights");
 }
 
-/// The case that has an API's name: one request in every version, in all [`stages`].
+/// Runs the case named after an API: one request in every version, in all [`stages`].
 pub fn tried<R: Request + 'static>(
     run: &mut Run,
     site: &Site,

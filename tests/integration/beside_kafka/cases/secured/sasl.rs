@@ -1,4 +1,5 @@
-//! Who a client is at each listener, and SASL on the wire: in order, out of order, and again.
+//! Tests the client's principal on each listener, and SASL exchanges: in order, out of order, and
+//! re-authentication.
 
 use ottla_config::Protocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
 use ottla_protocol::api::ApiKey;
@@ -48,14 +49,14 @@ pub fn begin(run: &mut Run, site: &Site, mechanism: &str) {
     run.ask(&handshake(mechanism));
 }
 
-/// Records the answer to a SASL message, and what becomes of the connection.
+/// Records the response to a SASL message and whether the connection stays open.
 pub fn last(run: &mut Run, step: &str, version: i16, message: &str) {
     if run.step_once(step, version, &saying(message)).is_some() {
         run.is_open(&format!("after: {step}"), ApiKey::SaslAuthenticate, version);
     }
 }
 
-/// Records the client's rights, which show who it is taken for.
+/// Records the client's permissions, which reveal its principal.
 pub fn who(run: &mut Run, step: &str) {
     run.step_once(step, 13, &metadata(&[OURS], 13));
 }
@@ -163,7 +164,7 @@ fn by_plain(run: &mut Run, site: &Site) {
     }
 }
 
-/// Sends the first SCRAM message. Returns the next one, and the proof that the broker owes.
+/// Sends the first SCRAM message. Returns the next message and the expected server signature.
 fn challenged(
     run: &mut Run,
     step: &str,
@@ -249,8 +250,8 @@ fn scram_refused(run: &mut Run, site: &Site) {
     );
 }
 
-/// The last message of a client that puts its own nonce in front of the whole one, with the proof
-/// that fits it.
+/// Builds a final client message that prepends the client nonce to the combined nonce, with a
+/// matching proof.
 fn repeating(hash: ScramHash, first: &str, challenge: &str) -> String {
     use base64::Engine as _;
     use ring::hmac;
@@ -275,7 +276,7 @@ fn repeating(hash: ScramHash, first: &str, challenge: &str) -> String {
     format!("{before},p={}", base64.encode(proof))
 }
 
-/// After version 0 of the handshake, messages are no requests.
+/// After SaslHandshake v0, SASL messages are sent without a Kafka request header.
 fn bare(run: &mut Run, site: &Site) {
     run.case("SASL without requests");
     let begin = |run: &mut Run, mechanism: &str| {
@@ -334,7 +335,7 @@ fn out_of_order(run: &mut Run, site: &Site) {
     who(run, "it is who it was");
 }
 
-/// KIP-368.
+/// Tests re-authentication (KIP-368).
 fn again(run: &mut Run, site: &Site) {
     run.case("signing in again");
     let begin = |run: &mut Run, step: &str, mechanism: &str| {

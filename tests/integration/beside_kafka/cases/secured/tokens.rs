@@ -8,7 +8,7 @@ use crate::beside_kafka::run::Run;
 use crate::beside_kafka::site::Site;
 
 const MECHANISM: &str = "OAUTHBEARER";
-/// In 2020 and in 2096.
+/// Timestamps in 2020 and 2096.
 const PAST: i64 = 1_600_000_000;
 const FUTURE: i64 = 4_000_000_000;
 
@@ -22,7 +22,7 @@ fn header() -> Value {
     json!({"alg": "ES256", "kid": "one"})
 }
 
-/// The claims of a good token, but for these; null leaves one out.
+/// Returns the claims of a valid token with `changes` applied. A null value removes a claim.
 fn claims(changes: &Value) -> Value {
     let mut claims =
         json!({"sub": "ann", "iss": "issuer", "aud": "brokers", "iat": PAST, "exp": FUTURE});
@@ -84,7 +84,7 @@ fn refused(run: &mut Run, site: &Site) {
     let token = |changes: Value| site.token(&header(), &claims(&changes));
     let headed = |header: Value| site.token(&header, &claims(&json!({})));
     let (good, other) = (token(json!({})), token(json!({"sub": "viewer"})));
-    // Up to the last dot, and the signature behind it.
+    // Split the token at the last dot into the signed part and the signature.
     let split = |token: &str| {
         token
             .rsplit_once('.')

@@ -1,4 +1,4 @@
-//! Rights on topics: what is told of them, and who creates, changes and deletes them.
+//! Tests permissions to describe, create, alter and delete topics.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::delete_topics::DeleteTopicState;
@@ -23,7 +23,7 @@ pub fn cases(run: &mut Run, site: &Site) {
     configured(run, site);
 }
 
-/// Asks for topics, and for the client's rights where the version can.
+/// Builds a Metadata request that includes authorized operations if the version supports them.
 pub fn metadata(names: &[&str], version: i16) -> MetadataRequest {
     MetadataRequest {
         include_topic_authorized_operations: version >= 8,
@@ -139,8 +139,8 @@ fn created_by_asking(run: &mut Run, site: &Site) {
 
 fn deleted(run: &mut Run, site: &Site) {
     run.enter(site.user(ADMIN));
-    // Two clients will delete: each has topics of its own, for the oldest and the newest version,
-    // and by id.
+    // Two clients are allowed to delete. Each gets its own topics for the oldest version, the
+    // newest version and deletion by id.
     let name = |whose: &str, set: usize, way: &str| format!("{whose}-doomed-{set}-{way}");
     let ids = [0, 1].map(|set| {
         [THEIRS, OURS].map(|whose| {
@@ -150,7 +150,7 @@ fn deleted(run: &mut Run, site: &Site) {
     run.learn_epoch(&name(OURS, 1, "id"));
     let mut stage = 0;
     stages(run, site, &[(Delete, Topic)], |run, rights| {
-        // The third client has all rights on the cluster.
+        // The third client has all permissions on the cluster.
         let set = usize::from(stage > 2);
         stage += 1;
         run.case("DeleteTopics");

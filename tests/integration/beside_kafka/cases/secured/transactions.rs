@@ -1,4 +1,4 @@
-//! Rights on transactional ids, and on what a transaction takes in.
+//! Tests permissions on transactional ids and on the resources added to a transaction.
 
 use ottla_protocol::messages::*;
 use ottla_protocol::value::Text;
