@@ -160,7 +160,7 @@ impl<S: Shard> RequestReceiver<S> {
         Arc::clone(&self.0)
     }
 
-    /// Like [`Self::send_away`], but keeps the internal reports. Use this when the shard stays
+    /// Like [`Self::reject_all`], but keeps the internal reports. Use this when the shard stays
     /// loaded.
     pub(super) fn reject_client_requests(&self) {
         self.0.reject_client_requests();

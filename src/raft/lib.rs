@@ -1,7 +1,7 @@
 //! Runs one Raft group per partition. This is the only module that depends on openraft.
 //!
 //! It adapts the partition log to openraft. A group's Raft log *is* the partition's Kafka log
-//! ([`log_store`]), an entry counts as flushed once it is synced ([`flusher`]), and committed
+//! ([`log_store`]), an entry counts as flushed once it is synced (`ottla_flush`), and committed
 //! entries are applied to a state machine ([`applier`]).
 //!
 //! Invariants: a voter acknowledges an entry only after the sync that covers it

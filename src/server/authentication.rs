@@ -131,7 +131,7 @@ impl SaslState {
     }
 
     /// Processes the client's next message in the SASL exchange that [is in
-    /// progress](SignIn::is_under_way). If the response has an error, the caller closes the
+    /// progress](Self::is_in_progress). If the response has an error, the caller closes the
     /// connection.
     pub(super) async fn step(&mut self, call: &Call, message: &[u8]) -> SaslAuthenticateResponse {
         let (exchange, began) = (

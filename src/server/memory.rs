@@ -151,7 +151,7 @@ impl RequestMemory {
         }
     }
 
-    /// Acquires memory for decoding and processing the lists in a large request of `bytes` bytes.
+    /// Acquires extra memory for the arrays that a large request decodes to, given its body size.
     /// Not needed for requests that carry records.
     ///
     /// # Errors

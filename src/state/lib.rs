@@ -2,7 +2,7 @@
 //! state.
 //!
 //! Each topic partition has a [`partition::PartitionState`] (log start offset, producer state). The
-//! controller's Raft group has a [`controller::Controller`] (topics, configs, brokers, IDs). A
+//! controller's Raft group has a [`metadata::ClusterMetadata`] (topics, configs, brokers, IDs). A
 //! state change has two phases:
 //! - *decide* runs on the partition's leader, or on the broker that received a request to change
 //!   the cluster metadata. It reads the state and the proposed entries, and returns either an entry

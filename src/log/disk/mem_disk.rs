@@ -157,8 +157,7 @@ impl MemDisk {
         }
     }
 
-    // ----
-    // jobs -------------------------------------------------------------------------------------------------------
+    // ---- jobs ----
 
     /// Runs the oldest pending job of a [`Self::queued`] disk. Returns `false` if the queue is
     /// empty.
@@ -187,8 +186,7 @@ impl MemDisk {
         }
     }
 
-    // ----
-    // faults -----------------------------------------------------------------------------------------------------
+    // ---- faults ----
 
     /// Schedules a power failure during operation number `op`, or during the next operation if `op`
     /// has already run. The interrupted operation completes an arbitrary part of its work and

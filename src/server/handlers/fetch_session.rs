@@ -109,7 +109,8 @@ pub struct SessionResponse {
     pub answers: Vec<PartitionFetchResult>,
 }
 
-/// A fetch request that is in progress between [`Sessions::begin`] and [`Sessions::finish`].
+/// A fetch request that is in progress between [`FetchSessionCache::begin`] and
+/// [`FetchSessionCache::finish`].
 #[derive(Debug)]
 pub struct PendingFetch(FetchKind);
 

@@ -58,11 +58,12 @@ pub(super) async fn call_coordinator(
     call_partition_coordinator(call, id, alone, work).await
 }
 
-/// Runs [`ask`] for a request that only group members send. Requires `Read` permission on the group
-/// and a non-empty group id.
+/// Runs [`call_coordinator`] for a request that only group members send. Requires `Read` permission
+/// on the group and a non-empty group id.
 ///
 /// # Errors
-/// Returns the errors of [`ask`], an authorization error, or [`ErrorCode::INVALID_GROUP_ID`].
+/// Returns the errors of [`call_coordinator`], an authorization error, or
+/// [`ErrorCode::INVALID_GROUP_ID`].
 pub(super) async fn call_coordinator_as_member(
     call: &Call,
     group: &str,
@@ -76,7 +77,7 @@ pub(super) async fn call_coordinator_as_member(
     }
 }
 
-/// Runs `work` like [`ask`], on the coordinator of the offsets partition `id`.
+/// Runs `work` like [`call_coordinator`], on the coordinator of the offsets partition `id`.
 ///
 /// # Errors
 /// Fails if this broker is not the partition's coordinator or the coordinator cannot commit.

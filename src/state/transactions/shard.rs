@@ -327,7 +327,7 @@ impl TransactionShard {
     }
 
     /// Handles a request, responding either immediately or after the pending markers are delivered.
-    /// `spare` is an unused producer ID (see [`Answer::NeedsProducerId`]).
+    /// `spare` is an unused producer ID (see [`TxnResponse::NeedsProducerId`]).
     pub fn handle(
         &mut self,
         now: Now,

@@ -154,8 +154,7 @@ impl State {
         }
     }
 
-    // ----
-    // names ------------------------------------------------------------------------------------------------------
+    // ---- names ----
 
     pub(super) fn dir(&self, path: &str) -> io::Result<NodeId> {
         let mut at = ROOT;
@@ -278,8 +277,7 @@ impl State {
         self.unsynced.push(change);
     }
 
-    // ----
-    // durability -------------------------------------------------------------------------------------------------
+    // ---- durability ----
 
     /// Makes the entries of `dir` durable. A rename between two directories becomes durable only
     /// when both are synced. When a change becomes durable, so do all earlier changes to the same
@@ -418,8 +416,7 @@ impl State {
         next
     }
 
-    // ----
-    // space ------------------------------------------------------------------------------------------------------
+    // ---- space ----
 
     /// Returns the space used by files that are still linked or open.
     pub(super) fn used_bytes(&self) -> u64 {
