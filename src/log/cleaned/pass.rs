@@ -101,7 +101,7 @@ pub struct CleanerPass {
 
 impl CleanerPass {
     /// Starts the next pass towards a compaction target. The target must be committed, flushed on
-    /// this replica, and not yet [reached](Cleaning::is_done).
+    /// this replica, and not yet [reached](CompactionTarget::is_done).
     ///
     /// # Errors
     /// Returns [`LogError::Damaged`] if the range that the pass would read has known corruption.
