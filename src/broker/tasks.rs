@@ -1,6 +1,7 @@
 //! Spawns the broker's background tasks and signals them to stop.
 
 use ottla_base::sync::{Mutex, end_broker_on_panic};
+use ottla_net::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -10,6 +11,10 @@ pub(crate) struct Tasks(Mutex<JoinSet<()>>);
 
 impl Tasks {
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         let mut tasks = self.0.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(end_broker_on_panic("a task of the broker", task));

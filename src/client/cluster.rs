@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_net::BoxFuture;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
@@ -127,36 +128,40 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the connection was lost and no broker responds.
-    pub async fn any(&mut self) -> Result<&mut Connection, ClientError> {
-        if !self.first.is_usable() {
-            // The bootstrap brokers may be down while other brokers known from metadata are up.
-            let learnt = self
-                .brokers
-                .values()
-                .filter(|address| !self.bootstrap.contains(address));
-            let all: Vec<String> = self.bootstrap.iter().chain(learnt).cloned().collect();
-            self.first = open_any(
-                &all,
-                self.shortcut.as_ref(),
-                &self.credentials,
-                self.timeout,
-            )
-            .await?;
-        }
-        Ok(&mut self.first)
+    pub fn any(&mut self) -> BoxFuture<'_, Result<&mut Connection, ClientError>> {
+        Box::pin(async move {
+            if !self.first.is_usable() {
+                // The bootstrap brokers may be down while other brokers known from metadata are up.
+                let learnt = self
+                    .brokers
+                    .values()
+                    .filter(|address| !self.bootstrap.contains(address));
+                let all: Vec<String> = self.bootstrap.iter().chain(learnt).cloned().collect();
+                self.first = open_any(
+                    &all,
+                    self.shortcut.as_ref(),
+                    &self.credentials,
+                    self.timeout,
+                )
+                .await?;
+            }
+            Ok(&mut self.first)
+        })
     }
 
     /// Returns the connection to a broker, and opens it if necessary.
     ///
     /// # Errors
     /// Fails if the broker is not in the metadata or is unreachable.
-    pub async fn broker(&mut self, id: i32) -> Result<&mut Connection, ClientError> {
-        if !self.connections.get(&id).is_some_and(Connection::is_usable) {
-            self.connections.remove(&id);
-            let opened = self.open(id).await?;
-            self.connections.insert(id, opened);
-        }
-        Ok(self.connections.get_mut(&id).expect("opened above"))
+    pub fn broker(&mut self, id: i32) -> BoxFuture<'_, Result<&mut Connection, ClientError>> {
+        Box::pin(async move {
+            if !self.connections.get(&id).is_some_and(Connection::is_usable) {
+                self.connections.remove(&id);
+                let opened = self.open(id).await?;
+                self.connections.insert(id, opened);
+            }
+            Ok(self.connections.get_mut(&id).expect("opened above"))
+        })
     }
 
     /// Opens a dedicated connection to a broker.
@@ -256,37 +261,39 @@ impl Client {
     ///
     /// # Errors
     /// Fails if no response arrives. The caller must check the error code of each topic.
-    pub async fn metadata(
-        &mut self,
-        topics: Option<&[&str]>,
+    pub fn metadata<'a>(
+        &'a mut self,
+        topics: Option<&'a [&'a str]>,
         create: bool,
-    ) -> Result<MetadataResponse, ClientError> {
-        let asked = |name: &&str| MetadataRequestTopic {
-            name: Some((*name).into()),
-            ..MetadataRequestTopic::default()
-        };
-        let request = MetadataRequest {
-            topics: topics.map(|topics| topics.iter().map(asked).collect()),
-            allow_auto_topic_creation: create,
-            ..MetadataRequest::default()
-        };
-        let response = self.call_any(&request).await?;
+    ) -> BoxFuture<'a, Result<MetadataResponse, ClientError>> {
+        Box::pin(async move {
+            let asked = |name: &&str| MetadataRequestTopic {
+                name: Some((*name).into()),
+                ..MetadataRequestTopic::default()
+            };
+            let request = MetadataRequest {
+                topics: topics.map(|topics| topics.iter().map(asked).collect()),
+                allow_auto_topic_creation: create,
+                ..MetadataRequest::default()
+            };
+            let response = self.call_any(&request).await?;
 
-        self.controller = response.controller_id;
-        self.brokers = response
-            .brokers
-            .iter()
-            .map(|b| (b.node_id, address(&b.host, b.port)))
-            .collect();
-        // Drop the connection to a broker whose address has changed, so that the next request uses
-        // the new address.
-        let brokers = &self.brokers;
-        self.connections.retain(|id, connection| {
-            brokers
-                .get(id)
-                .is_some_and(|address| address == connection.broker())
-        });
-        Ok(response)
+            self.controller = response.controller_id;
+            self.brokers = response
+                .brokers
+                .iter()
+                .map(|b| (b.node_id, address(&b.host, b.port)))
+                .collect();
+            // Drop the connection to a broker whose address has changed, so that the next request uses
+            // the new address.
+            let brokers = &self.brokers;
+            self.connections.retain(|id, connection| {
+                brokers
+                    .get(id)
+                    .is_some_and(|address| address == connection.broker())
+            });
+            Ok(response)
+        })
     }
 
     /// Waits until all partitions of a topic have a leader, and returns the topic's metadata.
@@ -294,23 +301,26 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the topic does not exist, or if a partition is still leaderless after the timeout.
-    pub async fn topic(
-        &mut self,
-        name: &str,
+    pub fn topic<'a>(
+        &'a mut self,
+        name: &'a str,
         create: bool,
-    ) -> Result<MetadataResponseTopic, ClientError> {
-        let until = Instant::now() + self.timeout;
-        loop {
-            let error = match self.try_topic(name, create).await {
-                Ok(topic) => return Ok(topic),
-                Err(error) => error,
-            };
-            let unknown = error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) && !create;
-            if unknown || !error.is_retriable() || Instant::now() >= until {
-                return Err(error);
+    ) -> BoxFuture<'a, Result<MetadataResponseTopic, ClientError>> {
+        Box::pin(async move {
+            let until = Instant::now() + self.timeout;
+            loop {
+                let error = match self.try_topic(name, create).await {
+                    Ok(topic) => return Ok(topic),
+                    Err(error) => error,
+                };
+                let unknown =
+                    error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) && !create;
+                if unknown || !error.is_retriable() || Instant::now() >= until {
+                    return Err(error);
+                }
+                sleep(RETRY_PAUSE).await;
             }
-            sleep(RETRY_PAUSE).await;
-        }
+        })
     }
 
     async fn try_topic(

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_config::Mechanism;
+use ottla_net::BoxFuture;
 use ottla_net::connect as connect_to;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
@@ -136,74 +137,78 @@ impl Connection {
 
     /// Connects like [`Connection::open`], but dials the local address in `shortcut` if that
     /// belongs to the same broker.
-    pub(super) async fn open_via(
-        endpoint: &Endpoint,
-        shortcut: Option<&LocalRoute>,
+    pub(super) fn open_via<'a>(
+        endpoint: &'a Endpoint,
+        shortcut: Option<&'a LocalRoute>,
         patience: Duration,
-    ) -> Result<Self, ClientError> {
-        let Endpoint {
-            address: broker,
-            credentials,
-        } = endpoint;
-        let connect = |source| ClientError::Connect {
-            broker: broker.to_owned(),
-            source,
-        };
-        let dialled = shortcut
-            .filter(|it| it.advertised == *broker)
-            .map_or(broker, |it| &it.bound);
-        let stream = match timeout(patience, connect_to(dialled)).await {
-            Ok(connected) => connected.map_err(connect)?,
-            Err(_) => return Err(connect(io::Error::from(io::ErrorKind::TimedOut))),
-        };
-        stream.set_nodelay(true).map_err(connect)?;
+    ) -> BoxFuture<'a, Result<Self, ClientError>> {
+        Box::pin(async move {
+            let Endpoint {
+                address: broker,
+                credentials,
+            } = endpoint;
+            let connect = |source| ClientError::Connect {
+                broker: broker.to_owned(),
+                source,
+            };
+            let dialled = shortcut
+                .filter(|it| it.advertised == *broker)
+                .map_or(broker, |it| &it.bound);
+            let stream = match timeout(patience, connect_to(dialled)).await {
+                Ok(connected) => connected.map_err(connect)?,
+                Err(_) => return Err(connect(io::Error::from(io::ErrorKind::TimedOut))),
+            };
+            stream.set_nodelay(true).map_err(connect)?;
 
-        let stream = match credentials.tls.clone() {
-            None => Stream::Plain(stream),
-            Some(config) => {
-                let begun = timeout(patience, Stream::tls(config, broker, stream)).await;
-                let begun = begun.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-                begun.map_err(|source| {
-                    explain_tls_error(ClientError::Handshake {
-                        broker: broker.to_owned(),
-                        source,
-                    })
-                })?
-            }
-        };
+            let stream = match credentials.tls.clone() {
+                None => Stream::Plain(stream),
+                Some(config) => {
+                    let begun = timeout(patience, Stream::tls(config, broker, stream)).await;
+                    let begun = begun.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+                    begun.map_err(|source| {
+                        explain_tls_error(ClientError::Handshake {
+                            broker: broker.to_owned(),
+                            source,
+                        })
+                    })?
+                }
+            };
 
-        let mut connection = Self {
-            broker: broker.to_owned(),
-            stream,
-            credentials: credentials.clone(),
-            patience,
-            renew_at: None,
-            versions: Versions::default(),
-            has_transactions_v2: false,
-            next_id: 0,
-            due: VecDeque::new(),
-            spare: None,
-            usable: true,
-        };
-        connection.versions = connection
-            .negotiate_versions(patience)
-            .await
-            .map_err(explain_tls_error)?;
-        connection.authenticate().await?;
-        Ok(connection)
+            let mut connection = Self {
+                broker: broker.to_owned(),
+                stream,
+                credentials: credentials.clone(),
+                patience,
+                renew_at: None,
+                versions: Versions::default(),
+                has_transactions_v2: false,
+                next_id: 0,
+                due: VecDeque::new(),
+                spare: None,
+                usable: true,
+            };
+            connection.versions = connection
+                .negotiate_versions(patience)
+                .await
+                .map_err(explain_tls_error)?;
+            connection.authenticate().await?;
+            Ok(connection)
+        })
     }
 
-    async fn authenticate(&mut self) -> Result<(), ClientError> {
-        let Some(login) = self.credentials.login.clone() else {
-            return Ok(());
-        };
-        let began = Instant::now();
-        // Box the exchange so that it does not enlarge the future of every request.
-        let lifetime = Box::pin(self.exchange(&login))
-            .await
-            .inspect_err(|_| self.usable = false)?;
-        self.renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime / 2));
-        Ok(())
+    fn authenticate(&mut self) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            let Some(login) = self.credentials.login.clone() else {
+                return Ok(());
+            };
+            let began = Instant::now();
+            // Box the exchange so that it does not enlarge the future of every request.
+            let lifetime = Box::pin(self.exchange(&login))
+                .await
+                .inspect_err(|_| self.usable = false)?;
+            self.renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime / 2));
+            Ok(())
+        })
     }
 
     /// Performs the SASL exchange. Returns the session lifetime, or `None` if the session does not
@@ -450,21 +455,31 @@ impl Connection {
                     source,
                 }
             })?;
+        self.write_request(id, &chunks, answered).await
+    }
 
-        // Mark the connection unusable until the whole frame is written, because the caller may
-        // drop this future midway.
-        let was_usable = std::mem::replace(&mut self.usable, false);
-        write_all(&mut self.stream, &chunks)
-            .await
-            .map_err(|source| ClientError::Io {
-                broker: self.broker.clone(),
-                source,
-            })?;
-        self.usable = was_usable;
-        if answered {
-            self.due.push_back(id);
-        }
-        Ok(())
+    fn write_request<'a>(
+        &'a mut self,
+        id: i32,
+        chunks: &'a [Bytes],
+        answered: bool,
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            // Mark the connection unusable until the whole frame is written, because the caller may
+            // drop this future midway.
+            let was_usable = std::mem::replace(&mut self.usable, false);
+            write_all(&mut self.stream, chunks)
+                .await
+                .map_err(|source| ClientError::Io {
+                    broker: self.broker.clone(),
+                    source,
+                })?;
+            self.usable = was_usable;
+            if answered {
+                self.due.push_back(id);
+            }
+            Ok(())
+        })
     }
 
     /// Waits for the response to the oldest in-flight request, which must be an `R`.
@@ -482,32 +497,38 @@ impl Connection {
     }
 
     /// Reads one frame, without its size field.
-    async fn frame(&mut self, api: ApiKey, patience: Duration) -> Result<Bytes, ClientError> {
-        self.usable = false;
-        match timeout(patience, read_frame(&mut self.stream, self.spare.take())).await {
-            Err(_) => Err(ClientError::Timeout {
-                broker: self.broker.clone(),
-                api,
-                after: patience,
-            }),
-            Ok(Err(ReadFrameError::Frame(source))) => Err(ClientError::Frame {
-                broker: self.broker.clone(),
-                source,
-            }),
-            Ok(Err(ReadFrameError::Io(source))) => Err(ClientError::Io {
-                broker: self.broker.clone(),
-                source,
-            }),
-            Ok(Ok(None)) => Err(ClientError::Closed {
-                broker: self.broker.clone(),
-                api,
-            }),
-            Ok(Ok(Some(frame))) => {
-                self.usable = true;
-                self.spare = Some(frame.clone());
-                Ok(frame)
+    fn frame(
+        &mut self,
+        api: ApiKey,
+        patience: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+        Box::pin(async move {
+            self.usable = false;
+            match timeout(patience, read_frame(&mut self.stream, self.spare.take())).await {
+                Err(_) => Err(ClientError::Timeout {
+                    broker: self.broker.clone(),
+                    api,
+                    after: patience,
+                }),
+                Ok(Err(ReadFrameError::Frame(source))) => Err(ClientError::Frame {
+                    broker: self.broker.clone(),
+                    source,
+                }),
+                Ok(Err(ReadFrameError::Io(source))) => Err(ClientError::Io {
+                    broker: self.broker.clone(),
+                    source,
+                }),
+                Ok(Ok(None)) => Err(ClientError::Closed {
+                    broker: self.broker.clone(),
+                    api,
+                }),
+                Ok(Ok(Some(frame))) => {
+                    self.usable = true;
+                    self.spare = Some(frame.clone());
+                    Ok(frame)
+                }
             }
-        }
+        })
     }
 
     fn decode<M: ottla_protocol::wire::Response>(

@@ -1,6 +1,7 @@
 //! Finds the broker that coordinates a group or a transactional id, and follows a group's
 //! coordinator when it moves.
 
+use ottla_net::BoxFuture;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::FindCoordinatorRequest;
@@ -63,59 +64,61 @@ impl Client {
         }
     }
 
-    pub(super) async fn find_coordinator(
-        &mut self,
+    pub(super) fn find_coordinator<'a>(
+        &'a mut self,
         kind: KeyType,
-        key: &str,
-    ) -> Result<i32, ClientError> {
-        let is_batched = self.any().await?.version(ApiKey::FindCoordinator)? >= BATCHED_FROM;
-        let mut request = FindCoordinatorRequest {
-            key_type: kind as i8,
-            ..FindCoordinatorRequest::default()
-        };
-        if is_batched {
-            request.coordinator_keys = vec![key.into()];
-        } else {
-            request.key = key.into();
-        }
-
-        let deadline = Instant::now() + self.timeout();
-        loop {
-            let response = self.call_any(&request).await?;
-            let found = response.coordinators.into_iter().next();
-            let (code, node, message) = match found {
-                Some(found) => (found.error_code, found.node_id, found.error_message),
-                None => (
-                    response.error_code,
-                    response.node_id,
-                    response.error_message,
-                ),
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<i32, ClientError>> {
+        Box::pin(async move {
+            let is_batched = self.any().await?.version(ApiKey::FindCoordinator)? >= BATCHED_FROM;
+            let mut request = FindCoordinatorRequest {
+                key_type: kind as i8,
+                ..FindCoordinatorRequest::default()
             };
-            if COORDINATOR_RETRY_ERRORS.contains(&code) && Instant::now() < deadline {
-                sleep(RETRY_PAUSE).await;
-                continue;
-            }
-            if code.is_error() {
-                let kind = if kind == KeyType::Group {
-                    "group"
-                } else {
-                    "transactional id"
-                };
-                let what = format!("FindCoordinator of {kind} {key}");
-                return Err(self.any().await?.refused(&what, code, message.as_deref()));
+            if is_batched {
+                request.coordinator_keys = vec![key.into()];
+            } else {
+                request.key = key.into();
             }
 
-            if !self.brokers().contains_key(&node) {
-                self.metadata(Some(&[]), false).await?;
+            let deadline = Instant::now() + self.timeout();
+            loop {
+                let response = self.call_any(&request).await?;
+                let found = response.coordinators.into_iter().next();
+                let (code, node, message) = match found {
+                    Some(found) => (found.error_code, found.node_id, found.error_message),
+                    None => (
+                        response.error_code,
+                        response.node_id,
+                        response.error_message,
+                    ),
+                };
+                if COORDINATOR_RETRY_ERRORS.contains(&code) && Instant::now() < deadline {
+                    sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                if code.is_error() {
+                    let kind = if kind == KeyType::Group {
+                        "group"
+                    } else {
+                        "transactional id"
+                    };
+                    let what = format!("FindCoordinator of {kind} {key}");
+                    return Err(self.any().await?.refused(&what, code, message.as_deref()));
+                }
+
+                if !self.brokers().contains_key(&node) {
+                    self.metadata(Some(&[]), false).await?;
+                }
+                if !self.brokers().contains_key(&node) && Instant::now() < deadline {
+                    // The coordinator's broker has just gone offline. Wait for another broker to take
+                    // over.
+                    sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                return Ok(node);
             }
-            if !self.brokers().contains_key(&node) && Instant::now() < deadline {
-                // The coordinator's broker has just gone offline. Wait for another broker to take
-                // over.
-                sleep(RETRY_PAUSE).await;
-                continue;
-            }
-            return Ok(node);
-        }
+        })
     }
 }
 

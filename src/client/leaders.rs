@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_net::BoxFuture;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -50,61 +51,63 @@ impl Client {
         Ok(found)
     }
 
-    async fn list_offsets_of(
-        &mut self,
+    fn list_offsets_of<'a>(
+        &'a mut self,
         leader: i32,
-        topic: &MetadataResponseTopic,
-        partitions: &[i32],
+        topic: &'a MetadataResponseTopic,
+        partitions: &'a [i32],
         what: OffsetSpec,
-        found: &mut BTreeMap<i32, ListedOffset>,
-    ) -> Result<(), ClientError> {
-        let name = topic.name.clone().unwrap_or_default();
-        let timestamp = match what {
-            OffsetSpec::Start => -2,
-            OffsetSpec::End => -1,
-            OffsetSpec::Time(timestamp) => timestamp,
-        };
-        let wanted = |partition: &i32| ListOffsetsPartition {
-            partition_index: *partition,
-            current_leader_epoch: -1,
-            timestamp,
-        };
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            isolation_level: self.reads_committed().into(),
-            topics: vec![ListOffsetsTopic {
-                name: name.clone(),
-                partitions: partitions.iter().map(wanted).collect(),
-            }],
-            ..ListOffsetsRequest::default()
-        };
+        found: &'a mut BTreeMap<i32, ListedOffset>,
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let name = topic.name.clone().unwrap_or_default();
+            let timestamp = match what {
+                OffsetSpec::Start => -2,
+                OffsetSpec::End => -1,
+                OffsetSpec::Time(timestamp) => timestamp,
+            };
+            let wanted = |partition: &i32| ListOffsetsPartition {
+                partition_index: *partition,
+                current_leader_epoch: -1,
+                timestamp,
+            };
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: self.reads_committed().into(),
+                topics: vec![ListOffsetsTopic {
+                    name: name.clone(),
+                    partitions: partitions.iter().map(wanted).collect(),
+                }],
+                ..ListOffsetsRequest::default()
+            };
 
-        let timeout = self.timeout();
-        let connection = self.broker(leader).await?;
-        let response = connection.call(&request, timeout).await?;
-        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            let index = partition.partition_index;
-            if partition.error_code.is_error() {
-                let what = format!("ListOffsets of partition {index} of topic {name}");
-                return Err(connection.refused(&what, partition.error_code, None));
+            let timeout = self.timeout();
+            let connection = self.broker(leader).await?;
+            let response = connection.call(&request, timeout).await?;
+            for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+                let index = partition.partition_index;
+                if partition.error_code.is_error() {
+                    let what = format!("ListOffsets of partition {index} of topic {name}");
+                    return Err(connection.refused(&what, partition.error_code, None));
+                }
+                found.insert(
+                    index,
+                    ListedOffset {
+                        offset: partition.offset,
+                        timestamp: partition.timestamp,
+                    },
+                );
             }
-            found.insert(
-                index,
-                ListedOffset {
-                    offset: partition.offset,
-                    timestamp: partition.timestamp,
-                },
-            );
-        }
 
-        match partitions.iter().find(|index| !found.contains_key(index)) {
-            None => Ok(()),
-            Some(index) => Err(ClientError::Missing {
-                broker: connection.broker().to_owned(),
-                api: ottla_protocol::api::ApiKey::ListOffsets,
-                what: format!("partition {index} of topic {name}"),
-            }),
-        }
+            match partitions.iter().find(|index| !found.contains_key(index)) {
+                None => Ok(()),
+                Some(index) => Err(ClientError::Missing {
+                    broker: connection.broker().to_owned(),
+                    api: ottla_protocol::api::ApiKey::ListOffsets,
+                    what: format!("partition {index} of topic {name}"),
+                }),
+            }
+        })
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_net::BoxFuture;
 use ottla_protocol::batch::{Attributes, advance_sequence};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
@@ -94,29 +95,31 @@ impl Sender {
     }
 
     /// Obtains a producer id, so that the broker deduplicates retried batches.
-    pub async fn become_idempotent(&mut self) -> Result<(), ClientError> {
-        let request = InitProducerIdRequest {
-            producer_id: -1,
-            producer_epoch: -1,
-            transaction_timeout_ms: i32::MAX,
-            transactional_id: None,
-        };
-        let until = Instant::now() + self.client.timeout();
-        loop {
-            let response = self.client.call_any(&request).await?;
-            if !response.error_code.is_error() {
-                self.producer = Some((response.producer_id, response.producer_epoch));
-                return Ok(());
+    pub fn become_idempotent(&mut self) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            let request = InitProducerIdRequest {
+                producer_id: -1,
+                producer_epoch: -1,
+                transaction_timeout_ms: i32::MAX,
+                transactional_id: None,
+            };
+            let until = Instant::now() + self.client.timeout();
+            loop {
+                let response = self.client.call_any(&request).await?;
+                if !response.error_code.is_error() {
+                    self.producer = Some((response.producer_id, response.producer_epoch));
+                    return Ok(());
+                }
+                if !response.error_code.is_retriable() || Instant::now() >= until {
+                    return Err(self.client.any().await?.refused(
+                        "InitProducerId",
+                        response.error_code,
+                        None,
+                    ));
+                }
+                sleep(RETRY_PAUSE).await;
             }
-            if !response.error_code.is_retriable() || Instant::now() >= until {
-                return Err(self.client.any().await?.refused(
-                    "InitProducerId",
-                    response.error_code,
-                    None,
-                ));
-            }
-            sleep(RETRY_PAUSE).await;
-        }
+        })
     }
 
     /// Makes all subsequent batches transactional. See [`TransactionManager::start`] for the
@@ -194,42 +197,47 @@ impl Sender {
     }
 
     /// Sends a batch to each of these partitions, and returns when all are acknowledged.
-    pub async fn send(&mut self, batches: BTreeMap<i32, Batch>) -> Result<(), ClientError> {
-        if let Some(transactor) = &mut self.transactor {
-            transactor
-                .add(
-                    &mut self.client,
-                    &self.name,
-                    batches.keys().copied().collect(),
-                )
-                .await?;
-        }
-        let mut left = BTreeMap::new();
-        for (partition, Batch(builder)) in batches {
-            let records = builder.count();
-            let sequence = self.sequences.entry(partition).or_insert(0);
-            *sequence = advance_sequence(*sequence, records);
-            left.insert(
-                partition,
-                EncodedBatch {
-                    bytes: builder.build(),
-                    records: records.into(),
-                },
-            );
-        }
+    pub fn send(
+        &mut self,
+        batches: BTreeMap<i32, Batch>,
+    ) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            if let Some(transactor) = &mut self.transactor {
+                transactor
+                    .add(
+                        &mut self.client,
+                        &self.name,
+                        batches.keys().copied().collect(),
+                    )
+                    .await?;
+            }
+            let mut left = BTreeMap::new();
+            for (partition, Batch(builder)) in batches {
+                let records = builder.count();
+                let sequence = self.sequences.entry(partition).or_insert(0);
+                *sequence = advance_sequence(*sequence, records);
+                left.insert(
+                    partition,
+                    EncodedBatch {
+                        bytes: builder.build(),
+                        records: records.into(),
+                    },
+                );
+            }
 
-        let until = Instant::now() + self.client.timeout();
-        loop {
-            let trouble = self.send_once(&mut left).await?;
-            if left.is_empty() {
-                return Ok(());
+            let until = Instant::now() + self.client.timeout();
+            loop {
+                let trouble = self.send_once(&mut left).await?;
+                if left.is_empty() {
+                    return Ok(());
+                }
+                if let Some(trouble) = trouble.filter(|_| Instant::now() >= until) {
+                    return Err(trouble);
+                }
+                sleep(RETRY_PAUSE).await;
+                self.topic = self.client.topic(&self.name, false).await?;
             }
-            if let Some(trouble) = trouble.filter(|_| Instant::now() >= until) {
-                return Err(trouble);
-            }
-            sleep(RETRY_PAUSE).await;
-            self.topic = self.client.topic(&self.name, false).await?;
-        }
+        })
     }
 
     /// Sends the batches in `left` to their leaders and removes the acknowledged ones. Returns

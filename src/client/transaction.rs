@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use ottla_base::ids::ProducerIdentity;
+use ottla_net::BoxFuture;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
@@ -60,21 +61,26 @@ impl TransactionCoordinator {
     /// # Errors
     /// Fails if the coordinator does not know the id, or does not respond within the client's
     /// timeout.
-    pub async fn describe(&mut self, client: &mut Client) -> Result<TransactionState, ClientError> {
-        let request = DescribeTransactionsRequest {
-            transactional_ids: vec![self.id.clone()],
-        };
-        let code = |response: &DescribeTransactionsResponse| {
-            response
+    pub fn describe<'a>(
+        &'a mut self,
+        client: &'a mut Client,
+    ) -> BoxFuture<'a, Result<TransactionState, ClientError>> {
+        Box::pin(async move {
+            let request = DescribeTransactionsRequest {
+                transactional_ids: vec![self.id.clone()],
+            };
+            let code = |response: &DescribeTransactionsResponse| {
+                response
+                    .transaction_states
+                    .first()
+                    .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |state| state.error_code)
+            };
+            Ok(self
+                .call_with_retries(client, &request, code)
+                .await?
                 .transaction_states
-                .first()
-                .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |state| state.error_code)
-        };
-        Ok(self
-            .call_with_retries(client, &request, code)
-            .await?
-            .transaction_states
-            .swap_remove(0))
+                .swap_remove(0))
+        })
     }
 
     /// Fences the current producer of the transactional id. Returns the new producer id and epoch
@@ -169,28 +175,30 @@ impl TransactionManager {
     ///
     /// # Errors
     /// Fails if the coordinator returns an error, or does not respond within the client's timeout.
-    pub async fn start(
-        client: &mut Client,
-        id: &str,
+    pub fn start<'a>(
+        client: &'a mut Client,
+        id: &'a str,
         timeout: Duration,
         may_use_v2: bool,
-    ) -> Result<Self, ClientError> {
-        let is_v2 = may_use_v2 && client.any().await?.has_transactions_v2();
-        if !is_v2 {
-            client.limit_versions(V1_MAX_VERSIONS);
-        }
-        let mut coordinator = TransactionCoordinator::of(id);
-        let producer = coordinator
-            .fence(
-                client,
-                i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
-            )
-            .await?;
-        Ok(Self {
-            coordinator,
-            producer,
-            is_v2,
-            partitions: BTreeSet::new(),
+    ) -> BoxFuture<'a, Result<Self, ClientError>> {
+        Box::pin(async move {
+            let is_v2 = may_use_v2 && client.any().await?.has_transactions_v2();
+            if !is_v2 {
+                client.limit_versions(V1_MAX_VERSIONS);
+            }
+            let mut coordinator = TransactionCoordinator::of(id);
+            let producer = coordinator
+                .fence(
+                    client,
+                    i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+                )
+                .await?;
+            Ok(Self {
+                coordinator,
+                producer,
+                is_v2,
+                partitions: BTreeSet::new(),
+            })
         })
     }
 
@@ -211,30 +219,32 @@ impl TransactionManager {
     ///
     /// # Errors
     /// Fails if the coordinator returns an error, or does not respond within the client's timeout.
-    pub async fn add(
-        &mut self,
-        client: &mut Client,
-        topic: &str,
+    pub fn add<'a>(
+        &'a mut self,
+        client: &'a mut Client,
+        topic: &'a str,
         mut partitions: Vec<i32>,
-    ) -> Result<(), ClientError> {
-        partitions.retain(|partition| self.partitions.insert(*partition));
-        if self.is_v2 || partitions.is_empty() {
-            return Ok(());
-        }
-        let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: self.id().clone(),
-            v3_and_below_producer_id: self.producer.id.0,
-            v3_and_below_producer_epoch: self.producer.epoch.0,
-            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
-                name: topic.into(),
-                partitions,
-            }],
-            ..AddPartitionsToTxnRequest::default()
-        };
-        self.coordinator
-            .call_with_retries(client, &request, root_error)
-            .await
-            .map(drop)
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            partitions.retain(|partition| self.partitions.insert(*partition));
+            if self.is_v2 || partitions.is_empty() {
+                return Ok(());
+            }
+            let request = AddPartitionsToTxnRequest {
+                v3_and_below_transactional_id: self.id().clone(),
+                v3_and_below_producer_id: self.producer.id.0,
+                v3_and_below_producer_epoch: self.producer.epoch.0,
+                v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                    name: topic.into(),
+                    partitions,
+                }],
+                ..AddPartitionsToTxnRequest::default()
+            };
+            self.coordinator
+                .call_with_retries(client, &request, root_error)
+                .await
+                .map(drop)
+        })
     }
 
     /// Commits or aborts the transaction. Does nothing if the transaction has no partitions,
@@ -243,26 +253,33 @@ impl TransactionManager {
     /// # Errors
     /// Fails if the coordinator returns an error, or does not respond within the client's timeout.
     /// After a retriable error, the outcome of the transaction is unknown.
-    pub async fn end(&mut self, client: &mut Client, committed: bool) -> Result<(), ClientError> {
-        if self.partitions.is_empty() {
-            return Ok(());
-        }
-        let (producer_id, producer_epoch) = self.producer();
-        let request = EndTxnRequest {
-            transactional_id: self.id().clone(),
-            producer_id,
-            producer_epoch,
-            committed,
-        };
-        let response = self
-            .coordinator
-            .call_with_retries(client, &request, |response| response.error_code)
-            .await?;
-        if self.is_v2 {
-            self.producer = ProducerIdentity::new(response.producer_id, response.producer_epoch);
-        }
-        self.partitions.clear();
-        Ok(())
+    pub fn end<'a>(
+        &'a mut self,
+        client: &'a mut Client,
+        committed: bool,
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            if self.partitions.is_empty() {
+                return Ok(());
+            }
+            let (producer_id, producer_epoch) = self.producer();
+            let request = EndTxnRequest {
+                transactional_id: self.id().clone(),
+                producer_id,
+                producer_epoch,
+                committed,
+            };
+            let response = self
+                .coordinator
+                .call_with_retries(client, &request, |response| response.error_code)
+                .await?;
+            if self.is_v2 {
+                self.producer =
+                    ProducerIdentity::new(response.producer_id, response.producer_epoch);
+            }
+            self.partitions.clear();
+            Ok(())
+        })
     }
 
     /// Waits until the markers of the last transaction are written, or until the client's timeout

@@ -4,6 +4,7 @@
 use std::future::Future;
 use std::io::{self, Write};
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -201,6 +202,11 @@ impl Failure {
 
 /// Runs a subcommand to completion and prints its error, if any, to stderr.
 pub fn run(command: impl Future<Output = Result<(), Failure>>) -> Exit {
+    run_erased(pin!(command))
+}
+
+/// Takes a trait object, so that the runtime is compiled once and not for every subcommand.
+fn run_erased(command: Pin<&mut dyn Future<Output = Result<(), Failure>>>) -> Exit {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

@@ -1,10 +1,17 @@
 //! The consumer group coordinators and the expiration of their committed offsets.
 
+use std::sync::Arc;
+
+use ottla_base::clock::Clock;
 use ottla_base::ids::{PartitionId, Term, TopicId};
+use ottla_log::disk::Disk;
+use ottla_net::BoxFuture;
 use ottla_protocol::value::Text;
+use ottla_replica::Replica;
 use ottla_state::groups::GroupResponse;
 use ottla_state::groups::offsets::ExpiryCursor;
 use ottla_state::groups::shard::GroupShard;
+use ottla_state::shard::Shard;
 
 use crate::round::{CoordinatorRound, Work};
 use crate::runtime::Coordinators;
@@ -16,6 +23,18 @@ pub type GroupCoordinators = Coordinators<GroupShard>;
 pub type GroupRound<'a> = CoordinatorRound<'a, GroupShard>;
 
 impl GroupCoordinators {
+    /// [`Coordinators::start`] for groups. It is not generic, so the coordinator's task is compiled
+    /// in this crate, with this crate's optimization level.
+    pub fn start_groups(
+        &self,
+        replica: &Arc<Replica>,
+        clock: Arc<dyn Clock>,
+        disk: Arc<dyn Disk>,
+        setup: <GroupShard as Shard>::Setup,
+    ) -> BoxFuture<'static, ()> {
+        self.start(replica, clock, disk, setup, None)
+    }
+
     /// Expires obsolete offsets on every coordinator. If `deleted` is set, only removes the offsets
     /// of those topics.
     ///

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId};
+use ottla_net::BoxFuture;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::marker::Marker;
@@ -31,7 +32,7 @@ const WARN_AFTER: Duration = Duration::from_secs(30);
 impl Transactions {
     /// Starts a transaction coordinator for a partition that this broker leads. Returns the
     /// coordinator's task.
-    pub fn start(self: &Arc<Self>, replica: &Arc<Replica>) -> impl Future<Output = ()> + use<> {
+    pub fn start(self: &Arc<Self>, replica: &Arc<Replica>) -> BoxFuture<'static, ()> {
         let this = Arc::clone(self);
         let debts = move |shard: &mut TransactionShard, term| {
             shard

@@ -172,7 +172,7 @@ impl<S: Shard> Coordinators<S> {
         disk: Arc<dyn Disk>,
         setup: S::Setup,
         debts: Option<DeliverySource<S>>,
-    ) -> impl Future<Output = ()> + use<S> {
+    ) -> BoxFuture<'static, ()> {
         let receiver = self.open(replica.id());
         let task = Task {
             replica: Arc::downgrade(replica),
@@ -186,10 +186,10 @@ impl<S: Shard> Coordinators<S> {
             next_ticket: 0,
         };
         let turn = Arc::clone(self.turns.lock().entry(replica.id()).or_default());
-        async move {
+        Box::pin(async move {
             let _turn = turn.lock_owned().await;
             task.run(receiver).await;
-        }
+        })
     }
 
     /// Returns the partitions that this broker coordinates, in order.

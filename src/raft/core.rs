@@ -17,6 +17,7 @@ use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
 use ottla_base::ids::{ReplicaId, Term};
 use ottla_base::sync::RwLock;
+use tokio::task::JoinHandle;
 
 use crate::applier::Applier;
 use crate::log_store::LogStore;
@@ -208,13 +209,15 @@ impl Core {
         if let Some(raft) = self.if_awake() {
             return Ok(raft);
         }
-        // Wake the core in a separate task, so that a canceled caller cannot leave it partially
-        // started.
+        self.spawn_wake().await.unwrap_or(Err(Fatal::Stopped))
+    }
+
+    /// Wakes the core in a separate task, so that a canceled caller cannot leave it partially
+    /// started.
+    fn spawn_wake(self: &Arc<Self>) -> JoinHandle<Result<Arc<Raft>, Stopped>> {
         let this = Arc::clone(self);
         let wake = async move { Runtime::scope(this.seed, this.wake()).await };
         tokio::spawn(Arc::clone(&self.health).guard(wake))
-            .await
-            .unwrap_or(Err(Fatal::Stopped))
     }
 
     /// Runs `work` on the core, using the group's seeded random number generator.

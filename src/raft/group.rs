@@ -17,6 +17,7 @@ use ottla_flush::flusher::{Flusher, LogFlusher};
 use ottla_log::disk::Lane;
 use ottla_log::journal::Journal;
 use ottla_log::{Checkpoint, Log};
+use ottla_net::BoxFuture;
 
 use crate::applier::{Applier, ApplierConfig, Observer, SnapshotSource};
 use crate::core::{Core, CoreParts, Metrics, Raft, led_term};
@@ -214,14 +215,16 @@ impl Group {
     ///
     /// # Errors
     /// Fails if the stored state cannot be used or the Raft core stops.
-    pub async fn lead(config: GroupConfig) -> Result<Self, StartError> {
-        let seed = config.seed;
-        let lead = async {
-            let group = Self::start_seeded(config).await?;
-            group.become_leader().await?;
-            Ok(group)
-        };
-        Runtime::scope(seed, lead).await
+    pub fn lead(config: GroupConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let seed = config.seed;
+            let lead = async {
+                let group = Self::start_seeded(config).await?;
+                group.become_leader().await?;
+                Ok(group)
+            };
+            Runtime::scope(seed, lead).await
+        })
     }
 
     /// Starts the group. The replica starts as the leader if it is the only voter (see
@@ -229,26 +232,30 @@ impl Group {
     ///
     /// # Errors
     /// Fails if the stored state cannot be used or the Raft core stops.
-    pub async fn open(config: GroupConfig) -> Result<Self, StartError> {
-        let seed = config.seed;
-        let open = async {
-            let me = BTreeSet::from([config.me]);
-            let group = Self::start_seeded(config).await?;
-            if group.voters.iter().all(|voters| *voters == me) && !group.voters.is_empty() {
-                group.become_leader().await?;
-            }
-            Ok(group)
-        };
-        Runtime::scope(seed, open).await
+    pub fn open(config: GroupConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let seed = config.seed;
+            let open = async {
+                let me = BTreeSet::from([config.me]);
+                let group = Self::start_seeded(config).await?;
+                if group.voters.iter().all(|voters| *voters == me) && !group.voters.is_empty() {
+                    group.become_leader().await?;
+                }
+                Ok(group)
+            };
+            Runtime::scope(seed, open).await
+        })
     }
 
     /// Starts the group as a follower.
     ///
     /// # Errors
     /// Fails if the stored state cannot be used or the Raft core stops.
-    pub async fn start(config: GroupConfig) -> Result<Self, StartError> {
-        let seed = config.seed;
-        Runtime::scope(seed, Self::start_seeded(config)).await
+    pub fn start(config: GroupConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let seed = config.seed;
+            Runtime::scope(seed, Self::start_seeded(config)).await
+        })
     }
 
     async fn start_seeded(config: GroupConfig) -> Result<Self, StartError> {
@@ -374,23 +381,27 @@ impl Group {
     ///
     /// Do not cancel this future while the group is in use, and do not call this on a leader that
     /// was asked to [transfer leadership](Group::transfer).
-    pub async fn hibernate(&self) -> bool {
-        let rests = self.core.hibernate(&self.parts).await;
-        if rests {
-            self.log.shrink();
-        }
-        rests
+    pub fn hibernate(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let rests = self.core.hibernate(&self.parts).await;
+            if rests {
+                self.log.shrink();
+            }
+            rests
+        })
     }
 
     /// Starts an election if a pre-vote succeeds. Use [`Group::term`] to check whether this replica
     /// won.
-    pub async fn elect(&self) {
-        // Fails only if the core has stopped.
-        drop(
-            self.core
-                .run(|raft| async move { raft.trigger().elect(true).await })
-                .await,
-        );
+    pub fn elect(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // Fails only if the core has stopped.
+            drop(
+                self.core
+                    .run(|raft| async move { raft.trigger().elect(true).await })
+                    .await,
+            );
+        })
     }
 
     /// Returns the voters at the time the group was started. There are two sets during joint
@@ -409,27 +420,31 @@ impl Group {
     /// Transfers leadership to `to`, which takes over once it has caught up. This replica rejects
     /// proposals until a new leader is elected. Call [`Node::withdraw`] first, because the other
     /// brokers do not elect a leader while this broker claims the group.
-    pub async fn transfer(&self, to: ReplicaId) {
-        if self.core.metrics(must_renew_lease) {
-            // A follower that was hibernating only takes over after a request has shown that it is
-            // caught up.
-            self.heartbeat().await;
-        }
-        drop(
-            self.core
-                .run(|raft| async move { raft.trigger().transfer_leader(to).await })
-                .await,
-        );
+    pub fn transfer(&self, to: ReplicaId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if self.core.metrics(must_renew_lease) {
+                // A follower that was hibernating only takes over after a request has shown that it is
+                // caught up.
+                self.heartbeat().await;
+            }
+            drop(
+                self.core
+                    .run(|raft| async move { raft.trigger().transfer_leader(to).await })
+                    .await,
+            );
+        })
     }
 
     /// Sends a Raft heartbeat so that the followers confirm this replica's leadership. The first
     /// write after an idle period needs this confirmation.
-    pub async fn heartbeat(&self) {
-        drop(
-            self.core
-                .run(|raft| async move { raft.trigger().heartbeat().await })
-                .await,
-        );
+    pub fn heartbeat(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            drop(
+                self.core
+                    .run(|raft| async move { raft.trigger().heartbeat().await })
+                    .await,
+            );
+        })
     }
 
     /// Returns the leader that this replica last knew of, which may be itself. That leader may have
@@ -443,25 +458,32 @@ impl Group {
     ///
     /// # Errors
     /// Fails if this replica is not the leader or another membership change is in progress.
-    pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ProposeError> {
-        let raft = self.core_with_lease().await?;
-        let added = Runtime::scope(self.seed, raft.add_learner(replica, (), false)).await;
-        added
-            .map(drop)
-            .map_err(|error| membership_change_error(&error))
+    pub fn add_learner(&self, replica: ReplicaId) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let raft = self.core_with_lease().await?;
+            let added = Runtime::scope(self.seed, raft.add_learner(replica, (), false)).await;
+            added
+                .map(drop)
+                .map_err(|error| membership_change_error(&error))
+        })
     }
 
     /// Removes learners from the group.
     ///
     /// # Errors
     /// Fails if this replica is not the leader or another membership change is in progress.
-    pub async fn remove_learners(&self, replicas: BTreeSet<ReplicaId>) -> Result<(), ProposeError> {
-        let change = openraft::ChangeMembers::RemoveNodes(replicas);
-        let raft = self.core_with_lease().await?;
-        let removed = Runtime::scope(self.seed, raft.change_membership(change, false)).await;
-        removed
-            .map(drop)
-            .map_err(|error| membership_change_error(&error))
+    pub fn remove_learners(
+        &self,
+        replicas: BTreeSet<ReplicaId>,
+    ) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let change = openraft::ChangeMembers::RemoveNodes(replicas);
+            let raft = self.core_with_lease().await?;
+            let removed = Runtime::scope(self.seed, raft.change_membership(change, false)).await;
+            removed
+                .map(drop)
+                .map_err(|error| membership_change_error(&error))
+        })
     }
 
     /// Replaces the voters, provided that the current membership was set by the entry `at`
@@ -471,20 +493,22 @@ impl Group {
     /// # Errors
     /// Fails if this replica is not the leader, the membership has changed, or another membership
     /// change is in progress.
-    pub async fn change_voters(
+    pub fn change_voters(
         &self,
         voters: BTreeSet<ReplicaId>,
         at: Option<LogId>,
-    ) -> Result<(), ProposeError> {
-        let raft = self.core_with_lease().await?;
-        let unchanged = Precondition::LastMembershipLogId {
-            last_membership_log_id: at.map(raft_log_id),
-        };
-        let change = raft.change_membership_if(voters, true, [unchanged]);
-        let changed_to = Runtime::scope(self.seed, change).await;
-        changed_to
-            .map(drop)
-            .map_err(|error| membership_change_error(&error))
+    ) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let raft = self.core_with_lease().await?;
+            let unchanged = Precondition::LastMembershipLogId {
+                last_membership_log_id: at.map(raft_log_id),
+            };
+            let change = raft.change_membership_if(voters, true, [unchanged]);
+            let changed_to = Runtime::scope(self.seed, change).await;
+            changed_to
+                .map(drop)
+                .map_err(|error| membership_change_error(&error))
+        })
     }
 
     /// Returns the group's members. Only the leader knows their replication progress.
@@ -652,22 +676,24 @@ impl Group {
     async fn core_with_lease(&self) -> Result<Arc<Raft>, ProposeError> {
         let raft = self.core.awake().await.map_err(|_| ProposeError::Stopped)?;
         if self.core.metrics(must_renew_lease) {
-            drop(
-                Runtime::scope(
-                    self.seed,
-                    Box::pin(raft.ensure_linearizable(ReadPolicy::ReadIndex)),
-                )
-                .await,
-            );
+            self.renew_lease(&raft).await;
         }
         Ok(raft)
+    }
+
+    fn renew_lease<'a>(&'a self, raft: &'a Raft) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            drop(Runtime::scope(self.seed, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await);
+        })
     }
 
     /// Captures a checkpoint if anything was applied since the last one, and waits until it has
     /// been passed to the journal. The checkpoint is skipped if the state is larger than the log
     /// that a restart would replay.
-    pub async fn checkpoint(&self) {
-        self.core.checkpoint(&self.parts).await;
+    pub fn checkpoint(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.core.checkpoint(&self.parts).await;
+        })
     }
 
     /// Waits until the entries appended so far are durable on this broker. With page-cache
@@ -681,22 +707,26 @@ impl Group {
 
     /// Asks openraft to purge the log up to the log start offset, or up to the newest checkpoint
     /// for [`SnapshotSource::Latest`].
-    pub async fn purge(&self) {
-        let purge = |raft: Arc<Raft>| async move {
-            // A core purges automatically when it gets a newer snapshot, but not for the snapshot
-            // that it started with.
-            let present = raft.metrics().borrow_watched().snapshot;
-            if let Some(present) = present {
-                raft.trigger().purge_log(present.index()).await?;
-            }
-            raft.trigger().snapshot().await
-        };
-        drop(self.core.run(purge).await);
+    pub fn purge(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let purge = |raft: Arc<Raft>| async move {
+                // A core purges automatically when it gets a newer snapshot, but not for the snapshot
+                // that it started with.
+                let present = raft.metrics().borrow_watched().snapshot;
+                if let Some(present) = present {
+                    raft.trigger().purge_log(present.index()).await?;
+                }
+                raft.trigger().snapshot().await
+            };
+            drop(self.core.run(purge).await);
+        })
     }
 
     /// Stops the group's tasks. Appended entries stay in the log, and proposals that are not yet
     /// applied fail.
-    pub async fn stop(&self) {
-        self.core.stop(&self.parts).await;
+    pub fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.core.stop(&self.parts).await;
+        })
     }
 }

@@ -12,6 +12,8 @@ use std::time::Duration;
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use ottla_base::sync::end_broker_on_panic;
+use ottla_net::BoxFuture;
+use tokio::task::JoinHandle;
 
 tokio::task_local! {
     /// The health of the Raft group that the current task belongs to.
@@ -58,6 +60,17 @@ impl Drop for PanicGuard {
 #[derive(Debug)]
 pub struct OrderedRuntime(TokioRuntime);
 
+/// Spawns a task of a Raft core, whose panic is reported to the core's [`Health`].
+fn spawn_guarded<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHandle<T> {
+    let health = HEALTH.try_with(Arc::clone).ok();
+    tokio::spawn(async move {
+        let Some(health) = health else {
+            return end_broker_on_panic("a Raft core", future).await;
+        };
+        health.guard(future).await
+    })
+}
+
 impl AsyncRuntime for OrderedRuntime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
@@ -79,14 +92,7 @@ impl AsyncRuntime for OrderedRuntime {
     {
         // Box the future, because each enclosing async block would reserve space for another copy
         // of it and a Raft core's future is large.
-        let future = Box::pin(future);
-        let health = HEALTH.try_with(Arc::clone).ok();
-        TokioRuntime::spawn(async move {
-            let Some(health) = health else {
-                return end_broker_on_panic("a Raft core", future).await;
-            };
-            health.guard(future).await
-        })
+        spawn_guarded(Box::pin(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

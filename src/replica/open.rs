@@ -63,12 +63,12 @@ impl Replica {
             coordinates,
         });
 
-        spawn(Box::pin(submit::run(
+        spawn(submit::run(
             Arc::downgrade(&replica),
             Arc::clone(&replica.leader),
             flaws,
             queue,
-        )));
+        ));
         let node = &replica.published.node;
         node.open(
             id,

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::sync::{Mutex, order};
 use ottla_log::LogError;
+use ottla_net::BoxFuture;
 use ottla_protocol::batch::HEADER_BYTES;
 use ottla_raft::reserve::{Purpose, reserve};
 use ottla_raft::types::ConditionalPayload;
@@ -18,25 +19,29 @@ use crate::state::Replica;
 use crate::submission::{Request, Submission, SubmitCallback, SubmitError, Submitted};
 
 /// Runs the leader task until the replica is dropped.
-pub(super) async fn run(
+pub(super) fn run(
     replica: Weak<Replica>,
     leader: Arc<Mutex<Leader, order::Leader>>,
     flaws: Flaws,
     mut queue: mpsc::Receiver<Request>,
-) {
-    let shared = ProposalTracker::new(Arc::clone(&leader), flaws);
-    while let Some(request) = queue.recv().await {
-        let Some(replica) = replica.upgrade() else {
-            return;
-        };
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let shared = ProposalTracker::new(Arc::clone(&leader), flaws);
+        while let Some(request) = queue.recv().await {
+            let Some(replica) = replica.upgrade() else {
+                return;
+            };
 
-        match request {
-            Request::Batch(submission, purpose) => {
-                propose_batch(&replica, &shared, submission, purpose).await
+            match request {
+                Request::Batch(submission, purpose) => {
+                    propose_batch(&replica, &shared, submission, purpose).await
+                }
+                Request::Command(body, done) => {
+                    propose_command(&replica, &shared, body, done).await
+                }
             }
-            Request::Command(body, done) => propose_command(&replica, &shared, body, done).await,
         }
-    }
+    })
 }
 
 fn check_reserved(replica: &Replica, reserved: Result<(), LogError>) -> Result<(), SubmitError> {

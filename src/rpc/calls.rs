@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, Term};
+use ottla_net::BoxFuture;
 use ottla_net::Network;
 use ottla_protocol::batch::crc32c;
 use ottla_raft::transport::channel::Channel;
@@ -62,22 +63,24 @@ fn peers(wire: Vec<proto::Peer>) -> Vec<Peer> {
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn hello(
-    network: &Arc<dyn Network>,
-    address: &str,
-    me: &Introduction,
-) -> Result<HelloResponse, CallFailed> {
-    let link = temporary_link(network, address, "")?;
-    let request = link.request(proto::HelloRequest {
-        me: Some(put_introduction(me)),
-    });
-    let reply = call_with_timeout(HELLO_TIMEOUT, client(&link).hello(request)).await?;
-    let me = introduction(reply.me).map_err(CallFailed)?;
-    Ok(HelloResponse {
-        me,
-        peers: peers(reply.peers),
-        superseded: reply.superseded,
-        removed: reply.removed,
+pub fn hello<'a>(
+    network: &'a Arc<dyn Network>,
+    address: &'a str,
+    me: &'a Introduction,
+) -> BoxFuture<'a, Result<HelloResponse, CallFailed>> {
+    Box::pin(async move {
+        let link = temporary_link(network, address, "")?;
+        let request = link.request(proto::HelloRequest {
+            me: Some(put_introduction(me)),
+        });
+        let reply = call_with_timeout(HELLO_TIMEOUT, client(&link).hello(request)).await?;
+        let me = introduction(reply.me).map_err(CallFailed)?;
+        Ok(HelloResponse {
+            me,
+            peers: peers(reply.peers),
+            superseded: reply.superseded,
+            removed: reply.removed,
+        })
     })
 }
 
@@ -85,30 +88,32 @@ pub async fn hello(
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn join(
-    network: &Arc<dyn Network>,
-    address: &str,
-    cluster: &str,
-    me: &Introduction,
-    endpoints: &Endpoints,
-) -> Result<JoinOutcome, CallFailed> {
-    let link = temporary_link(network, address, cluster)?;
-    let request = link.request(proto::JoinRequest {
-        me: Some(put_introduction(me)),
-        kafka_host: endpoints.kafka_host.clone(),
-        kafka_port: endpoints.kafka_port.into(),
-        rack: endpoints.rack.clone(),
-    });
-    let reply = call_with_timeout(JOIN_TIMEOUT, client(&link).join(request)).await?;
-    Ok(match reply.outcome.ok_or_else(empty)? {
-        join_reply::Outcome::Joined(joined) => JoinOutcome::In {
-            cluster_id: joined.cluster_id,
-            controller: Incarnation(joined.controller_incarnation),
-            peers: peers(joined.peers),
-            level: ClusterVersion(joined.level).max(ClusterVersion::FIRST),
-        },
-        join_reply::Outcome::Refused(why) => JoinOutcome::Refused(why),
-        join_reply::Outcome::Unavailable(why) => JoinOutcome::Unavailable(why),
+pub fn join<'a>(
+    network: &'a Arc<dyn Network>,
+    address: &'a str,
+    cluster: &'a str,
+    me: &'a Introduction,
+    endpoints: &'a Endpoints,
+) -> BoxFuture<'a, Result<JoinOutcome, CallFailed>> {
+    Box::pin(async move {
+        let link = temporary_link(network, address, cluster)?;
+        let request = link.request(proto::JoinRequest {
+            me: Some(put_introduction(me)),
+            kafka_host: endpoints.kafka_host.clone(),
+            kafka_port: endpoints.kafka_port.into(),
+            rack: endpoints.rack.clone(),
+        });
+        let reply = call_with_timeout(JOIN_TIMEOUT, client(&link).join(request)).await?;
+        Ok(match reply.outcome.ok_or_else(empty)? {
+            join_reply::Outcome::Joined(joined) => JoinOutcome::In {
+                cluster_id: joined.cluster_id,
+                controller: Incarnation(joined.controller_incarnation),
+                peers: peers(joined.peers),
+                level: ClusterVersion(joined.level).max(ClusterVersion::FIRST),
+            },
+            join_reply::Outcome::Refused(why) => JoinOutcome::Refused(why),
+            join_reply::Outcome::Unavailable(why) => JoinOutcome::Unavailable(why),
+        })
     })
 }
 
@@ -117,25 +122,27 @@ pub async fn join(
 ///
 /// # Errors
 /// Fails if the broker does not respond, its response is invalid, or it rejects the request.
-pub async fn make_ready(
-    network: &Arc<dyn Network>,
-    address: &str,
-    cluster: &str,
+pub fn make_ready<'a>(
+    network: &'a Arc<dyn Network>,
+    address: &'a str,
+    cluster: &'a str,
     directory: DirectoryId,
     level: ClusterVersion,
-) -> Result<(), CallFailed> {
-    let link = temporary_link(network, address, cluster)?;
-    let request = link.request(proto::MakeReadyRequest {
-        level: level.0,
-        directory: directory.0.to_vec().into(),
-    });
-    match call_with_timeout(CHANGE_TIMEOUT, client(&link).make_ready(request))
-        .await?
-        .refused
-    {
-        None => Ok(()),
-        Some(why) => Err(CallFailed(why)),
-    }
+) -> BoxFuture<'a, Result<(), CallFailed>> {
+    Box::pin(async move {
+        let link = temporary_link(network, address, cluster)?;
+        let request = link.request(proto::MakeReadyRequest {
+            level: level.0,
+            directory: directory.0.to_vec().into(),
+        });
+        match call_with_timeout(CHANGE_TIMEOUT, client(&link).make_ready(request))
+            .await?
+            .refused
+        {
+            None => Ok(()),
+            Some(why) => Err(CallFailed(why)),
+        }
+    })
 }
 
 /// Sends the controller leader a metadata change that was computed from the state at `version`.
@@ -143,24 +150,26 @@ pub async fn make_ready(
 /// # Errors
 /// Fails if the leader does not respond or its response is invalid. The change may or may not have
 /// been applied in that case.
-pub async fn change(
+pub fn change(
     link: &Link,
     version: RaftIndex,
     entry: Bytes,
-) -> Result<ChangeOutcome, CallFailed> {
-    let crc = crc32c(&[&entry]);
-    let request = link.request(proto::ChangeRequest {
-        version: version.0,
-        entry,
-        crc,
-    });
-    let reply = call_with_timeout(CHANGE_TIMEOUT, client(link).change(request)).await?;
-    Ok(match reply.outcome.ok_or_else(empty)? {
-        change_reply::Outcome::Applied(index) => ChangeOutcome::Applied(RaftIndex(index)),
-        change_reply::Outcome::Conflict(version) => ChangeOutcome::Conflict(RaftIndex(version)),
-        change_reply::Outcome::NotLeader(_) => ChangeOutcome::NotLeader,
-        change_reply::Outcome::Unknown(_) => ChangeOutcome::Unknown,
-        change_reply::Outcome::Full(_) => ChangeOutcome::Full,
+) -> BoxFuture<'_, Result<ChangeOutcome, CallFailed>> {
+    Box::pin(async move {
+        let crc = crc32c(&[&entry]);
+        let request = link.request(proto::ChangeRequest {
+            version: version.0,
+            entry,
+            crc,
+        });
+        let reply = call_with_timeout(CHANGE_TIMEOUT, client(link).change(request)).await?;
+        Ok(match reply.outcome.ok_or_else(empty)? {
+            change_reply::Outcome::Applied(index) => ChangeOutcome::Applied(RaftIndex(index)),
+            change_reply::Outcome::Conflict(version) => ChangeOutcome::Conflict(RaftIndex(version)),
+            change_reply::Outcome::NotLeader(_) => ChangeOutcome::NotLeader,
+            change_reply::Outcome::Unknown(_) => ChangeOutcome::Unknown,
+            change_reply::Outcome::Full(_) => ChangeOutcome::Full,
+        })
     })
 }
 
@@ -169,12 +178,14 @@ pub async fn change(
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn barrier(link: &Link) -> Result<Option<RaftIndex>, CallFailed> {
-    let request = link.request(proto::BarrierRequest {});
-    let reply = call_with_timeout(BARRIER_TIMEOUT, client(link).barrier(request)).await?;
-    Ok(match reply.outcome.ok_or_else(empty)? {
-        barrier_reply::Outcome::Applied(index) => Some(RaftIndex(index)),
-        barrier_reply::Outcome::NotLeader(_) => None,
+pub fn barrier(link: &Link) -> BoxFuture<'_, Result<Option<RaftIndex>, CallFailed>> {
+    Box::pin(async move {
+        let request = link.request(proto::BarrierRequest {});
+        let reply = call_with_timeout(BARRIER_TIMEOUT, client(link).barrier(request)).await?;
+        Ok(match reply.outcome.ok_or_else(empty)? {
+            barrier_reply::Outcome::Applied(index) => Some(RaftIndex(index)),
+            barrier_reply::Outcome::NotLeader(_) => None,
+        })
     })
 }
 
@@ -182,13 +193,15 @@ pub async fn barrier(link: &Link) -> Result<Option<RaftIndex>, CallFailed> {
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn await_applied(link: &Link, index: RaftIndex) -> Result<bool, CallFailed> {
-    let request = link.request(proto::AwaitAppliedRequest { index: index.0 });
-    Ok(
-        call_with_timeout(BARRIER_TIMEOUT, link.coordinators().await_applied(request))
-            .await?
-            .is_applied,
-    )
+pub fn await_applied(link: &Link, index: RaftIndex) -> BoxFuture<'_, Result<bool, CallFailed>> {
+    Box::pin(async move {
+        let request = link.request(proto::AwaitAppliedRequest { index: index.0 });
+        Ok(
+            call_with_timeout(BARRIER_TIMEOUT, link.coordinators().await_applied(request))
+                .await?
+                .is_applied,
+        )
+    })
 }
 
 /// Asks a partition's leader to append a batch of audit log lines. Returns whether the batch was
@@ -196,20 +209,22 @@ pub async fn await_applied(link: &Link, index: RaftIndex) -> Result<bool, CallFa
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn append_audit(
+pub fn append_audit(
     link: &Link,
     partition: PartitionId,
     batch: Bytes,
-) -> Result<bool, CallFailed> {
-    let request = link.request(proto::AppendAuditRequest {
-        partition: Some(wire::put_group(partition)),
-        batch,
-    });
-    Ok(
-        call_with_timeout(JOIN_TIMEOUT, link.coordinators().append_audit(request))
-            .await?
-            .is_committed,
-    )
+) -> BoxFuture<'_, Result<bool, CallFailed>> {
+    Box::pin(async move {
+        let request = link.request(proto::AppendAuditRequest {
+            partition: Some(wire::put_group(partition)),
+            batch,
+        });
+        Ok(
+            call_with_timeout(JOIN_TIMEOUT, link.coordinators().append_audit(request))
+                .await?
+                .is_committed,
+        )
+    })
 }
 
 /// Requests the quorum status from the controller leader. Returns `None` if the broker is not the
@@ -217,24 +232,26 @@ pub async fn append_audit(
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn quorum(link: &Link) -> Result<Option<Quorum>, CallFailed> {
-    let request = link.request(proto::QuorumRequest {});
-    let reply = call_with_timeout(BARRIER_TIMEOUT, client(link).quorum(request)).await?;
-    let quorum_reply::Outcome::Quorum(quorum) = reply.outcome.ok_or_else(empty)? else {
-        return Ok(None);
-    };
-    let member = |member: proto::QuorumMember| QuorumMember {
-        broker: BrokerId(member.broker),
-        votes: member.votes,
-        end: member.end.map(RaftIndex),
-        silence: member.silent_ms.map(Duration::from_millis),
-    };
-    Ok(Some(Quorum {
-        leader: link.broker(),
-        term: Term(quorum.term),
-        high_watermark: RaftIndex(quorum.high_watermark),
-        members: quorum.members.into_iter().map(member).collect(),
-    }))
+pub fn quorum(link: &Link) -> BoxFuture<'_, Result<Option<Quorum>, CallFailed>> {
+    Box::pin(async move {
+        let request = link.request(proto::QuorumRequest {});
+        let reply = call_with_timeout(BARRIER_TIMEOUT, client(link).quorum(request)).await?;
+        let quorum_reply::Outcome::Quorum(quorum) = reply.outcome.ok_or_else(empty)? else {
+            return Ok(None);
+        };
+        let member = |member: proto::QuorumMember| QuorumMember {
+            broker: BrokerId(member.broker),
+            votes: member.votes,
+            end: member.end.map(RaftIndex),
+            silence: member.silent_ms.map(Duration::from_millis),
+        };
+        Ok(Some(Quorum {
+            leader: link.broker(),
+            term: Term(quorum.term),
+            high_watermark: RaftIndex(quorum.high_watermark),
+            members: quorum.members.into_iter().map(member).collect(),
+        }))
+    })
 }
 
 /// Asks a broker to transfer leadership of the given partitions to their preferred replicas.
@@ -242,29 +259,31 @@ pub async fn quorum(link: &Link) -> Result<Option<Quorum>, CallFailed> {
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn elect(
-    link: &Link,
-    partitions: &[PartitionId],
-) -> Result<Vec<ElectionOutcome>, CallFailed> {
-    let groups = partitions.iter().map(|id| wire::put_group(*id)).collect();
-    let reply = call_with_timeout(
-        ELECT_TIMEOUT,
-        client(link).elect(link.request(proto::ElectRequest { groups })),
-    )
-    .await?;
-    if reply.outcomes.len() != partitions.len() {
-        let (asked, told) = (partitions.len(), reply.outcomes.len());
-        return Err(CallFailed(format!(
-            "the response covers {told} partitions, but {asked} were requested"
-        )));
-    }
+pub fn elect<'a>(
+    link: &'a Link,
+    partitions: &'a [PartitionId],
+) -> BoxFuture<'a, Result<Vec<ElectionOutcome>, CallFailed>> {
+    Box::pin(async move {
+        let groups = partitions.iter().map(|id| wire::put_group(*id)).collect();
+        let reply = call_with_timeout(
+            ELECT_TIMEOUT,
+            client(link).elect(link.request(proto::ElectRequest { groups })),
+        )
+        .await?;
+        if reply.outcomes.len() != partitions.len() {
+            let (asked, told) = (partitions.len(), reply.outcomes.len());
+            return Err(CallFailed(format!(
+                "the response covers {told} partitions, but {asked} were requested"
+            )));
+        }
 
-    let elected = |outcome: elect_reply::Outcome| match outcome {
-        elect_reply::Outcome::Done => Ok(ElectionOutcome::Done),
-        elect_reply::Outcome::NotNeeded => Ok(ElectionOutcome::NotNeeded),
-        elect_reply::Outcome::Unavailable => Ok(ElectionOutcome::Unavailable),
-        elect_reply::Outcome::NotLeader => Ok(ElectionOutcome::NotLeader),
-        elect_reply::Outcome::Unspecified => Err(empty()),
-    };
-    reply.outcomes().map(elected).collect()
+        let elected = |outcome: elect_reply::Outcome| match outcome {
+            elect_reply::Outcome::Done => Ok(ElectionOutcome::Done),
+            elect_reply::Outcome::NotNeeded => Ok(ElectionOutcome::NotNeeded),
+            elect_reply::Outcome::Unavailable => Ok(ElectionOutcome::Unavailable),
+            elect_reply::Outcome::NotLeader => Ok(ElectionOutcome::NotLeader),
+            elect_reply::Outcome::Unspecified => Err(empty()),
+        };
+        reply.outcomes().map(elected).collect()
+    })
 }

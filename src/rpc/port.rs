@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_net::BoxFuture;
 use ottla_net::{Connection, Listener};
 use ottla_raft::transport::beats::is_for_beats;
 use ottla_raft::transport::proto::membership_server::MembershipServer;
@@ -93,43 +94,45 @@ async fn serve_one(services: Services, connection: Connection, beats: &Handle) -
 
 /// Accepts connections until the future is dropped, and serves heartbeat connections on the `beats`
 /// runtime. Closes all existing connections when `services` changes.
-pub async fn serve(
+pub fn serve(
     listener: Box<dyn Listener>,
     mut services: watch::Receiver<Services>,
     beats: Handle,
-) {
-    let mut connections = JoinSet::new();
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            changed = services.changed() => match changed {
-                Ok(()) => {
-                    connections.shutdown().await;
-                    continue;
-                }
-                Err(_) => return,
-            },
-            Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            accepted = listener.accept_peer() => accepted,
-        };
-
-        match accepted {
-            Ok(connection) if connections.len() >= CONNECTIONS_MAX => {
-                tracing::warn!(peer = %connection.peer, "rejected an inter-broker connection: too many open connections");
-            }
-            Ok(connection) => {
-                let (serving, peer, beats) =
-                    (services.borrow().clone(), connection.peer, beats.clone());
-                connections.spawn(async move {
-                    if let Err(error) = serve_one(serving, connection, &beats).await {
-                        tracing::debug!(%peer, %error, "inter-broker connection closed");
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut connections = JoinSet::new();
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                changed = services.changed() => match changed {
+                    Ok(()) => {
+                        connections.shutdown().await;
+                        continue;
                     }
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept an inter-broker connection");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
+                    Err(_) => return,
+                },
+                Some(_) = connections.join_next(), if !connections.is_empty() => continue,
+                accepted = listener.accept_peer() => accepted,
+            };
+
+            match accepted {
+                Ok(connection) if connections.len() >= CONNECTIONS_MAX => {
+                    tracing::warn!(peer = %connection.peer, "rejected an inter-broker connection: too many open connections");
+                }
+                Ok(connection) => {
+                    let (serving, peer, beats) =
+                        (services.borrow().clone(), connection.peer, beats.clone());
+                    connections.spawn(async move {
+                        if let Err(error) = serve_one(serving, connection, &beats).await {
+                            tracing::debug!(%peer, %error, "inter-broker connection closed");
+                        }
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to accept an inter-broker connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                }
             }
         }
-    }
+    })
 }

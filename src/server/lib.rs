@@ -35,6 +35,7 @@ use std::time::Duration;
 pub use context::{Context, Limits, TopicDefaults, TransactionRules, Upgrade};
 use listener::OpenListener;
 use ottla_config::REQUEST_BYTES_MAX;
+use ottla_net::BoxFuture;
 use ottla_net::{Connection, Listener};
 use ottla_protocol::batch::BATCH_BYTES_MAX;
 use reply::ConnectionError;
@@ -61,62 +62,64 @@ pub async fn serve(
 
 /// Accepts connections until `stop` becomes true, then lets each connection finish the requests
 /// that it has already read. `sockets` must be in the same order as the context's listeners.
-pub async fn serve_all(
+pub fn serve_all(
     context: Arc<Context>,
     sockets: Vec<Box<dyn Listener>>,
     mut stop: watch::Receiver<bool>,
-) {
-    let mut last = 0;
-    let stopping = Arc::new(ShutdownSignal::default());
-    let mut connections = JoinSet::new();
-    loop {
-        let accepted;
-        (last, accepted) = tokio::select! {
-            biased;
-            _ = stop.wait_for(|stop| *stop) => break,
-            Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            accepted = accept(&sockets, last + 1) => accepted,
-        };
-        match accepted {
-            Ok(connection) if connections.len() >= context.limits.connections => {
-                context.metrics.connections_refused.inc();
-                let (peer, limit) = (connection.peer, context.limits.connections);
-                if context.incompatible.is_due(
-                    peer.ip(),
-                    "too many".to_owned(),
-                    tokio::time::Instant::now(),
-                ) {
-                    tracing::warn!(%peer, limit, "refused a connection: too many are open");
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut last = 0;
+        let stopping = Arc::new(ShutdownSignal::default());
+        let mut connections = JoinSet::new();
+        loop {
+            let accepted;
+            (last, accepted) = tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => break,
+                Some(_) = connections.join_next(), if !connections.is_empty() => continue,
+                accepted = accept(&sockets, last + 1) => accepted,
+            };
+            match accepted {
+                Ok(connection) if connections.len() >= context.limits.connections => {
+                    context.metrics.connections_refused.inc();
+                    let (peer, limit) = (connection.peer, context.limits.connections);
+                    if context.incompatible.is_due(
+                        peer.ip(),
+                        "too many".to_owned(),
+                        tokio::time::Instant::now(),
+                    ) {
+                        tracing::warn!(%peer, limit, "refused a connection: too many are open");
+                    }
+                }
+                Ok(connection) => {
+                    let listener = Arc::clone(&context.listeners[last]);
+                    connections.spawn(run_connection(
+                        Arc::clone(&context),
+                        listener,
+                        connection,
+                        Arc::clone(&stopping),
+                    ));
+                }
+                Err(error) => {
+                    context.metrics.connections_refused.inc();
+                    tracing::warn!(%error, "could not accept a connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
-            Ok(connection) => {
-                let listener = Arc::clone(&context.listeners[last]);
-                connections.spawn(run_connection(
-                    Arc::clone(&context),
-                    listener,
-                    connection,
-                    Arc::clone(&stopping),
-                ));
-            }
-            Err(error) => {
-                context.metrics.connections_refused.inc();
-                tracing::warn!(%error, "could not accept a connection");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
-            }
         }
-    }
 
-    drop(sockets);
-    stopping.begin();
-    let answered = async { while connections.join_next().await.is_some() {} };
-    if tokio::time::timeout(STOP_GRACE, answered).await.is_err() {
-        tracing::warn!(
-            connections = connections.len(),
-            seconds = STOP_GRACE.as_secs(),
-            "closing connections that did not read their last responses before shutdown"
-        );
-    }
-    connections.shutdown().await;
+        drop(sockets);
+        stopping.begin();
+        let answered = async { while connections.join_next().await.is_some() {} };
+        if tokio::time::timeout(STOP_GRACE, answered).await.is_err() {
+            tracing::warn!(
+                connections = connections.len(),
+                seconds = STOP_GRACE.as_secs(),
+                "closing connections that did not read their last responses before shutdown"
+            );
+        }
+        connections.shutdown().await;
+    })
 }
 
 /// Accepts a connection on any of the sockets. Polling starts at index `first`, so that a busy

@@ -95,6 +95,10 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
         "one call into a group's core, which ends with the core",
     ),
     (
+        "raft/runtime.rs",
+        "openraft keeps the handles of the tasks that it spawns",
+    ),
+    (
         "raft/transport/channel.rs",
         "makes a connection within a timeout, and drives it until it closes",
     ),

@@ -515,13 +515,9 @@ impl Partitions {
         {
             Some(CoordinatorKind::Group) => {
                 let (clock, disk) = (Arc::clone(&self.clock), Arc::clone(&self.disk));
-                self.tasks.spawn(self.coordinators.start(
-                    replica,
-                    clock,
-                    disk,
-                    self.group_setup.clone(),
-                    None,
-                ));
+                let setup = self.group_setup.clone();
+                self.tasks
+                    .spawn(self.coordinators.start_groups(replica, clock, disk, setup));
             }
             Some(CoordinatorKind::Transaction) => {
                 self.tasks.spawn(self.transactions.start(replica))

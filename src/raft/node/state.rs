@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
 use ottla_base::sync::{Mutex, MutexGuard, end_broker_on_panic, order};
+use ottla_net::BoxFuture;
 use ottla_state::metadata::PartitionScope;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -475,54 +476,56 @@ impl Node {
     }
 
     /// Sends heartbeats and starts elections until the future is dropped.
-    pub async fn run(self: Arc<Self>) {
-        let beats = self.peers.beats().unwrap_or_else(Handle::current);
-        // The `JoinSet` aborts the heartbeat task when this future is dropped.
-        let mut sender = JoinSet::new();
-        sender.spawn_on(
-            end_broker_on_panic("the heartbeat task", Arc::clone(&self).send_heartbeats()),
-            &beats,
-        );
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let beats = self.peers.beats().unwrap_or_else(Handle::current);
+            // The `JoinSet` aborts the heartbeat task when this future is dropped.
+            let mut sender = JoinSet::new();
+            sender.spawn_on(
+                end_broker_on_panic("the heartbeat task", Arc::clone(&self).send_heartbeats()),
+                &beats,
+            );
 
-        let (mut next_look, mut count, mut heard) = (Instant::now(), 0u32, BTreeMap::new());
-        let mut turns = Watchdog::default();
-        loop {
-            let is_look = Instant::now() >= next_look;
-            self.record_progress(&mut turns, is_look);
-            if is_look {
-                next_look = Instant::now()
-                    + if self.has_peers() {
-                        BEAT_EVERY
-                    } else {
-                        SINGLE_BROKER_POLL_INTERVAL
-                    };
-                if count.is_multiple_of(CLAIMS_EVERY) {
-                    self.update_lag(&self.check_claims());
+            let (mut next_look, mut count, mut heard) = (Instant::now(), 0u32, BTreeMap::new());
+            let mut turns = Watchdog::default();
+            loop {
+                let is_look = Instant::now() >= next_look;
+                self.record_progress(&mut turns, is_look);
+                if is_look {
+                    next_look = Instant::now()
+                        + if self.has_peers() {
+                            BEAT_EVERY
+                        } else {
+                            SINGLE_BROKER_POLL_INTERVAL
+                        };
+                    if count.is_multiple_of(CLAIMS_EVERY) {
+                        self.update_lag(&self.check_claims());
+                    }
+                    self.claim_begun();
+                    self.refresh_all();
+                    self.log_reachability_changes(&mut heard);
+                    count = count.wrapping_add(1);
                 }
-                self.claim_begun();
-                self.refresh_all();
-                self.log_reachability_changes(&mut heard);
-                count = count.wrapping_add(1);
-            }
-            let (due, has_orphans) = self.due();
-            for due in due {
-                self.act(due);
-            }
+                let (due, has_orphans) = self.due();
+                for due in due {
+                    self.act(due);
+                }
 
-            let wake = if has_orphans {
-                next_look.min(Instant::now() + LEADERLESS_POLL_INTERVAL)
-            } else {
-                next_look
-            };
-            let suspects_at = self.liveness().suspects_at().map(|at| self.born + at);
-            let wake = suspects_at.map_or(wake, |at| wake.min(at));
-            if tokio::time::timeout_at(wake, self.first_peer.notified())
-                .await
-                .is_ok()
-            {
-                next_look = Instant::now();
+                let wake = if has_orphans {
+                    next_look.min(Instant::now() + LEADERLESS_POLL_INTERVAL)
+                } else {
+                    next_look
+                };
+                let suspects_at = self.liveness().suspects_at().map(|at| self.born + at);
+                let wake = suspects_at.map_or(wake, |at| wake.min(at));
+                if tokio::time::timeout_at(wake, self.first_peer.notified())
+                    .await
+                    .is_ok()
+                {
+                    next_look = Instant::now();
+                }
             }
-        }
+        })
     }
 
     /// Finds the lagging followers of the groups that this broker leads, to report them in the next

@@ -10,6 +10,7 @@ use ottla_flush::blocking::{check_compaction_space, on_disk, swap};
 use ottla_log::cleaned::{CleanedChunk, CleanedCopy};
 use ottla_log::disk::Lane;
 use ottla_log::{Checkpoint, Log};
+use ottla_net::BoxFuture;
 use ottla_protocol::batch::crc32c;
 use tonic::Status;
 
@@ -96,44 +97,48 @@ async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<Cle
 }
 
 /// Asks another replica for its cleaned end.
-pub async fn cleaned_end(
+pub fn cleaned_end(
     node: &Node,
     group: PartitionId,
     replica: ReplicaId,
-) -> Result<Offset, String> {
-    borrow(node, Target { group, replica }, Range::default())
-        .await
-        .map(|lent| lent.end)
+) -> BoxFuture<'_, Result<Offset, String>> {
+    Box::pin(async move {
+        borrow(node, Target { group, replica }, Range::default())
+            .await
+            .map(|lent| lent.end)
+    })
 }
 
 /// Makes a copy from another replica, and swaps it in. The error says why not.
-pub async fn copy(
-    node: &Node,
-    log: &Arc<Log>,
+pub fn copy<'a>(
+    node: &'a Node,
+    log: &'a Arc<Log>,
     from: ReplicaId,
     mut copy: CleanedCopy,
-) -> Result<(), String> {
-    while !copy.remaining_offsets().is_empty() {
-        let lent = borrow(
-            node,
-            Target {
-                group: log.id(),
-                replica: from,
-            },
-            copy.remaining_offsets(),
-        )
-        .await?;
-        let taken = on_disk(&log.disk(), Lane::Background, move || {
-            copy.write_chunk(&lent).map(|()| copy)
-        })
-        .await;
-        copy = taken
-            .map_err(|error| error.to_string())?
-            .map_err(|error| error.to_string())?;
-    }
-    swap(log, copy.into_swap())
-        .await
-        .map_err(|error| error.to_string())
+) -> BoxFuture<'a, Result<(), String>> {
+    Box::pin(async move {
+        while !copy.remaining_offsets().is_empty() {
+            let lent = borrow(
+                node,
+                Target {
+                    group: log.id(),
+                    replica: from,
+                },
+                copy.remaining_offsets(),
+            )
+            .await?;
+            let taken = on_disk(&log.disk(), Lane::Background, move || {
+                copy.write_chunk(&lent).map(|()| copy)
+            })
+            .await;
+            copy = taken
+                .map_err(|error| error.to_string())?
+                .map_err(|error| error.to_string())?;
+        }
+        swap(log, copy.into_swap())
+            .await
+            .map_err(|error| error.to_string())
+    })
 }
 
 /// Copies all cleaned segments up to `end`, if the disk has room for them beside the present ones.
