@@ -1,30 +1,71 @@
-# Sourced by the gates: `stage NAME COMMAND...` runs a command, times it, and ends the gate at the first failure.
-# A stage is never skipped: what cannot run fails. At the end, or at the failure, the times are printed.
+# Sourced by .ci/quick and .ci/run. The first failure ends the run, and the times of all stages are printed at the end.
+# A stage is never skipped: one that cannot run fails.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TERM_PROGRESS_WHEN=never
 
-stage_times=()
-stage_now=""
-stage_began=0
+stage_dir=$(mktemp -d)
+declare -A lanes=()
 
+# `stage NAME COMMAND...` runs a command and records its times.
 stage() {
-  stage_now="$1"
-  stage_began=$SECONDS
-  shift
-  printf '\n== %s: %s\n' "$stage_now" "$*"
-  "$@"
-  stage_times+=("$(printf '%6d s  %s' $((SECONDS - stage_began)) "$stage_now")")
-  stage_now=""
+  check_lanes
+  printf '\n== %s: %s\n' "$1" "${*:2}"
+  (
+    stage_name=$1 stage_began=$SECONDS
+    trap 'record_stage $?' EXIT
+    trap "trap - EXIT; exit 1" TERM
+    "${@:2}"
+  )
+}
+
+record_stage() {
+  local stat result=""
+  # Fields 16 and 17 are the user and system time of the finished children, in hundredths of a second.
+  read -r -a stat 2>/dev/null </proc/$BASHPID/stat || stat=()
+  [ "$1" -eq 0 ] || result="  FAILED (exit $1)"
+  printf '%6d s %6d s %6d s  %s%s\n' "$stage_began" $((SECONDS - stage_began)) \
+    $(((${stat[15]:-0} + ${stat[16]:-0}) / 100)) "$stage_name" "$result" >>"$stage_dir/times"
+}
+
+# `start_lane FUNCTION` runs a function's stages in the background. Their output is printed when the lane has ended.
+start_lane() {
+  # Job control gives the lane its own process group, so that it can be killed with its children.
+  set -m
+  (
+    set +m
+    lanes=()
+    "$1"
+  ) >"$stage_dir/$1" 2>&1 </dev/null &
+  lanes[$1]=$!
+  set +m
+}
+
+await_lane() {
+  local code=0
+  [ -n "${lanes[$1]:-}" ] || return 0
+  wait "${lanes[$1]}" || code=$?
+  unset "lanes[$1]"
+  cat "$stage_dir/$1"
+  return "$code"
+}
+
+# Fails as soon as a lane has failed.
+check_lanes() {
+  local lane
+  for lane in "${!lanes[@]}"; do
+    kill -0 "${lanes[$lane]}" 2>/dev/null || await_lane "$lane"
+  done
 }
 
 stage_report() {
-  local code=$?
-  printf '\n'
-  [ ${#stage_times[@]} -eq 0 ] || printf '%s\n' "${stage_times[@]}"
-  if [ "$code" -ne 0 ]; then
-    printf '%6d s  %s  FAILED (exit %d)\n' $((SECONDS - stage_began)) "${stage_now:-before the first stage}" "$code"
-  fi
-  printf '%6d s  in all: %s\n' "$SECONDS" "$([ "$code" -eq 0 ] && echo passed || echo FAILED)"
+  local code=$? lane
+  for lane in "${lanes[@]}"; do
+    kill -- "-$lane" 2>/dev/null || true
+  done
+  printf '\n%8s %8s %8s  %s\n' start elapsed CPU stage
+  [ ! -f "$stage_dir/times" ] || sort -n -s "$stage_dir/times"
+  printf '%6d s in total: %s\n' "$SECONDS" "$([ "$code" -eq 0 ] && echo passed || echo FAILED)"
+  rm -rf "$stage_dir"
 }
 trap stage_report EXIT
