@@ -531,13 +531,13 @@ mod tests {
 
     #[test]
     fn a_cluster_without_a_controller_or_with_a_fenced_broker_is_not_healthy() {
-        let nobody = Health::of(
+        let no_controller = Health::of(
             &cluster(-1, &[(1, false)]),
             Vec::new(),
             ReassignmentState::default(),
         );
-        assert_eq!(nobody.problems(), ["no active controller"]);
-        assert_eq!(nobody.json(1)["controller"], Value::Null);
+        assert_eq!(no_controller.problems(), ["no active controller"]);
+        assert_eq!(no_controller.json(1)["controller"], Value::Null);
         let fenced = Health::of(
             &cluster(1, &[(1, false), (2, true)]),
             Vec::new(),

@@ -25,7 +25,7 @@ pub(super) struct ClusterMetricsCollector {
 impl ClusterMetricsCollector {
     pub(super) fn count(&self) {
         let node = &self.node;
-        let is_heard = |broker: BrokerId| node.is_alive(broker);
+        let is_reachable = |broker: BrokerId| node.is_alive(broker);
         let brokers: Vec<BrokerId> = self
             .controller
             .read(|controller| controller.brokers().map(|(id, _)| id).collect());
@@ -50,7 +50,9 @@ impl ClusterMetricsCollector {
                         .is_some_and(|moving| !moving.adding.is_empty()),
                 )
             });
-            is_moving || !behind.is_empty() || brokers.into_iter().any(|broker| !is_heard(broker))
+            is_moving
+                || !behind.is_empty()
+                || brokers.into_iter().any(|broker| !is_reachable(broker))
         };
         let is_moving = |replica: &&&Arc<Replica>| {
             self.controller
@@ -70,20 +72,20 @@ impl ClusterMetricsCollector {
                 )
             });
         let (suspicions, elections) = node.suspicion_and_election_counts();
-        let heard: BTreeSet<BrokerId> = brokers
+        let reachable: BTreeSet<BrokerId> = brokers
             .iter()
             .copied()
-            .filter(|broker| is_heard(*broker))
+            .filter(|broker| is_reachable(*broker))
             .collect();
         let peers = brokers
             .iter()
             .filter(|broker| **broker != node.me())
-            .map(|broker| (broker.0, is_heard(*broker)));
+            .map(|broker| (broker.0, is_reachable(*broker)));
 
         self.metrics.show_cluster(ClusterStats {
             peers: peers.collect(),
             brokers: count(brokers.len()),
-            brokers_heard: count(heard.len()),
+            brokers_heard: count(reachable.len()),
             is_controller: self.controller.leads(),
             led: count(led.len()),
             leaderless: count(leaderless),
@@ -97,7 +99,7 @@ impl ClusterMetricsCollector {
             lag: lag.collect(),
             suspicions,
             elections,
-            ..self.count_all_partitions(&heard)
+            ..self.count_all_partitions(&reachable)
         });
     }
 
@@ -114,7 +116,7 @@ impl ClusterMetricsCollector {
 
     /// Returns the cluster-wide topic and partition counts. All other fields are left at their
     /// defaults.
-    fn count_all_partitions(&self, heard: &BTreeSet<BrokerId>) -> ClusterStats {
+    fn count_all_partitions(&self, reachable: &BTreeSet<BrokerId>) -> ClusterStats {
         let (mut figures, mut with_majority) = (ClusterStats::default(), Vec::new());
         self.controller.read(|controller| {
             for topic in controller.topics() {
@@ -127,7 +129,7 @@ impl ClusterMetricsCollector {
                 });
                 // A leader keeps claiming a partition after a majority of its voters go offline,
                 // although it can no longer serve it.
-                with_majority.extend(ids.filter(|id| !lacks_majority(controller, *id, heard)));
+                with_majority.extend(ids.filter(|id| !lacks_majority(controller, *id, reachable)));
             }
         });
         let led = with_majority
@@ -144,7 +146,7 @@ impl ClusterMetricsCollector {
 fn lacks_majority(
     controller: &ClusterMetadata,
     id: PartitionId,
-    heard: &BTreeSet<BrokerId>,
+    reachable: &BTreeSet<BrokerId>,
 ) -> bool {
     let (adding, removing) = controller
         .pending_reassignment(id)
@@ -155,9 +157,9 @@ fn lacks_majority(
         .iter()
         .filter(|replica| !adding.contains(replica));
     let voters = staying.chain(removing);
-    let away = voters
+    let unreachable = voters
         .clone()
-        .filter(|voter| !heard.contains(&voter.broker))
+        .filter(|voter| !reachable.contains(&voter.broker))
         .count();
-    away > 0 && away * 2 >= voters.count()
+    unreachable > 0 && unreachable * 2 >= voters.count()
 }

@@ -118,11 +118,11 @@ pub struct Identity {
     pub directory_id: String,
     /// The incarnation of this broker's controller replica. It is 1 on the broker that bootstrapped
     /// the cluster.
-    #[serde(default = "founder")]
+    #[serde(default = "bootstrap_incarnation")]
     pub controller_incarnation: u64,
 }
 
-const fn founder() -> u64 {
+const fn bootstrap_incarnation() -> u64 {
     BOOTSTRAP_INCARNATION.0
 }
 

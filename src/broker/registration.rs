@@ -225,35 +225,36 @@ impl ClusterHandler {
     /// peer is accepted, also records its current address.
     fn check_and_add_peer(&self, from: &Introduction) -> PeerStatus {
         if let Some(membership) = self.membership() {
-            let (is_founded, known, is_given_up) = membership.controller.read(|controller| {
-                let known = controller
-                    .broker(from.broker)
-                    .map(|broker| broker.directory);
-                (
-                    controller.cluster_id().is_some(),
-                    known,
-                    controller.is_directory_lost(from.directory),
-                )
-            });
+            let (is_bootstrapped, known, is_declared_lost) =
+                membership.controller.read(|controller| {
+                    let known = controller
+                        .broker(from.broker)
+                        .map(|broker| broker.directory);
+                    (
+                        controller.cluster_id().is_some(),
+                        known,
+                        controller.is_directory_lost(from.directory),
+                    )
+                });
             // Only the controller leader is guaranteed to have the latest list of brokers and
             // directories.
             let leads = membership.controller.leads();
-            let stranger = match known {
-                _ if is_given_up => PeerStatus::Superseded,
+            let peer_status = match known {
+                _ if is_declared_lost => PeerStatus::Superseded,
                 Some(known) if leads && known != from.directory => PeerStatus::Superseded,
                 None if leads => PeerStatus::Removed,
-                None if is_founded => return PeerStatus::Unheard,
+                None if is_bootstrapped => return PeerStatus::Unheard,
                 _ => PeerStatus::Known,
             };
-            if stranger != PeerStatus::Known {
+            if peer_status != PeerStatus::Known {
                 tracing::warn!(
                     broker = from.broker.0,
                     address = from.address,
-                    ?stranger,
+                    stranger = ?peer_status,
                     "ignoring a broker that was removed from the cluster, or whose data directory \
                      differs from the registered one"
                 );
-                return stranger;
+                return peer_status;
             }
         }
 
@@ -562,15 +563,15 @@ impl Membership {
         let hellos = addresses
             .iter()
             .map(|address| calls::hello(&self.network, address, &me));
-        let (mut heard_of, mut strangers, mut has_own) = (Vec::new(), None, false);
+        let (mut reported_peers, mut foreign_cluster, mut has_own) = (Vec::new(), None, false);
         for (address, hello) in addresses.iter().zip(join_all(hellos).await) {
             match hello {
                 Ok(hello) if hello.me.cluster_id != me.cluster_id => {
-                    strangers = hello
+                    foreign_cluster = hello
                         .me
                         .cluster_id
                         .map(|cluster| (address, cluster))
-                        .or(strangers);
+                        .or(foreign_cluster);
                 }
                 Ok(hello) if hello.me.broker != me.broker => {
                     has_own = true;
@@ -581,14 +582,14 @@ impl Membership {
                         return Err(self.removed());
                     }
                     port.handler.check_and_add_peer(&hello.me);
-                    heard_of.extend(hello.peers);
+                    reported_peers.extend(hello.peers);
                 }
                 Ok(_) => {}
                 Err(error) => waiting.log_unreachable(address, &error.to_string()),
             }
         }
 
-        if let Some((address, cluster)) = strangers.filter(|_| !has_own) {
+        if let Some((address, cluster)) = foreign_cluster.filter(|_| !has_own) {
             let mine = me.cluster_id.unwrap_or_default();
             return Err(BrokerError::Cluster(format!(
                 "the data directory belongs to cluster {mine}, but the broker at {address} \
@@ -597,7 +598,7 @@ impl Membership {
         }
 
         // Use an address reported by a third broker only if no address is known for that peer.
-        for (broker, address) in heard_of {
+        for (broker, address) in reported_peers {
             if broker != me.broker && node.peers().link(broker).is_none() {
                 drop(node.add_peer(broker, &address));
             }

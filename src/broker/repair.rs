@@ -161,13 +161,13 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &RepairOptions) -> Result<RepairRepo
     };
     let by_others = |id: PartitionId| wanted.topic.is_none() && by_others(id);
     if wanted.topic.is_none() {
-        let (id, mended) = (PartitionId::CONTROLLER, by_others(PartitionId::CONTROLLER));
+        let (id, is_replicated) = (PartitionId::CONTROLLER, by_others(PartitionId::CONTROLLER));
         check_and_repair_log(
             disk,
             &mut report,
             (id, None),
             controller,
-            (wanted.apply, mended),
+            (wanted.apply, is_replicated),
         )?;
     }
     for (id, name) in chosen {

@@ -157,7 +157,7 @@ fn plan(
     let me = BrokerId(identity.broker_id);
     let known: BTreeSet<BrokerId> = controller.brokers().map(|(id, _)| id).collect();
     if known.is_empty() {
-        return refuse("this directory knows no brokers: its controller log is empty");
+        return refuse("this directory has no registered brokers: its controller log is empty");
     }
     let lost: BTreeSet<BrokerId> = lost.iter().copied().collect();
     if lost.contains(&me) {
@@ -165,10 +165,10 @@ fn plan(
             "broker {me} owns this data directory, so it cannot be declared lost"
         ));
     }
-    if let Some(stranger) = lost.difference(&known).next() {
+    if let Some(unknown_broker) = lost.difference(&known).next() {
         let names: Vec<String> = known.iter().map(ToString::to_string).collect();
         return refuse(format!(
-            "there is no broker {stranger}; the cluster has {}",
+            "there is no broker {unknown_broker}; the cluster has {}",
             names.join(", ")
         ));
     }

@@ -145,12 +145,12 @@ async fn check_supports_version(
     to: ClusterVersion,
 ) -> Result<(), String> {
     let id = broker.id;
-    let away = "start it with this version, or remove it from the cluster";
+    let advice = "start it with this version, or remove it from the cluster";
     match calls::hello(&membership.network, &broker.address, me).await {
-        Err(error) => Err(format!("broker {id} is not responding ({error}): {away}")),
+        Err(error) => Err(format!("broker {id} is not responding ({error}): {advice}")),
         Ok(hello) if (hello.me.broker, hello.me.directory) != (id, broker.directory) => {
             Err(format!(
-                "a broker other than {id} is listening at {}: {away}",
+                "a broker other than {id} is listening at {}: {advice}",
                 broker.address
             ))
         }

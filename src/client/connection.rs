@@ -224,7 +224,7 @@ impl Connection {
             format!(" as {}", login.user)
         };
         let what = format!(
-            "signing in{user} with {mechanism} at broker {}",
+            "authenticating{user} with {mechanism} at broker {}",
             self.broker
         );
         let denied = |why: String| ClientError::Denied {

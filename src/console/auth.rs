@@ -108,7 +108,7 @@ impl LoginHandler {
             Err(failure) => {
                 let why = match failure {
                     Failure::Client(ClientError::Denied { what, .. })
-                        if what.starts_with("signing in") =>
+                        if what.starts_with("authenticating") =>
                     {
                         "The broker rejected these credentials. The broker's log has the reason."
                             .to_owned()

@@ -53,10 +53,10 @@ const HEADERS: [(&str, &str); 6] = [
 pub(super) struct Dispatcher {
     site: Rc<ConsoleContext>,
     sessions: Sessions,
-    /// The shared session of anonymous users on this machine. It is separate from `strangers`, the
+    /// The shared session of anonymous users on this machine. It is separate from `remote`, the
     /// session of all other anonymous users, so that they cannot learn its CSRF token.
     local: Rc<Session>,
-    strangers: Rc<Session>,
+    remote: Rc<Session>,
     sign_in: LoginHandler,
     /// The confirmation messages of recent changes, keyed by the id in the redirect URL. They are
     /// kept on the server so that a crafted link cannot put text on a page.
@@ -66,12 +66,12 @@ pub(super) struct Dispatcher {
 impl Dispatcher {
     pub(super) fn new(site: ConsoleContext) -> Self {
         let (sessions, sign_in) = (Sessions::default(), LoginHandler::default());
-        let (local, strangers) = (Session::new(None), Session::new(None));
+        let (local, remote) = (Session::new(None), Session::new(None));
         Self {
             site: Rc::new(site),
             sessions,
             local,
-            strangers,
+            remote,
             sign_in,
             notices: RefCell::default(),
         }
@@ -80,7 +80,7 @@ impl Dispatcher {
     pub(super) fn sweep(&self) {
         self.sessions.sweep();
         self.local.sweep();
-        self.strangers.sweep();
+        self.remote.sweep();
     }
 
     pub(super) async fn handle_request(&self, request: Request) -> Response {
@@ -123,14 +123,14 @@ impl Dispatcher {
             return ([(header::CONTENT_TYPE, kind)], text).into_response();
         }
 
-        let nameless = Rc::clone(if access == Access::Full {
+        let anonymous_session = Rc::clone(if access == Access::Full {
             &self.local
         } else {
-            &self.strangers
+            &self.remote
         });
         let (session, access) = self
             .session(&head.headers)
-            .map_or((nameless, access), |it| (it, Access::Full));
+            .map_or((anonymous_session, access), |it| (it, Access::Full));
         let (site, path) = (Rc::clone(&self.site), head.uri.path().to_owned());
         let has_tls = site.has_tls
             || head

@@ -67,7 +67,7 @@ async fn serve(
     site: ConsoleContext,
     mut requests: mpsc::Receiver<(Request, oneshot::Sender<Response>)>,
 ) {
-    let (desk, mut tasks) = (Rc::new(Dispatcher::new(site)), JoinSet::new());
+    let (dispatcher, mut tasks) = (Rc::new(Dispatcher::new(site)), JoinSet::new());
     let mut logins = JoinSet::new();
     let mut sweeps = tokio::time::interval(sessions::CLIENT_TTL);
     loop {
@@ -75,32 +75,32 @@ async fn serve(
             biased;
             Some(_) = tasks.join_next() => {}
             Some(_) = logins.join_next() => {}
-            _ = sweeps.tick() => desk.sweep(),
+            _ = sweeps.tick() => dispatcher.sweep(),
             next = requests.recv(), if tasks.len() < REQUESTS_MAX => {
                 let Some((request, answer)) = next else { return };
-                let desk = Rc::clone(&desk);
+                let dispatcher = Rc::clone(&dispatcher);
                 let is_small = announced_bytes(request.body()).is_some_and(|bytes| bytes <= SMALL_BODY_BYTES);
                 // Failed logins are delayed, so logins must not use the slots of other requests.
                 let set = if is_small && request.uri().path() == "/sign-in" { &mut logins } else { &mut tasks };
-                set.spawn_local(respond(desk, request, answer));
+                set.spawn_local(respond(dispatcher, request, answer));
             }
         }
     }
 }
 
 async fn respond(
-    desk: Rc<Dispatcher>,
+    dispatcher: Rc<Dispatcher>,
     mut request: Request,
     mut answer: oneshot::Sender<Response>,
 ) {
-    let (is_there, presence) = watch::channel(());
+    let (connected, presence) = watch::channel(());
     request
         .extensions_mut()
         .insert(login_limits::DisconnectSignal(presence));
-    let mut work = Box::pin(desk.handle_request(request));
+    let mut work = Box::pin(dispatcher.handle_request(request));
     tokio::select! {
         biased;
-        () = answer.closed() => drop(is_there),
+        () = answer.closed() => drop(connected),
         response = &mut work => return drop(answer.send(response)),
     }
     // Run the request to completion even if the browser has disconnected, so that a change is not

@@ -34,11 +34,11 @@ impl Transactions {
     /// coordinator's task.
     pub fn start(self: &Arc<Self>, replica: &Arc<Replica>) -> BoxFuture<'static, ()> {
         let this = Arc::clone(self);
-        let debts = move |shard: &mut TransactionShard, term| {
+        let delivery_source = move |shard: &mut TransactionShard, term| {
             shard
                 .take_pending_markers(term)
                 .into_iter()
-                .map(|debt| Box::pin(Arc::clone(&this).deliver(debt)) as _)
+                .map(|pending| Box::pin(Arc::clone(&this).deliver(pending)) as _)
                 .collect()
         };
         self.coordinators.start(
@@ -46,7 +46,7 @@ impl Transactions {
             Arc::clone(&self.clock),
             replica.log().disk(),
             self.begin_term(replica.id()),
-            Some(Box::new(debts)),
+            Some(Box::new(delivery_source)),
         )
     }
 

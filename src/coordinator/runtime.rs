@@ -171,7 +171,7 @@ impl<S: Shard> Coordinators<S> {
         clock: Arc<dyn Clock>,
         disk: Arc<dyn Disk>,
         setup: S::Setup,
-        debts: Option<DeliverySource<S>>,
+        delivery_source: Option<DeliverySource<S>>,
     ) -> BoxFuture<'static, ()> {
         let receiver = self.open(replica.id());
         let task = Task {
@@ -179,7 +179,7 @@ impl<S: Shard> Coordinators<S> {
             clock,
             disk,
             setup,
-            debts,
+            delivery_source,
             tamper: self.tamper.clone(),
             began: Instant::now(),
             term: Term(0),
@@ -225,7 +225,7 @@ struct Task<S: Shard> {
     clock: Arc<dyn Clock>,
     disk: Arc<dyn Disk>,
     setup: S::Setup,
-    debts: Option<DeliverySource<S>>,
+    delivery_source: Option<DeliverySource<S>>,
     tamper: Option<Arc<dyn CoordinatorFaultHook<S>>>,
     began: Instant,
     /// The term in which the shard was loaded.
@@ -335,9 +335,11 @@ impl<S: Shard> Task<S> {
 
     /// Starts the shard's new deliveries to other partitions.
     fn deliver(&self, shard: &mut S, receiver: &RequestReceiver<S>, deliveries: &mut JoinSet<()>) {
-        let Some(debts) = &self.debts else { return };
+        let Some(delivery_source) = &self.delivery_source else {
+            return;
+        };
         while deliveries.try_join_next().is_some() {}
-        for delivery in debts(shard, self.term) {
+        for delivery in delivery_source(shard, self.term) {
             let queue = receiver.queue();
             deliveries.spawn(end_broker_on_panic(
                 "a coordinator's delivery task",

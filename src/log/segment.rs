@@ -73,7 +73,7 @@ pub(super) struct State {
     pub(super) removed: bool,
     /// Incremented whenever a corrupt range is narrowed or repaired, so that a thread can detect
     /// that its earlier reads are stale.
-    mended: u64,
+    repair_generation: u64,
 }
 
 /// A corrupt range of a segment.
@@ -198,12 +198,12 @@ impl Segment {
     /// file is missing or invalid. Returns newly found corrupt ranges. Blocks.
     pub(super) fn load_index(&self, disk: &dyn Disk) -> io::Result<Vec<CorruptRange>> {
         let start = SegmentPoint::start_of(self.name);
-        let (upto, partial, mended) = {
+        let (upto, partial, repair_generation) = {
             let state = self.lock();
             match &state.index {
                 Some(index) if index.from() == start => return Ok(Vec::new()),
-                Some(index) => (index.from(), true, state.mended),
-                None => (state.end, false, state.mended),
+                Some(index) => (index.from(), true, state.repair_generation),
+                None => (state.end, false, state.repair_generation),
             }
         };
 
@@ -247,7 +247,7 @@ impl Segment {
         }
 
         let mut state = self.lock();
-        if state.mended != mended {
+        if state.repair_generation != repair_generation {
             return Ok(Vec::new());
         }
         found.retain(|bad| state.add_corruption(*bad));
@@ -441,7 +441,7 @@ impl State {
             has_untimed: None,
             first_age_check: None,
             removed: false,
-            mended: 0,
+            repair_generation: 0,
         }
     }
 
@@ -500,7 +500,7 @@ impl State {
         self.bad.retain(|it| *it != bad);
         self.bad.extend(by);
         self.bad.sort_by_key(|it| it.from);
-        self.mended += 1;
+        self.repair_generation += 1;
         // Drop the index, because it does not cover the corrupt range. In particular, it lacks the
         // positions of Raft-internal entries, which Fetch must skip.
         (self.index, self.first_timestamp, self.max_timestamp) = (None, None, None);

@@ -132,10 +132,10 @@ impl Passwords {
     }
 
     async fn await_attempt(&self, bucket: Bucket) {
-        while let Some(debt) =
-            Some(self.failures.debt(bucket, Instant::now())).filter(|debt| !debt.is_zero())
+        while let Some(delay) =
+            Some(self.failures.debt(bucket, Instant::now())).filter(|delay| !delay.is_zero())
         {
-            sleep(debt).await;
+            sleep(delay).await;
         }
     }
 }

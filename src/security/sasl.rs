@@ -227,7 +227,7 @@ async fn plain(
     }
     if !acts_as.is_empty() && acts_as != user {
         return Err(
-            AuthenticationFailure::of(user, "it wants to act as another user")
+            AuthenticationFailure::of(user, "the authorization id names another user")
                 .with_client_message(AUTHORIZATION_ID_MISMATCH),
         );
     }
@@ -256,10 +256,11 @@ fn scram_first(
         .as_ref()
         .is_some_and(|name| *name != first.user)
     {
-        return Err(
-            AuthenticationFailure::of(&first.user, "it wants to act as another user")
-                .with_client_message(AUTHORIZATION_ID_MISMATCH),
-        );
+        return Err(AuthenticationFailure::of(
+            &first.user,
+            "the authorization id names another user",
+        )
+        .with_client_message(AUTHORIZATION_ID_MISMATCH));
     }
     let (challenge, challenged) = first.challenge(hash, &known, &scram::nonce());
     Ok((challenge, State::Proof(first.user, challenged)))
@@ -322,7 +323,7 @@ async fn check_token(
     if acts_as.is_some_and(|name| name != claims.user) {
         return Err(AuthenticationFailure::of(
             &claims.user,
-            "it wants to act as another user",
+            "the authorization id names another user",
         ));
     }
     Ok(Login {

@@ -200,7 +200,7 @@ impl Security {
         let (connection, is_tls) = tls::begins_with_tls(connection).await?;
         if !is_tls {
             return Err(refused(
-                "plain bytes came, and this port speaks TLS: the client needs \
+                "received plaintext on a TLS port: the client needs \
                  security.protocol=SSL or SASL_SSL",
             ));
         }

@@ -85,7 +85,8 @@ pub(super) async fn admit(
     }
 
     let listener = Arc::clone(&anonymous.session.listener);
-    let Some(_stranger) = UnauthenticatedGuard::count(&listener, context.limits.connections) else {
+    let Some(_unauthenticated) = UnauthenticatedGuard::count(&listener, context.limits.connections)
+    else {
         context.metrics.connections_refused.inc();
         return Err(ConnectionError::Refused(
             "too many unauthenticated connections on this listener".to_owned(),

@@ -162,7 +162,7 @@ impl SaslState {
         };
         let failure = match step.unwrap_or_else(|_| {
             Err(AuthenticationFailure::new(
-                "too many wrong passwords came from its address",
+                "too many failed attempts from the client's address",
             ))
         }) {
             Ok(ExchangeStep::Challenge(challenge, exchange)) => {
@@ -232,7 +232,7 @@ impl SaslState {
             );
             return Err(AuthenticationFailure {
                 user: Some(new.to_owned()),
-                ..AuthenticationFailure::new("it has signed in again as another user")
+                ..AuthenticationFailure::new("the client re-authenticated as another user")
                     .with_client_message(&told)
             });
         }

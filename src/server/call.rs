@@ -123,14 +123,14 @@ impl Call {
             return false;
         };
         let security = &self.context.security;
-        let debt = security.quotas.take(bucket, amount, Instant::now());
-        if !debt.is_zero() {
+        let throttle_time = security.quotas.take(bucket, amount, Instant::now());
+        if !throttle_time.is_zero() {
             security
                 .metrics
                 .throttled
-                .inc_by(self.session.mute(debt).as_secs_f64());
+                .inc_by(self.session.mute(throttle_time).as_secs_f64());
         }
-        !debt.is_zero()
+        !throttle_time.is_zero()
     }
 
     /// Charges created or deleted partitions to the controller mutation quota (KIP-599). In API

@@ -161,12 +161,12 @@ impl Session {
             .iter()
         {
             if *quota == Quota::RequestTime || (is_produce && *quota == Quota::ProducedBytes) {
-                let debt = context.security.quotas.debt(*bucket, Instant::now());
+                let throttle_time = context.security.quotas.debt(*bucket, Instant::now());
                 context
                     .security
                     .metrics
                     .throttled
-                    .inc_by(self.mute(debt).as_secs_f64());
+                    .inc_by(self.mute(throttle_time).as_secs_f64());
             }
         }
     }

@@ -201,12 +201,12 @@ impl ReplicaRepair {
             left.extend(found.unproven.iter().map(|damage| {
                 format!("{damage}: cannot determine which entries the range contained")
             }));
-            let mut has_mended = false;
+            let mut has_repaired = false;
             for gap in found.gaps {
                 let damage = gap.damage();
                 match fill_gap(log, gap, links).await {
                     Ok(from) => {
-                        has_mended = true;
+                        has_repaired = true;
                         self.metrics.mended_ranges.inc();
                         tracing::warn!(partition = %log.id(), %damage, %from, "repaired a corrupt range");
                     }
@@ -217,7 +217,7 @@ impl ReplicaRepair {
             if left.is_empty() {
                 return Ok(());
             }
-            if !has_mended {
+            if !has_repaired {
                 return Err(left.join("; "));
             }
         }
@@ -234,8 +234,8 @@ async fn fill_gap(
     let mut refusals = Vec::new();
     for link in links {
         loop {
-            let lent = match borrow(link, log.id(), gap.wanted(), gap.witness).await {
-                Ok(lent) => lent,
+            let entries = match borrow(link, log.id(), gap.wanted(), gap.witness).await {
+                Ok(entries) => entries,
                 Err(why) => {
                     refusals.push(why);
                     break;
@@ -243,14 +243,14 @@ async fn fill_gap(
             };
             let (disk, log) = (log.disk(), Arc::clone(log));
             let work = move || {
-                let mended = log.repair_range(&mut gap, &lent);
-                (gap, mended)
+                let outcome = log.repair_range(&mut gap, &entries);
+                (gap, outcome)
             };
-            let mended;
-            (gap, mended) = on_disk(&disk, Lane::Read, work)
+            let outcome;
+            (gap, outcome) = on_disk(&disk, Lane::Read, work)
                 .await
                 .map_err(|error| error.to_string())?;
-            match mended {
+            match outcome {
                 Ok(true) | Err(OnlineRepairError::Gone) => return Ok(format!("{link:?}")),
                 Ok(false) => {}
                 Err(why) => {
@@ -273,7 +273,7 @@ pub(super) struct RepairBackoff {
     pause: Option<RetryBackoff>,
     logged: LoggedReason,
     /// The peers hosting this log that were reachable at the last check.
-    pub(super) heard: BTreeSet<BrokerId>,
+    pub(super) reachable: BTreeSet<BrokerId>,
 }
 
 impl RepairBackoff {
@@ -281,19 +281,19 @@ impl RepairBackoff {
         Self {
             pause: None,
             logged: LoggedReason::default(),
-            heard: BTreeSet::new(),
+            reachable: BTreeSet::new(),
         }
     }
 
     /// Returns whether to retry the repair now, either because the backoff has expired or because a
     /// peer that may have the missing entries is back online. Call this once every
     /// [`REPAIR_BACKOFF_MIN`].
-    pub(super) fn is_due(&mut self, heard: BTreeSet<BrokerId>) -> bool {
-        let is_new = !heard.is_subset(&self.heard);
+    pub(super) fn is_due(&mut self, reachable: BTreeSet<BrokerId>) -> bool {
+        let is_new = !reachable.is_subset(&self.reachable);
         if is_new {
             self.pause = None;
         }
-        self.heard = heard;
+        self.reachable = reachable;
         is_new || self.pause.is_none_or(|pause| pause.until <= Instant::now())
     }
 
@@ -321,7 +321,7 @@ pub(crate) async fn run(
     let mut again: BTreeMap<PartitionId, RepairBackoff> = BTreeMap::new();
     // Repair several logs concurrently, so that a slow copy of cleaned segments does not delay
     // other partitions.
-    let (mut due, mut under_way, mut mending) =
+    let (mut due, mut under_way, mut repairs) =
         (VecDeque::new(), BTreeSet::new(), FuturesUnordered::new());
     loop {
         let mut found = std::mem::take(&mut *repair.due.lock());
@@ -344,7 +344,7 @@ pub(crate) async fn run(
             let (repair, controller, replicas, is_first) =
                 (&repair, &controller, &replicas, !again.contains_key(&id));
             under_way.insert(id);
-            mending.push(async move {
+            repairs.push(async move {
                 (
                     id,
                     repair
@@ -354,7 +354,7 @@ pub(crate) async fn run(
             });
         }
 
-        let rests = if again.is_empty() {
+        let poll_interval = if again.is_empty() {
             REPAIR_BACKOFF_MAX
         } else {
             REPAIR_BACKOFF_MIN
@@ -362,20 +362,20 @@ pub(crate) async fn run(
         tokio::select! {
             biased;
             () = stopped(&mut stop) => break,
-            Some((id, mended)) = mending.next() => {
+            Some((id, outcome)) = repairs.next() => {
                 under_way.remove(&id);
-                match mended {
+                match outcome {
                     Ok(()) => drop(again.remove(&id)),
                     Err(why) => again.entry(id).or_insert_with(RepairBackoff::new).failed(id, &why),
                 }
             }
             () = repair.wake.notified() => {}
-            () = tokio::time::sleep(rests) => {}
+            () = tokio::time::sleep(poll_interval) => {}
         }
     }
 
     // Let the repairs in progress finish, so that no write is interrupted.
-    mending.count().await;
+    repairs.count().await;
 }
 
 impl ReplicaRepair {
@@ -395,21 +395,21 @@ impl ReplicaRepair {
             (None, _) => return Ok(()),
         };
 
-        let mut mended = self.repair_log(&log).await;
+        let mut outcome = self.repair_log(&log).await;
         if let Some(replica) = &replica {
-            if mended.is_err() {
+            if outcome.is_err() {
                 cleaned_repair::copy_past_corruption(&self.node, replica).await;
             }
-            mended = cleaned_repair::repair_cleaned_segments(&self.node, replica, &self.metrics)
+            outcome = cleaned_repair::repair_cleaned_segments(&self.node, replica, &self.metrics)
                 .await
-                .and(mended);
+                .and(outcome);
         }
 
         if log.is_closed() {
             // Any remaining corruption is repaired when the log is reopened.
             return Ok(());
         }
-        if mended.is_err() && is_first {
+        if outcome.is_err() && is_first {
             match &replica {
                 Some(replica) if replica.term().is_some() => {
                     hand_over(&self.node, replica.group(), None).await;
@@ -420,6 +420,6 @@ impl ReplicaRepair {
                 _ => {}
             }
         }
-        mended
+        outcome
     }
 }

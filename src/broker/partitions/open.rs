@@ -601,11 +601,12 @@ impl Partitions {
             // not join its Raft group until they are repaired. Ranges that were already known to be
             // unrepairable are not fetched again here, because that would delay opening other
             // partitions.
-            let mended = match wanted.damage.is_empty() {
+            let repair_outcome = match wanted.damage.is_empty() {
                 true => self.replica_repair.repair_log(&opened.log).await,
                 false => Err("no replica has supplied the missing entries".to_owned()),
             };
-            mended.map_err(|why| OpenPartitionError::Damaged(Arc::clone(&opened.log), why))?;
+            repair_outcome
+                .map_err(|why| OpenPartitionError::Damaged(Arc::clone(&opened.log), why))?;
         }
 
         // Page-cache durability applies only once the topic is listed in the `page-cache-topics`

@@ -99,13 +99,13 @@ impl Partitions {
                     continue;
                 }
 
-                let are_all_heard = replica_repair.peers(id).len() == again.heard.len();
-                let mended = replica_repair.repair_log(&log).await;
+                let are_all_reachable = replica_repair.peers(id).len() == again.reachable.len();
+                let outcome = replica_repair.repair_log(&log).await;
                 if log.is_closed() {
                     // The partition was deleted, or its replica moved to another broker.
                     return;
                 }
-                let Err(why) = mended else { break };
+                let Err(why) = outcome else { break };
                 if is_state
                     && node.leader(id).is_some()
                     && discard_corrupt_replica(&controller, &journal, &log, me).await
@@ -113,7 +113,7 @@ impl Partitions {
                     break;
                 }
                 again.failed(id, &why);
-                if has_met && are_all_heard {
+                if has_met && are_all_reachable {
                     break;
                 }
             }

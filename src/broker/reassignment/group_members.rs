@@ -117,8 +117,8 @@ fn choose_controller_voters(
 /// Tracks how long each broker has been reachable or unreachable.
 #[derive(Default)]
 pub(crate) struct AvailabilityTracker {
-    heard: BTreeMap<BrokerId, Instant>,
-    silent: BTreeMap<BrokerId, Instant>,
+    reachable: BTreeMap<BrokerId, Instant>,
+    unreachable: BTreeMap<BrokerId, Instant>,
     /// The last time replica rebalancing ran.
     pub(crate) relocated: Option<Instant>,
 }
@@ -127,13 +127,13 @@ impl AvailabilityTracker {
     /// Returns whether a broker has been reachable for [`STEADY_AFTER`], and is therefore unlikely
     /// to be flapping.
     pub(crate) fn is_steady(&self, broker: BrokerId) -> bool {
-        self.heard
+        self.reachable
             .get(&broker)
             .is_some_and(|since| since.elapsed() > STEADY_AFTER)
     }
 
     pub fn steady(&self) -> BTreeSet<BrokerId> {
-        self.heard
+        self.reachable
             .keys()
             .copied()
             .filter(|broker| self.is_steady(*broker))
@@ -142,7 +142,7 @@ impl AvailabilityTracker {
 
     /// Returns the brokers that have been unreachable for [`LOST_AFTER`].
     pub(crate) fn lost(&self) -> BTreeSet<BrokerId> {
-        self.silent
+        self.unreachable
             .iter()
             .filter(|(_, since)| since.elapsed() > LOST_AFTER)
             .map(|(broker, _)| *broker)
@@ -193,12 +193,12 @@ impl Reassignment {
         let brokers: BTreeSet<BrokerId> = self
             .controller
             .read(|controller| controller.brokers().map(|(id, _)| id).collect());
-        let (heard, silent): (BTreeSet<_>, BTreeSet<_>) = brokers
+        let (reachable, unreachable): (BTreeSet<_>, BTreeSet<_>) = brokers
             .into_iter()
             .partition(|broker| *broker == self.broker || self.node.is_alive(*broker));
         for (since, now) in [
-            (&mut availability.heard, heard),
-            (&mut availability.silent, silent),
+            (&mut availability.reachable, reachable),
+            (&mut availability.unreachable, unreachable),
         ] {
             since.retain(|broker, _| now.contains(broker));
             now.into_iter().for_each(|broker| {
@@ -207,7 +207,7 @@ impl Reassignment {
         }
 
         let now = Instant::now();
-        for (broker, since) in &mut availability.heard {
+        for (broker, since) in &mut availability.reachable {
             // The broker may have been briefly unreachable between two checks, so also consult the
             // failure detector.
             if let Some(steady_since) = self

@@ -35,8 +35,8 @@ fn query_sync_status(
     }
 }
 
-pub(super) fn evaluate(seen: &Observation<(bool, &'static str)>) -> Finding {
-    Check::ClockSync.of(seen, |(is_synchronised, program)| match is_synchronised {
+pub(super) fn evaluate(status: &Observation<(bool, &'static str)>) -> Finding {
+    Check::ClockSync.of(status, |(is_synchronised, program)| match is_synchronised {
         true => Check::ClockSync.ok(format!("{program} reports that the clock is synchronized")),
         false => Check::ClockSync.warning(
             format!(

@@ -32,7 +32,7 @@ pub(super) struct Cluster {
 pub(super) struct Peer {
     pub(super) id: i32,
     /// The broker's version and clock skew, or `None` if its release is too old to report them.
-    pub(super) told: Observation<Option<PeerReport>>,
+    pub(super) report: Observation<Option<PeerReport>>,
 }
 
 pub(super) struct PeerReport {
@@ -73,7 +73,7 @@ pub(super) async fn gather(client: &mut Result<Client, NoContact>) -> Observatio
     for id in metadata.brokers.iter().map(|broker| broker.node_id) {
         peers.push(Peer {
             id,
-            told: fetch_peer_report(client, id)
+            report: fetch_peer_report(client, id)
                 .await
                 .map_err(|error| error.to_string()),
         });

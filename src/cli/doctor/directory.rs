@@ -252,7 +252,7 @@ fn writable(writing: &io::Result<()>, directory: &Directory, path: &str) -> Find
             if exists { "write to" } else { "create" }
         ));
     };
-    let mend = match error.kind() {
+    let fix = match error.kind() {
         io::ErrorKind::ReadOnlyFilesystem => {
             format!(
                 "check `sudo dmesg` for the cause, then run: sudo mount -o remount,rw \"$(findmnt \
@@ -268,7 +268,7 @@ fn writable(writing: &io::Result<()>, directory: &Directory, path: &str) -> Find
         io::ErrorKind::PermissionDenied => format!("sudo install -d -o {user} -m 750 {path}"),
         _ => "in [broker]: data_dir = \"/var/lib/ottla\", or another directory".to_owned(),
     };
-    Check::DataWritable.problem(format!("{user} cannot write to {path}: {error}"), mend)
+    Check::DataWritable.problem(format!("{user} cannot write to {path}: {error}"), fix)
 }
 
 fn check_identity(
@@ -281,9 +281,9 @@ fn check_identity(
         Ok(Some(identity)) => identity,
         Ok(None) => return Check::DataIdentity.ok("no broker has used the data directory yet"),
         Err(error @ IdentityError::Lost { .. }) => {
-            let mend = "restore identity.toml from a backup; or, if other brokers have replicas \
+            let fix = "restore identity.toml from a backup; or, if other brokers have replicas \
                         of all its partitions, start this broker with an empty directory";
-            return Check::DataIdentity.problem(error.to_string(), mend);
+            return Check::DataIdentity.problem(error.to_string(), fix);
         }
         Err(error) => {
             return Check::DataIdentity.problem(
@@ -299,26 +299,26 @@ fn check_identity(
         cluster_name: name,
         ..
     } = identity;
-    let seen = format!("the data directory belongs to broker {id} of the cluster {name:?}");
+    let message = format!("the data directory belongs to broker {id} of the cluster {name:?}");
     let (configured, named) = (config.broker.id.0, &config.cluster.name);
     if *format > FORMAT_VERSION {
-        let seen = format!(
+        let message = format!(
             "the data directory has format {format}, but this version supports formats up to \
              {FORMAT_VERSION}"
         );
         Check::DataIdentity.problem(
-            seen,
+            message,
             "install the version of Ottla that last used the directory",
         )
     } else if (configured, named) != (*id, name) {
         Check::DataIdentity.problem(
-            format!("{seen}, but the configuration is for broker {configured} of {named:?}"),
+            format!("{message}, but the configuration is for broker {configured} of {named:?}"),
             format!(
                 "in [broker]: id = {id}, and in [cluster]: name = {name:?}; or set a different \
                  broker.data_dir"
             ),
         )
     } else {
-        Check::DataIdentity.ok(seen)
+        Check::DataIdentity.ok(message)
     }
 }

@@ -132,13 +132,13 @@ fn file_system(volume: &Volume) -> Finding {
     let Some(mount) = &volume.mount else {
         return Check::FileSystem.skipped("/proc does not show the mount");
     };
-    let (kind, seen) = (
+    let (kind, message) = (
         mount.kind.as_str(),
         format!("{} is {}", mount.point, mount.kind),
     );
     if volume.is_memory() {
         Check::FileSystem.problem(
-            format!("{seen}, an in-memory file system: all records are lost on reboot"),
+            format!("{message}, an in-memory file system: all records are lost on reboot"),
             RELOCATE_FIX,
         )
     } else if let Some(option) = mount
@@ -147,7 +147,7 @@ fn file_system(volume: &Volume) -> Finding {
         .find(|option| NO_SYNC.contains(&option.as_str()))
     {
         Check::FileSystem.problem(
-            format!("{seen} with the option {option}: synced data may be lost on power failure"),
+            format!("{message} with the option {option}: synced data may be lost on power failure"),
             format!(
                 "remove {option} from /etc/fstab, and remount {}",
                 mount.point
@@ -155,16 +155,18 @@ fn file_system(volume: &Volume) -> Finding {
         )
     } else if REMOTE.contains(&kind) || kind.split('.').next() == Some("fuse") {
         Check::FileSystem.warning(
-            format!("{seen}: syncs, locks and mapped files depend on its server"),
+            format!("{message}: syncs, locks and mapped files depend on its server"),
             RELOCATE_FIX,
         )
     } else if kind == "overlay" {
         Check::FileSystem.warning(
-            format!("{seen}: in a container, all records are lost when the container is removed"),
+            format!(
+                "{message}: in a container, all records are lost when the container is removed"
+            ),
             format!("mount a volume at {}", volume.directory.display()),
         )
     } else {
-        Check::FileSystem.ok(seen)
+        Check::FileSystem.ok(message)
     }
 }
 
@@ -178,7 +180,7 @@ fn check_free_space(volume: &Volume, segment_bytes: u64) -> Finding {
         free_inodes,
         ..
     } = *volume;
-    let seen = format!(
+    let message = format!(
         "{} of {} are free",
         in_units(free_bytes),
         in_units(total_bytes)
@@ -191,23 +193,23 @@ fn check_free_space(volume: &Volume, segment_bytes: u64) -> Finding {
     }) == 0
     {
         Check::FreeRoom.problem(
-            format!("{seen}: produce requests are rejected"),
+            format!("{message}: produce requests are rejected"),
             FREE_SPACE_FIX,
         )
     } else if free_inodes < total_inodes / 20 {
-        let seen = format!(
+        let message = format!(
             "{free_inodes} of {total_inodes} inodes are free, and every new segment needs inodes"
         );
         Check::FreeRoom.warning(
-            seen,
+            message,
             "delete files that do not belong to the broker, or enlarge the file system",
         )
     } else if free_bytes < total_bytes / 10 {
-        Check::FreeRoom.warning(format!("{seen}: less than a tenth"), FREE_SPACE_FIX)
+        Check::FreeRoom.warning(format!("{message}: less than a tenth"), FREE_SPACE_FIX)
     } else if free_bytes < segment_bytes {
         Check::FreeRoom.warning(
             format!(
-                "{seen}: less than a segment of {}, and retention frees whole segments",
+                "{message}: less than a segment of {}, and retention frees whole segments",
                 in_units(segment_bytes)
             ),
             format!(
@@ -216,36 +218,36 @@ fn check_free_space(volume: &Volume, segment_bytes: u64) -> Finding {
             ),
         )
     } else {
-        Check::FreeRoom.ok(seen)
+        Check::FreeRoom.ok(message)
     }
 }
 
-fn speed(speed: Speed, mend: &str) -> Finding {
+fn speed(speed: Speed, fix: &str) -> Finding {
     let rate = speed.megabytes_per_second();
-    let seen = format!(
+    let message = format!(
         "{} were written and synced at {rate:.0} MB/s",
         in_units(speed.bytes)
     );
     match rate < MEGABYTES_PER_SECOND_MIN {
         true => Check::DiskSpeed.warning(
-            format!("{seen}, less than {MEGABYTES_PER_SECOND_MIN}"),
-            mend,
+            format!("{message}, less than {MEGABYTES_PER_SECOND_MIN}"),
+            fix,
         ),
-        false => Check::DiskSpeed.ok(seen),
+        false => Check::DiskSpeed.ok(message),
     }
 }
 
-fn syncs(syncs: &SyncLatencies, mend: &str) -> Finding {
+fn syncs(syncs: &SyncLatencies, fix: &str) -> Finding {
     let (p50, p99) = (syncs.ms(50), syncs.ms(99));
-    let seen = format!(
+    let message = format!(
         "{} small synced writes took {p50:.2} ms (p50) and {p99:.2} ms (p99)",
         syncs.count()
     );
     match p50 > SYNC_P50_MS_MAX || p99 > SYNC_P99_MS_MAX {
         true => Check::SyncLatency.warning(
-            format!("{seen}: each produce request takes at least this long"),
-            mend,
+            format!("{message}: each produce request takes at least this long"),
+            fix,
         ),
-        false => Check::SyncLatency.ok(seen),
+        false => Check::SyncLatency.ok(message),
     }
 }

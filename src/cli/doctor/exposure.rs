@@ -68,9 +68,10 @@ fn open_ports(
     }
 
     if open.is_empty() {
-        return Check::Strangers.ok("no port is open to unauthenticated remote clients");
+        return Check::UnauthenticatedAccess
+            .ok("no port is open to unauthenticated remote clients");
     }
-    Check::Strangers.finding(
+    Check::UnauthenticatedAccess.finding(
         downgrade_if_open(config, Severity::Problem),
         format!(
             "any client that can reach {} can read, change and delete everything",
@@ -138,9 +139,9 @@ fn cleartext(config: &Config, public: &[Listener]) -> Vec<Finding> {
         .as_ref()
         .is_some_and(|place| place.starts_with("http://"))
     {
-        let seen = "oauth.jwks is fetched without TLS: an attacker on the network path can \
+        let message = "oauth.jwks is fetched without TLS: an attacker on the network path can \
                     authenticate as any user";
-        found.push(Check::Cleartext.warning(seen, "in [oauth]: jwks = an https URL, or a file"));
+        found.push(Check::Cleartext.warning(message, "in [oauth]: jwks = an https URL, or a file"));
     }
     found
 }

@@ -33,7 +33,8 @@ pub(crate) enum Check {
     SecurityFiles,
     Certificates,
     SecretModes,
-    Strangers,
+    #[value(name = "strangers")]
+    UnauthenticatedAccess,
     Acls,
     AdminPort,
     Cleartext,
@@ -76,9 +77,9 @@ pub(crate) struct Finding {
     pub(crate) check: Check,
     pub(super) severity: Severity,
     /// A description of what the check observed, or why it was skipped.
-    pub(crate) seen: String,
+    pub(crate) message: String,
     /// The command or configuration change that fixes the finding.
-    pub(super) mend: Option<String>,
+    pub(super) fix: Option<String>,
 }
 
 /// A collected value, or the reason why it could not be collected.
@@ -91,12 +92,12 @@ impl Check {
             .unwrap_or_default()
     }
 
-    pub(super) fn ok(self, seen: impl Into<String>) -> Finding {
+    pub(super) fn ok(self, message: impl Into<String>) -> Finding {
         Finding {
             check: self,
             severity: Severity::Ok,
-            seen: seen.into(),
-            mend: None,
+            message: message.into(),
+            fix: None,
         }
     }
 
@@ -104,43 +105,49 @@ impl Check {
         Finding {
             check: self,
             severity: Severity::Skipped,
-            seen: why.into(),
-            mend: None,
+            message: why.into(),
+            fix: None,
         }
     }
 
     pub(super) fn finding(
         self,
         severity: Severity,
-        seen: impl Into<String>,
-        mend: impl Into<String>,
+        message: impl Into<String>,
+        fix: impl Into<String>,
     ) -> Finding {
         Finding {
             check: self,
             severity,
-            seen: seen.into(),
-            mend: Some(mend.into()),
+            message: message.into(),
+            fix: Some(fix.into()),
         }
     }
 
-    pub(super) fn warning(self, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
-        self.finding(Severity::Warning, seen, mend)
+    pub(super) fn warning(self, message: impl Into<String>, fix: impl Into<String>) -> Finding {
+        self.finding(Severity::Warning, message, fix)
     }
 
-    pub(super) fn problem(self, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
-        self.finding(Severity::Problem, seen, mend)
+    pub(super) fn problem(self, message: impl Into<String>, fix: impl Into<String>) -> Finding {
+        self.finding(Severity::Problem, message, fix)
     }
 
     /// Evaluates a collected value with `judge`. If the value could not be collected, the check is
     /// reported as skipped, never as passed.
-    pub(super) fn of<T>(self, seen: &Observation<T>, judge: impl FnOnce(&T) -> Finding) -> Finding {
-        seen.as_ref().map_or_else(|why| self.skipped(why), judge)
+    pub(super) fn of<T>(
+        self,
+        observation: &Observation<T>,
+        judge: impl FnOnce(&T) -> Finding,
+    ) -> Finding {
+        observation
+            .as_ref()
+            .map_or_else(|why| self.skipped(why), judge)
     }
 
-    /// Returns `found`, or a single passing finding with the text `seen` if `found` is empty.
-    pub(super) fn or_ok(self, found: Vec<Finding>, seen: impl Into<String>) -> Vec<Finding> {
+    /// Returns `found`, or a single passing finding with the text `message` if `found` is empty.
+    pub(super) fn or_ok(self, found: Vec<Finding>, message: impl Into<String>) -> Vec<Finding> {
         if found.is_empty() {
-            vec![self.ok(seen)]
+            vec![self.ok(message)]
         } else {
             found
         }

@@ -131,7 +131,7 @@ fn open_files(files: &Files, configured: u32) -> Finding {
     let whose = process.map_or("a broker started from this shell".to_owned(), |id| {
         format!("process {id}")
     });
-    let mend = |above: u64| {
+    let fix = |above: u64| {
         let mut enough = (0..20).map(|doubled| OPEN_FILES_ADVISED << doubled);
         let enough = enough
             .find(|it| *it > above && connections_with(*it) >= configured)
@@ -141,21 +141,22 @@ fn open_files(files: &Files, configured: u32) -> Finding {
              `ulimit -n {enough}`; then restart the broker"
         )
     };
-    let (seen, fitting) = (
+    let (message, fitting) = (
         format!("{whose} may open {limit} files"),
         connections_with(limit),
     );
     match open {
         Some(open) if open >= limit - limit / 10 => {
-            Check::OpenFiles.problem(format!("{seen}, and has {open} open"), mend(limit))
+            Check::OpenFiles.problem(format!("{message}, and has {open} open"), fix(limit))
         }
         _ if fitting < configured => Check::OpenFiles.warning(
             format!(
-                "{seen}: enough for {fitting} connections, but limits.connections is {configured}"
+                "{message}: enough for {fitting} connections, but limits.connections is \
+                 {configured}"
             ),
-            mend(0),
+            fix(0),
         ),
-        _ => Check::OpenFiles.ok(format!("{seen}: enough for {configured} connections")),
+        _ => Check::OpenFiles.ok(format!("{message}: enough for {configured} connections")),
     }
 }
 
@@ -185,7 +186,7 @@ fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Findin
     );
     let own = BROKER_BYTES + replicas * REPLICA_BYTES;
     let needed = own + in_flight + cleaner;
-    let seen = format!(
+    let message = format!(
         "{whose} has {}, and the broker may use {}",
         in_units(limit),
         in_units(needed)
@@ -199,14 +200,14 @@ fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Findin
             Severity::Warning,
             "less than half is left for the page cache",
         ),
-        _ => return Check::Memory.ok(seen),
+        _ => return Check::Memory.ok(message),
     };
     let [in_flight, cleaner, own, twice] = [in_flight, cleaner, own, 2 * needed].map(in_units);
     Check::Memory.finding(
         severity,
         format!(
-            "{seen} ({in_flight} for requests, {cleaner} for the log cleaner, {own} base usage): \
-             {harm}"
+            "{message} ({in_flight} for requests, {cleaner} for the log cleaner, {own} base \
+             usage): {harm}"
         ),
         format!(
             "provide {twice} of memory, or lower limits.in_flight_bytes and \

@@ -74,20 +74,20 @@ pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Dura
         patience.min(TIMEOUT_MAX),
         broker.process.as_ref().map(|process| process.id),
     );
-    let (mut listen, mut told) = (Vec::new(), Vec::new());
+    let (mut listen, mut advertised_addresses) = (Vec::new(), Vec::new());
     for (at, listener) in config.kafka.all_listeners().into_iter().enumerate() {
         let keys = if at == 0 {
             ["kafka.listen", "kafka.advertise"]
         } else {
             ["kafka.listener"; 2]
         };
-        told.push((keys[1], listener.advertised(listener.listen.port)));
+        advertised_addresses.push((keys[1], listener.advertised(listener.listen.port)));
         listen.push((keys[0], listener.listen));
     }
     let own = config.cluster.advertised(config.cluster.listen.port);
     if !config.cluster.seeds.is_empty() {
         listen.push(("cluster.listen", config.cluster.listen.clone()));
-        told.push(("cluster.advertise", own.clone()));
+        advertised_addresses.push(("cluster.advertise", own.clone()));
     }
     listen.extend(
         config
@@ -113,7 +113,8 @@ pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Dura
                 .map(|(key, address)| port(key, address, process, patience))
         ),
         join_all(
-            told.into_iter()
+            advertised_addresses
+                .into_iter()
                 .map(|(key, address)| probe_address(key, address, is_running, patience))
         ),
         join_all(config.cluster.seeds.iter().map(seed)),
@@ -197,16 +198,19 @@ pub(super) fn evaluate(network: &Network, config: &Config) -> Vec<Finding> {
                 .collect::<Vec<_>>(),
         )
     };
-    let (ports, told) = (
+    let (ports, advertised_addresses) = (
         list(&mut network.ports.iter().map(|it| &it.place)),
         list(&mut network.advertised.iter()),
     );
-    let [ports, told] = match network.is_running {
+    let [ports, advertised_addresses] = match network.is_running {
         true => [
             format!("the broker listens on {ports}"),
-            format!("reachable: {told}"),
+            format!("reachable: {advertised_addresses}"),
         ],
-        false => [format!("available: {ports}"), format!("resolvable: {told}")],
+        false => [
+            format!("available: {ports}"),
+            format!("resolvable: {advertised_addresses}"),
+        ],
     };
     let seeds = match config.cluster.seeds[..] {
         [] => "no seeds are configured: the broker runs standalone",
@@ -224,7 +228,7 @@ pub(super) fn evaluate(network: &Network, config: &Config) -> Vec<Finding> {
         ),
         Check::Advertised.or_ok(
             network.advertised.iter().filter_map(advertised).collect(),
-            told,
+            advertised_addresses,
         ),
         Check::Loopback.or_ok(
             loopback(network),
@@ -273,12 +277,12 @@ fn unresolved(check: Check, place: &ProbedAddress) -> Option<Finding> {
         resolved,
         ..
     } = place;
-    let seen = format!(
+    let message = format!(
         "{address} ({key}) does not resolve on this host: {}",
         resolved.as_ref().err()?
     );
     Some(check.problem(
-        seen,
+        message,
         format!(
             "correct {key}, or add {} to DNS or /etc/hosts",
             address.host
@@ -326,22 +330,22 @@ fn loopback(network: &Network) -> Vec<Finding> {
         return Vec::new();
     };
     let finding = |ProbedAddress { key, address, .. }: &ProbedAddress| {
-        let seen = format!(
+        let message = format!(
             "the seed {} is not a loopback address, but {key} is {address}",
             other.address
         );
-        let mend = format!(
+        let fix = format!(
             "listen on 0.0.0.0, and set {key} to \"THIS-MACHINE:{}\"",
             address.port
         );
         match *key {
             "cluster.advertise" => Check::Loopback.problem(
-                format!("{seen}: other brokers would connect to their own host"),
-                mend,
+                format!("{message}: other brokers would connect to their own host"),
+                fix,
             ),
             _ => Check::Loopback.warning(
-                format!("{seen}: remote clients would connect to their own host"),
-                mend,
+                format!("{message}: remote clients would connect to their own host"),
+                fix,
             ),
         }
     };

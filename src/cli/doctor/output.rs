@@ -44,8 +44,8 @@ pub(crate) fn text(broker: &LocalBroker, findings: &[Finding]) -> String {
     for Finding {
         check,
         severity,
-        seen,
-        mend,
+        message,
+        fix,
     } in sorted
     {
         let (gap, name) = match severity {
@@ -53,10 +53,10 @@ pub(crate) fn text(broker: &LocalBroker, findings: &[Finding]) -> String {
             _ => ("\n", severity.name().to_uppercase()),
         };
         // Writing to a string does not fail.
-        let _ = writeln!(text, "{gap}{name:<9}{:<19}{}", check.name(), shown(seen));
-        let _ = mend
+        let _ = writeln!(text, "{gap}{name:<9}{:<19}{}", check.name(), shown(message));
+        let _ = fix
             .iter()
-            .try_for_each(|mend| writeln!(text, "{:<9}{:<19}{}", "", "to fix:", shown(mend)));
+            .try_for_each(|fix| writeln!(text, "{:<9}{:<19}{}", "", "to fix:", shown(fix)));
     }
 
     let counted = |severity: Severity| match count(findings, severity) {
@@ -74,11 +74,11 @@ pub(crate) fn json(broker: &LocalBroker, findings: &[Finding]) -> Value {
         let Finding {
             check,
             severity,
-            seen,
-            mend,
+            message,
+            fix,
         } = it;
         with_deprecated_keys(
-            json!({"check": check.name(), "severity": severity.name(), "message": seen, "fix": mend}),
+            json!({"check": check.name(), "severity": severity.name(), "message": message, "fix": fix}),
             &[("message", "seen"), ("fix", "mend")],
         )
     };

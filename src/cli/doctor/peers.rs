@@ -129,8 +129,8 @@ fn check_cluster_version(levels: Option<(i16, i16)>) -> Finding {
 }
 
 fn skew(peers: &[Peer]) -> Vec<Finding> {
-    let finding = |Peer { id, told }: &Peer| {
-        let ahead_ms = match told {
+    let finding = |Peer { id, report }: &Peer| {
+        let ahead_ms = match report {
             Ok(Some(PeerReport { ahead_ms, .. })) => *ahead_ms,
             Ok(None) => {
                 return Some(Check::ClockSkew.skipped(format!(
@@ -148,10 +148,10 @@ fn skew(peers: &[Peer]) -> Vec<Finding> {
             ahead_ms.unsigned_abs() as f64 / 1e3,
             if ahead_ms > 0 { "ahead of" } else { "behind" },
         );
-        let seen = format!("the clock of broker {id} is {seconds:.1} s {side} the local clock");
+        let message = format!("the clock of broker {id} is {seconds:.1} s {side} the local clock");
         Some(Check::ClockSkew.finding(
             severity,
-            seen,
+            message,
             "on both machines: sudo timedatectl set-ntp true",
         ))
     };
@@ -164,10 +164,10 @@ fn skew(peers: &[Peer]) -> Vec<Finding> {
 fn versions(peers: &[Peer]) -> Vec<Finding> {
     const UNKNOWN_VERSION: &str = "an unknown older version";
     let (mut brokers, mut found) = (BTreeMap::<&str, Vec<String>>::new(), Vec::new());
-    for Peer { id, told } in peers {
-        match told {
-            Ok(told) => brokers
-                .entry(told.as_ref().map_or(UNKNOWN_VERSION, |it| &it.version))
+    for Peer { id, report } in peers {
+        match report {
+            Ok(report) => brokers
+                .entry(report.as_ref().map_or(UNKNOWN_VERSION, |it| &it.version))
                 .or_default()
                 .push(id.to_string()),
             Err(why) => found.push(Check::Versions.skipped(format!("broker {id}: {why}"))),
@@ -218,9 +218,9 @@ fn factor(config: &Config, brokers: Option<usize>) -> Option<Finding> {
         Some(3..) if factor == 1 => "a single disk failure loses the data of new topics".to_owned(),
         _ => return None,
     };
-    let seen = format!("topics.replication_factor is {factor}: {harm}");
+    let message = format!("topics.replication_factor is {factor}: {harm}");
     Some(Check::Replicas.warning(
-        seen,
+        message,
         "in [topics]: replication_factor = 0, which selects three replicas if there are enough \
          brokers",
     ))
@@ -234,11 +234,10 @@ fn replicas(cluster: &Cluster) -> Vec<Finding> {
             .filter(|(_, it)| **it == replicas)
             .map(|(name, _)| name)
             .collect();
-        let mend =
+        let fix =
             "increase their replication factor to three: kafka-reassign-partitions.sh --execute";
-        (!topics.is_empty()).then(|| {
-            Check::Replicas.warning(format!("{harm}: {}", abbreviated_list(&topics)), mend)
-        })
+        (!topics.is_empty())
+            .then(|| Check::Replicas.warning(format!("{harm}: {}", abbreviated_list(&topics)), fix))
     };
     let one = (cluster.brokers >= 3).then_some((
         1,

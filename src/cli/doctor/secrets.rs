@@ -42,7 +42,7 @@ struct SecretFile {
 struct Certificate {
     path: PathBuf,
     seconds_left: Observation<i64>,
-    mend: &'static str,
+    fix: &'static str,
 }
 
 pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
@@ -112,12 +112,12 @@ pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
     }
 }
 
-fn certificate(path: PathBuf, mend: &'static str, choose: fn(i64, i64) -> i64) -> Certificate {
+fn certificate(path: PathBuf, fix: &'static str, choose: fn(i64, i64) -> i64) -> Certificate {
     let end = tls::expiries(&path).map(|all| all.into_iter().reduce(choose).unwrap_or_default());
     Certificate {
         seconds_left: end.map(|end| end - now_ms() / 1000),
         path,
-        mend,
+        fix,
     }
 }
 
@@ -167,12 +167,12 @@ pub(super) fn evaluate(secrets: &Secrets) -> Vec<Finding> {
     for file in &secrets.files {
         let path = word(&file.path);
         if file.is_closed_to_broker {
-            let mend = format!(
+            let fix = format!(
                 "sudo chown {user} {path}, and give {user} access to its parent directories"
             );
             usable.push(Check::SecurityFiles.problem(
                 format!("the broker's user, {user}, cannot read {path}"),
-                mend,
+                fix,
             ));
         }
         modes.extend(match file.is_open_to_all {
@@ -206,10 +206,10 @@ fn expiry(certificate: &Certificate) -> Finding {
     Check::Certificates.of(&certificate.seconds_left, |left| match left / DAY_SECONDS {
         days if *left <= 0 => Check::Certificates.problem(
             format!("{path} expired {} days ago", -days),
-            certificate.mend,
+            certificate.fix,
         ),
         days @ ..WARN_WITHIN_DAYS => {
-            Check::Certificates.warning(format!("{path} expires in {days} days"), certificate.mend)
+            Check::Certificates.warning(format!("{path} expires in {days} days"), certificate.fix)
         }
         days => Check::Certificates.ok(format!("{path} expires in {days} days")),
     })

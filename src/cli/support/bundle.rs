@@ -169,7 +169,7 @@ async fn add_findings(
         .filter(|finding| finding.check == Check::Config)
         .zip(problems)
     {
-        finding.seen = describe_location(problem);
+        finding.message = describe_location(problem);
     }
     archive.text(
         "doctor.txt",

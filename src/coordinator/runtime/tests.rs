@@ -129,7 +129,7 @@ async fn whoever_waits_does_not_keep_a_stopped_coordinator_going() {
 fn task() -> Task<GroupShard> {
     Task {
         replica: Weak::new(),
-        debts: None,
+        delivery_source: None,
         clock: Arc::new(ottla_base::clock::SystemClock),
         disk: Arc::new(MemDisk::inline()),
         setup: setup(),

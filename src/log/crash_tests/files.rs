@@ -37,18 +37,18 @@ pub(super) fn list(disk: &dyn Disk) -> std::io::Result<Files> {
     Ok(files)
 }
 
-/// Checks a recovery that started with the files `before`. `anew` is the snapshot entry to which
-/// the log may have been reset, regardless of its files.
+/// Checks a recovery that started with the files `before`. `reset_to` is the snapshot entry to
+/// which the log may have been reset, regardless of its files.
 pub(super) fn check(
     before: &Files,
     disk: &dyn Disk,
     log: &Log,
     recovered: &LogRecoveryReport,
-    anew: Option<LogId>,
+    reset_to: Option<LogId>,
 ) -> Result<(), String> {
     let segments = log.segments();
     let state = log.state();
-    if anew.is_some() && anew == state.purged && anew == state.last {
+    if reset_to.is_some() && reset_to == state.purged && reset_to == state.last {
         return Ok(());
     }
 

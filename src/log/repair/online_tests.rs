@@ -504,10 +504,10 @@ fn a_log_that_has_ended_is_neither_mended_nor_written_again() {
         .expect("it has them");
     kit.log.close();
     let ops = kit.disk.ops();
-    let mended = kit.log.repair_range(&mut gap, &lent);
+    let outcome = kit.log.repair_range(&mut gap, &lent);
     assert!(
-        matches!(mended, Err(OnlineRepairError::Log(LogError::Closed))),
-        "{mended:?}"
+        matches!(outcome, Err(OnlineRepairError::Log(LogError::Closed))),
+        "{outcome:?}"
     );
     assert_eq!(kit.disk.ops(), ops, "a closed log must not touch its files");
 

@@ -54,7 +54,7 @@ impl Segment {
     ) -> io::Result<Vec<CorruptRange>> {
         let range = chunks(from, to);
         let (first_byte, last_byte) = (range.start * CHUNK_BYTES, range.end * CHUNK_BYTES);
-        let (mut at, end, mended) = {
+        let (mut at, end, repair_generation) = {
             let state = self.lock();
             let Some(at) = state
                 .index
@@ -63,7 +63,7 @@ impl Segment {
             else {
                 return Ok(Vec::new());
             };
-            (at, state.end, state.mended)
+            (at, state.end, state.repair_generation)
         };
 
         let mut found = Vec::new();
@@ -100,7 +100,7 @@ impl Segment {
                         to,
                         fault,
                     };
-                    if state.mended == mended && state.add_corruption(bad) {
+                    if state.repair_generation == repair_generation && state.add_corruption(bad) {
                         found.push(self.corrupt_range(bad));
                     }
                     to
@@ -109,7 +109,7 @@ impl Segment {
         }
 
         let mut state = self.lock();
-        if state.mended != mended {
+        if state.repair_generation != repair_generation {
             return Ok(found);
         }
         // The last entry was verified to its end, which may be past the requested range.

@@ -14,9 +14,9 @@ use super::state::Node;
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Node {
-    /// Logs the brokers that became reachable or unreachable compared to `heard`, and updates
-    /// `heard`.
-    pub(super) fn log_reachability_changes(&self, heard: &mut BTreeMap<BrokerId, bool>) {
+    /// Logs the brokers that became reachable or unreachable compared to `reachable`, and updates
+    /// `reachable`.
+    pub(super) fn log_reachability_changes(&self, reachable: &mut BTreeMap<BrokerId, bool>) {
         let now: BTreeMap<BrokerId, bool> = {
             let liveness = self.liveness();
             liveness
@@ -24,8 +24,8 @@ impl Node {
                 .map(|peer| (peer, liveness.is_alive(peer)))
                 .collect()
         };
-        for (peer, is_heard) in &now {
-            match (heard.get(peer), is_heard) {
+        for (peer, is_reachable) in &now {
+            match (reachable.get(peer), is_reachable) {
                 (Some(false) | None, true) => {
                     tracing::info!(broker = peer.0, "a broker is reachable")
                 }
@@ -36,23 +36,23 @@ impl Node {
                 _ => {}
             }
         }
-        *heard = now;
+        *reachable = now;
     }
 
     /// Logs that a peer's address reaches a broker of another cluster. That broker's responses are
     /// ignored.
     pub(super) fn log_foreign_broker(&self, at: BrokerId, status: &tonic::Status) {
-        let is_news = {
-            let mut said = self.strangers.lock();
-            let is_news = said
+        let should_log = {
+            let mut logged_at = self.foreign_logged_at.lock();
+            let should_log = logged_at
                 .get(&at)
-                .is_none_or(|said| said.elapsed() > LOG_REPEAT_INTERVAL);
-            if is_news {
-                said.insert(at, Instant::now());
+                .is_none_or(|logged_at| logged_at.elapsed() > LOG_REPEAT_INTERVAL);
+            if should_log {
+                logged_at.insert(at, Instant::now());
             }
-            is_news
+            should_log
         };
-        if is_news {
+        if should_log {
             let address = self
                 .peers
                 .link(at)

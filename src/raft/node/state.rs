@@ -70,7 +70,7 @@ pub struct Node {
     pub(super) voters: Mutex<BTreeMap<PartitionId, BTreeSet<ReplicaId>>>,
     pub(super) peers: Arc<Peers>,
     /// When each peer's address was last logged as reaching a broker of another cluster.
-    pub(super) strangers: Mutex<BTreeMap<BrokerId, Instant>>,
+    pub(super) foreign_logged_at: Mutex<BTreeMap<BrokerId, Instant>>,
     lag: Mutex<Lag, order::Lag>,
     pub(super) suspicions: AtomicU64,
     elections: AtomicU64,
@@ -97,7 +97,7 @@ impl Node {
             Mutex::default(),
             Mutex::new(random),
         );
-        let (serving, hook, news, strangers) = (
+        let (serving, hook, news, foreign_logged_at) = (
             Mutex::default(),
             OnceLock::new(),
             Notify::new(),
@@ -124,7 +124,7 @@ impl Node {
             groups,
             voters,
             peers,
-            strangers,
+            foreign_logged_at,
             lag,
             suspicions: AtomicU64::new(0),
             elections: AtomicU64::new(0),

@@ -774,23 +774,26 @@ fn members_agree_on_a_protocol_that_all_know() {
 #[test]
 fn who_is_no_member_commits_only_where_nobody_is() {
     let mut kit = Harness::new();
-    let nobody = MemberIdentity {
+    let non_member = MemberIdentity {
         generation: -1,
         ..MemberIdentity::default()
     };
-    let stranger = MemberIdentity {
+    let unknown_member = MemberIdentity {
         member_id: Text::from("x"),
         generation: 3,
         instance_id: None,
     };
-    assert_eq!(kit.commit(&stranger, 1), ErrorCode::GROUP_ID_NOT_FOUND);
-    assert_eq!(kit.commit(&nobody, 1), ErrorCode::NONE);
+    assert_eq!(
+        kit.commit(&unknown_member, 1),
+        ErrorCode::GROUP_ID_NOT_FOUND
+    );
+    assert_eq!(kit.commit(&non_member, 1), ErrorCode::NONE);
     assert_eq!(kit.state(), State::Empty);
     // A consumer that uses manual partition assignment may still send a member ID, as Confluent's
     // clients do.
     let itself = MemberIdentity {
         member_id: Text::from("rdkafka"),
-        ..nobody.clone()
+        ..non_member.clone()
     };
     let instance = MemberIdentity {
         instance_id: Some(Text::from("i")),
@@ -808,8 +811,8 @@ fn who_is_no_member_commits_only_where_nobody_is() {
     );
     assert_eq!(kit.commit(&itself, 4), ErrorCode::NONE);
     let joined = kit.stable(&[new()]);
-    assert_eq!(kit.commit(&nobody, 2), ErrorCode::UNKNOWN_MEMBER_ID);
+    assert_eq!(kit.commit(&non_member, 2), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(kit.commit(&itself, 2), ErrorCode::UNKNOWN_MEMBER_ID);
-    assert_eq!(kit.commit(&stranger, 2), ErrorCode::UNKNOWN_MEMBER_ID);
+    assert_eq!(kit.commit(&unknown_member, 2), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(kit.commit(&of(&joined[0]), 2), ErrorCode::NONE);
 }

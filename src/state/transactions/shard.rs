@@ -450,7 +450,7 @@ impl TransactionShard {
     /// roll back.
     pub fn take_pending_markers(&mut self, term: Term) -> Vec<PendingMarkers> {
         let owed = std::mem::take(&mut self.owed);
-        let debt = |id: Text| {
+        let pending_markers = |id: Text| {
             let transaction = self.get(&id)?;
             let State::Prepare { commits, marked } = transaction.state else {
                 return None;
@@ -467,7 +467,7 @@ impl TransactionShard {
                 partitions: transaction.partitions.clone(),
             })
         };
-        owed.into_iter().filter_map(debt).collect()
+        owed.into_iter().filter_map(pending_markers).collect()
     }
 
     /// Completes a transaction after `marker` was written to all its partitions, and handles the

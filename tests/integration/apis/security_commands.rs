@@ -222,7 +222,11 @@ fn a_user_signs_in_by_every_mechanism_and_each_mistake_is_named() {
     );
     desk.said("user delete ann");
     desk.refused("user delete ann", 4, "user ann does not exist");
-    desk.refused("topic list --profile c.properties", 1, "signing in as ann");
+    desk.refused(
+        "topic list --profile c.properties",
+        1,
+        "authenticating as ann",
+    );
 }
 
 #[test]

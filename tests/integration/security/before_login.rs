@@ -61,7 +61,7 @@ fn plain_bytes_on_a_tls_port_are_named_in_the_log() {
     assert!(client.try_ask(&api_versions("test", "1")).is_none());
     broker.wait_for_line(&[
         &client.connection.name(),
-        "plain bytes came",
+        "received plaintext on a TLS port",
         "security.protocol=SSL or SASL_SSL",
     ]);
 }

@@ -82,7 +82,10 @@ fn a_forged_token_is_refused_and_only_the_log_says_why() {
         !is_served(&mut client),
         "a refusal that is not confirmed is no login"
     );
-    broker.wait_for_line(&["authentication failed", "it wants to act as another user"]);
+    broker.wait_for_line(&[
+        "authentication failed",
+        "the authorization id names another user",
+    ]);
 }
 
 /// An issuer on a free port, which publishes one key at a time.

@@ -105,10 +105,10 @@ impl Harness {
     }
 
     fn deliver(&mut self) -> (Marker, Option<TxnResponse>) {
-        let [debt] = self.shard.take_pending_markers(Term(1)).try_into().unwrap();
+        let [pending] = self.shard.take_pending_markers(Term(1)).try_into().unwrap();
         (
-            debt.marker,
-            self.turn(|shard, now, out| shard.delivered(now, &debt.id, debt.marker, out)),
+            pending.marker,
+            self.turn(|shard, now, out| shard.delivered(now, &pending.id, pending.marker, out)),
         )
     }
 
