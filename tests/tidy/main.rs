@@ -67,7 +67,7 @@ const CLOCK_PLACES: &[&str] = &[
 /// Files that may spawn a task outside a `JoinSet`, each with the reason why the task cannot leak.
 const SPAWN_PLACES: &[(&str, &str)] = &[
     (
-        "broker/lib.rs",
+        "broker/lifecycle.rs",
         "the listener's handle is kept and awaited by Broker::stop",
     ),
     (

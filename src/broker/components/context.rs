@@ -1,0 +1,89 @@
+//! Builds the state that all request handlers share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_base::sync::Mutex;
+use ottla_config::Config;
+use ottla_server as server;
+use ottla_server::Context;
+use ottla_server::formation::ClusterFormation;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use super::BrokerComponents;
+use crate::env::Env;
+use crate::listeners::Listeners;
+use crate::partitions::Partitions;
+
+impl BrokerComponents {
+    pub(crate) fn context(
+        &self,
+        config: &Config,
+        env: &Env,
+        listeners: &Listeners,
+        upgrade: Arc<dyn server::Upgrade>,
+    ) -> Context {
+        let Partitions {
+            node,
+            controller,
+            replicas,
+            coordinators,
+            metrics,
+            ..
+        } = &*self.partitions;
+        let endpoints = self.membership.endpoints();
+        let advertised_port = i32::from(endpoints.kafka_port);
+        let limits = &config.limits;
+        let size = |bytes: u32| usize::try_from(bytes).expect("a u32 fits in usize");
+        let in_flight_bytes = usize::try_from(limits.in_flight_bytes).unwrap_or(usize::MAX);
+        let random = || self.partitions.random.lock().random();
+        Context {
+            broker: config.broker.id,
+            cluster_id: self.home.identity.cluster_id.clone(),
+            advertised_host: endpoints.kafka_host.clone(),
+            advertised_port,
+            listeners: listeners.all.clone(),
+            security: Arc::clone(&self.security),
+            rack: config.broker.rack.clone(),
+            controller: Arc::clone(controller),
+            node: Arc::clone(node),
+            upgrade,
+            replicas: Arc::clone(replicas),
+            coordinators: Arc::clone(coordinators),
+            transactions: Arc::clone(&self.partitions.transactions),
+            transaction_rules: config.into(),
+            topics: server::TopicDefaults {
+                auto_create: config.topics.auto_create,
+                partitions: config.topics.partitions,
+                replication_factor: config.topics.replication_factor,
+            },
+            formation: ClusterFormation::new(config, self.home.last_life.is_none()),
+            throttle: server::throttle::Throttle::default(),
+            broker_configs: server::configs::broker_configs(
+                config,
+                &endpoints.kafka_host,
+                advertised_port,
+            ),
+            data_dir: config.broker.data_dir.display().to_string(),
+            random: Mutex::new(StdRng::seed_from_u64(random())),
+            limits: server::Limits {
+                connections: size(limits.connections),
+                request_bytes: size(limits.request_bytes),
+                in_flight_bytes,
+                fetch_bytes: size(limits.fetch_bytes),
+                idle: Duration::from_secs(u64::from(limits.idle_seconds)),
+                frame: Duration::from_secs(u64::from(limits.frame_seconds)),
+            },
+            request_memory: server::memory::RequestMemory::new(in_flight_bytes),
+            sessions: server::handlers::fetch_session::FetchSessionCache::new(
+                size(limits.fetch_sessions),
+                random(),
+            ),
+            disk: Arc::clone(&env.disk),
+            clock: Arc::clone(&env.clock),
+            incompatible: server::log_limiter::LogLimiter::default(),
+            metrics: Arc::clone(metrics),
+        }
+    }
+}
