@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_missing_however_its_broker_says_it() {
+    fn a_dead_group_counts_as_missing_with_or_without_an_error_code() {
         let group = |error_code, state: &str| classic::DescribedGroup {
             error_code,
             group_state: state.into(),
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_moves_only_where_other_partitions_wait() {
+    fn a_member_has_a_pending_target_only_if_it_differs_from_its_assignment() {
         let assignment = |topics: &[(&str, &[i32])]| modern::Assignment {
             topic_partitions: topics
                 .iter()

@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_lacks_nothing_is_healthy() {
+    fn a_cluster_with_all_brokers_up_and_all_replicas_in_sync_is_healthy() {
         let all = vec![partition(1, 1, &[3, 2, 1]), partition(0, 2, &[1, 2, 3])];
         let health = Health::of(
             &cluster(1, &[(1, false), (2, false), (3, false)]),
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_holds_replicas_and_is_not_listed_is_not_there() {
+    fn an_unlisted_broker_that_holds_replicas_is_reported_as_offline() {
         let all = vec![
             partition(0, 1, &[1, 2]),
             partition(1, 3, &[1, 2]),
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_behind_counts_though_its_broker_is_there() {
+    fn a_lagging_replica_on_an_online_broker_makes_its_partition_under_replicated() {
         let mut behind = Partition {
             offline: Vec::new(),
             ..partition(0, 1, &[1, 3])
@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn two_replicas_are_named_and_no_fault() {
+    fn topics_with_two_replicas_get_a_warning_but_the_cluster_is_healthy() {
         let two = |topic: &str| Partition {
             topic: topic.to_owned(),
             replicas: vec![1, 2],
@@ -594,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_on_the_move_are_shown_and_do_not_lack() {
+    fn a_partition_being_reassigned_is_listed_and_is_not_under_replicated() {
         let moving = Partition {
             replicas: vec![1, 2, 3, 4],
             offline: Vec::new(),

@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_id_reads_back_what_it_prints() {
+    fn a_topic_id_round_trips_through_its_string_form() {
         let id = TopicId([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);
         assert_eq!(TopicId::parse(&id.to_string()), Some(id));
         assert_eq!(TopicId::parse("not an id"), None);

@@ -524,7 +524,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_is_taken_under_those_above_it_and_under_no_other() {
+    fn acquiring_a_lock_out_of_rank_order_is_a_violation() {
         let (here, leaf) = (Location::caller(), <order::Leaf as Rank>::AT);
         let above = [(leaf - 1, "Above", here)];
         assert_eq!(held::order_violation((leaf, "Leaf", here), &above), None);
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_breaks_only_what_it_has_changed() {
+    fn a_panic_poisons_a_lock_only_if_the_guard_was_used_to_mutate() {
         let lock: Mutex<Vec<u8>> = Mutex::default();
         let read = || assert!(!lock.lock().is_empty(), "nothing there");
         assert!(catch_unwind(AssertUnwindSafe(read)).is_err());
@@ -557,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_changed_on_the_way_out_of_a_panic_is_whole() {
+    fn a_mutation_during_unwinding_does_not_poison_the_lock() {
         struct Cleans<'a>(&'a Mutex<Vec<u8>>);
         impl Drop for Cleans<'_> {
             fn drop(&mut self) {

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn every_request_is_one_that_a_broker_takes_and_no_record_comes_twice() {
+    fn generated_produce_requests_are_valid_and_have_distinct_record_values() {
         for (record_bytes, producer) in
             [(1024, None), (100, Some((7, 1))), (10_000, None), (1, None)]
         {

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn noise_does_not_compress_and_does_not_repeat() {
+    fn noise_is_incompressible_and_differs_between_seeds() {
         let mut noise = Noise::new(1);
         let mut all = Vec::new();
         for size in [1000, 100, 1, 64 << 10] {

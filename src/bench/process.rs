@@ -46,14 +46,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_counted_behind_a_name_with_brackets() {
+    fn cpu_ticks_are_parsed_when_the_process_name_contains_parentheses() {
         let stat = "42 (a) b) (c) S 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20 0";
         assert_eq!(stat_ticks(stat), Some(200));
         assert_eq!(stat_ticks(""), None);
     }
 
     #[test]
-    fn this_process_has_memory() {
+    fn memory_and_cpu_usage_of_the_current_process_can_be_read() {
         assert!(rss_anon(std::process::id()).unwrap() > 0);
         cpu(std::process::id()).unwrap();
     }

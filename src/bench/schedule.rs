@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lanes_take_turns_at_the_rate_asked_for() {
+    fn lanes_are_scheduled_round_robin_at_the_requested_rate() {
         let start = Instant::now();
         let schedule = Schedule {
             start,

@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn lag_is_what_is_still_there_and_not_read_whatever_the_steps() {
+    fn lag_counts_retained_unconsumed_records_for_any_scan_batch_size() {
         let mut values = LastValues::default();
         put(&mut values, "readers", "a", 0, 400, Some(TOPIC));
         put(&mut values, "readers", "a", 1, 990, None);
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_by_name_are_shown_wherever_they_are_and_the_others_counted() {
+    fn the_limit_keeps_the_first_groups_by_name_across_coordinators_and_counts_the_rest() {
         let (mut one, mut two) = (LastValues::default(), LastValues::default());
         for (number, name) in ["zebra", "a", "mm", "bb", "long name"]
             .into_iter()

@@ -689,7 +689,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_starts_again_before_it_has_a_place_asks_for_it_as_the_same() {
+    fn a_broker_that_restarts_before_joining_keeps_its_directory_id() {
         let memory = MemDisk::inline();
         let disk: Arc<dyn Disk> = Arc::new(memory.clone());
         assert_eq!(announce(&disk, "first").unwrap(), "first");
@@ -716,7 +716,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_whose_format_is_raising_stays_so_after_a_power_cut() {
+    fn a_format_version_upgrade_survives_a_power_failure() {
         let memory = MemDisk::inline();
         let open = |disk: Arc<dyn Disk>, level| {
             let (cluster_id, directory_id) = ("c".to_owned(), "d".to_owned());
@@ -775,7 +775,8 @@ mod tests {
     }
 
     #[test]
-    fn the_format_keeps_older_versions_out_while_the_wal_is_used() -> Result<(), IdentityError> {
+    fn the_format_version_locks_out_older_releases_while_the_wal_is_in_use()
+    -> Result<(), IdentityError> {
         let mut memory = MemDisk::inline();
         for (note, level, format) in [
             (true, 1, 1001),

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_on_cpus_is_found_whatever_the_program_is_called() {
+    fn cpu_ticks_are_parsed_when_the_process_name_contains_parentheses() {
         assert_eq!(
             cpu_ticks("7 (a) b (c) S 1 7 7 0 -1 4194304 90 0 0 0 120 34 5 6 20 0"),
             Some(154)

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_file_changes_counts_as_set() {
+    fn only_non_default_values_count_as_set_in_the_config_file() {
         let mut config = Config::default();
         assert_eq!(file_values(&config), Values::new());
         config.topics.retention_ms = None;

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_holds_the_broker_up_through_any_thread_that_has_a_lock() {
+    fn the_broker_is_blocked_on_disk_if_a_runtime_thread_or_a_lock_holder_is() {
         let others = |name: &str, state| {
             [(RUNTIME, 'S'), (name, state)]
                 .map(|(name, state)| (name.to_owned(), state, String::new()))
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtime_whose_threads_wait_for_a_lock_is_stuck_and_one_that_ends_is_not() {
+    fn a_runtime_blocked_on_a_lock_is_stuck_but_a_shut_down_runtime_is_not() {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .build()

@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problems_carry_the_name_of_the_file_that_was_given() {
+    fn errors_include_the_path_of_the_config_file() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("mine.toml");
         fs::write(&file, "[kafka]\nlisten = 1\n").expect("the file is written");
@@ -232,7 +232,7 @@ mod tests {
         assert!(matches!(error, LoadError::Read { .. }));
     }
     #[test]
-    fn a_path_is_found_as_it_is_typed_and_what_is_there_is_never_mistaken() {
+    fn paths_are_expanded_and_trimmed_unless_the_literal_path_exists() {
         let home = tempfile::tempdir().expect("a temporary directory");
         let file = home.path().join("mine.toml");
         fs::write(&file, "[broker]\ndata_dir = \"~/data\"\n").expect("the file is written");
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_and_secrets_are_found_below_the_home_directory() {
+    fn a_tilde_in_certificate_and_secret_paths_expands_to_the_home_directory() {
         let env = [
             ("HOME", "/h"),
             ("OTTLA_TLS_DIR", "~/tls"),
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_another_encoding_is_named_with_its_line() {
+    fn a_non_utf_8_file_is_rejected_with_its_path_and_line_number() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("mine.toml");
         fs::write(&file, b"[cluster]\nname = \"K\xf6ln\"\n").expect("the file is written");

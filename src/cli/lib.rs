@@ -162,12 +162,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_arguments_are_consistent() {
+    fn the_command_definition_passes_claps_consistency_checks() {
         with_lenient_parsing(Cli::command()).debug_assert();
     }
 
     #[test]
-    fn a_number_below_zero_is_a_value() {
+    fn a_negative_number_is_parsed_as_a_value_and_not_as_a_flag() {
         let parsed = |arguments: &str| {
             with_lenient_parsing(Cli::command())
                 .try_get_matches_from(arguments.split(' '))

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_of_the_single_crate_select_the_same_code() {
+    fn legacy_log_targets_are_translated_to_crate_names() {
         let filter = with_crate_targets(
             "info,ottla::raft=debug,ottla::cluster::port=off,ottla_log=warn,ottla=info",
         );

@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_leave_log_files_what_they_may_take() {
+    fn the_connection_limit_reserves_file_descriptors_for_log_files() {
         for descriptors in [100, 1024, 4096, 1 << 20] {
             let connections = u64::from(fit_connections(u32::MAX, descriptors));
             assert!(

@@ -156,7 +156,7 @@ fn line(
 }
 
 #[test]
-fn every_argument_is_read_with_what_stands_around_it() {
+fn arguments_tolerate_surrounding_whitespace_and_quotes() {
     let mut program = with_lenient_parsing(Cli::command());
     program.build();
     let (mut wrong, mut arguments, mut left_out) = (Vec::new(), 0, Vec::new());

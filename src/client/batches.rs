@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_batches_are_handed_out_and_a_cut_one_is_left() {
+    fn complete_batches_are_returned_and_a_truncated_one_is_ignored() {
         let log = log(3);
         let mut batches = Batches::new(Bytes::from(log[..log.len() - 1].to_vec()), 0);
         assert_eq!(batches.by_ref().filter(Result::is_ok).count(), 2);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_is_found_and_nothing_follows_it() {
+    fn a_flipped_bit_fails_the_crc_check() {
         let mut log = log(3);
         *log.last_mut().unwrap() ^= 1;
         let found: Vec<_> = Batches::new(Bytes::from(log), 0).collect();
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_was_seen_is_refused() {
+    fn a_batch_that_ends_before_the_fetch_offset_is_rejected() {
         let error = Batches::new(Bytes::from(log(1)), 1)
             .next()
             .unwrap()

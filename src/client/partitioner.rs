@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn records_without_a_key_take_turns_and_keys_stay() {
+    fn keyless_records_are_partitioned_round_robin_and_keyed_records_by_hash() {
         let mut partitioner = Partitioner {
             count: 3,
             fixed: None,

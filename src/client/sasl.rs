@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_that_consents_without_its_proof_is_refused() {
+    fn scram_fails_if_the_server_signature_is_missing_or_wrong() {
         let (user, secret) = ("ann".to_owned(), "secret".to_owned());
         let login = Login {
             mechanism: Mechanism::ScramSha256,

@@ -386,7 +386,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_without_a_port_gets_the_usual_one() {
+    fn an_address_without_a_port_defaults_to_9092() {
         assert_eq!(address("kafka-1").unwrap(), "kafka-1:9092");
         assert_eq!(address("127.0.0.1:19092").unwrap(), "127.0.0.1:19092");
         assert_eq!(address("::1").unwrap(), "[::1]:9092");
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_are_read_as_other_clients_files_have_them() {
+    fn broker_lists_are_accepted_in_the_formats_of_other_clients() {
         let clean = brokers("a:1,b:9092").unwrap();
         for typed in [
             "a:1, b",
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_setting_is_read_with_what_stands_around_it() {
+    fn a_topic_config_tolerates_whitespace_quotes_and_brackets() {
         let clean = |key: &str, value: &str| Ok((key.to_owned(), value.to_owned()));
         assert_eq!(
             config("retention.ms = 1000 "),
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_as_wide_as_its_cells_and_no_wider() {
+    fn table_columns_fit_their_cells_without_trailing_spaces() {
         let rows = [
             ["a".to_owned(), "1".to_owned()],
             ["längst".to_owned(), String::new()],
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_cannot_control_the_terminal_or_add_a_row() {
+    fn control_characters_in_table_cells_are_escaped() {
         assert_eq!(
             table(["ID"], &[["x\x1b[2K\ny\u{9b}".to_owned()]]),
             "ID\nx\\u{1b}[2K\\ny\\u{9b}\n"
@@ -461,14 +461,14 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_has_seen_enough_is_no_failure() {
+    fn a_broken_pipe_on_stdout_exits_successfully() {
         let closed = Failure::stdout(io::Error::from(io::ErrorKind::BrokenPipe));
         assert_eq!(closed.exit(), Exit::Done);
         assert_eq!(Failure::Usage(String::new()).exit(), Exit::Usage);
     }
 
     #[test]
-    fn seconds_are_bounded() {
+    fn a_duration_in_seconds_must_be_positive_and_within_the_limit() {
         assert_eq!(seconds("0.5").unwrap(), Duration::from_millis(500));
         assert_eq!(seconds("3s").unwrap(), Duration::from_secs(3));
         assert!(

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escapes_are_bytes_and_all_else_is_itself() {
+    fn valid_escapes_are_decoded_and_other_text_is_unchanged() {
         assert_eq!(unescape(r"\t"), b"\t");
         assert_eq!(unescape(r"a\x1f\x7C\n\\t"), b"a\x1f|\n\\t");
         assert_eq!(unescape(r"tn::ü"), "tn::ü".as_bytes());

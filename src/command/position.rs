@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_is_read_as_it_is_written() {
+    fn positions_are_parsed_from_keywords_offsets_and_timestamps() {
         assert_eq!("start".parse(), Ok(Position::Start));
         assert_eq!("end".parse(), Ok(Position::End));
         assert_eq!("47".parse(), Ok(Position::Offset(47)));

@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_has_limits_and_a_cause() {
+    fn an_invalid_or_out_of_range_number_is_rejected_with_a_reason() {
         let read = number(1, 100_u16);
         assert_eq!((read("7"), read(" 1_0\r")), (Ok(7), Ok(10)));
         for wrong in [
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_called_what_was_typed_or_it_is_asked() {
+    fn a_group_id_is_used_verbatim_and_stray_characters_are_rejected() {
         assert_eq!(
             group(r"DOMAIN\name of mine"),
             Ok(r"DOMAIN\name of mine".to_owned())
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_cannot_be_is_refused_before_anything_is_done() {
+    fn an_invalid_topic_name_is_rejected_during_argument_parsing() {
         assert_eq!(topic(" 'orders'\r"), Ok("orders".to_owned()));
         assert!(
             topic("\u{2013}partitions")
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_character_that_only_looks_right_is_found_wherever_it_stands() {
+    fn a_lookalike_character_in_an_argument_is_reported_with_its_column() {
         let arguments =
             ["ottla", "topic", "create", "a", "--partitions\u{a0}3"].map(OsString::from);
         let told = lookalike(&arguments).unwrap();
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_found_whatever_stands_between_their_parts() {
+    fn enum_values_match_regardless_of_case_and_word_separators() {
         let read = one_of(&["Empty", "PreparingRebalance"]);
         assert_eq!(
             read(" PREPARING_REBALANCE"),

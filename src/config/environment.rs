@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn injected_variables_change_nothing_and_typing_mistakes_are_still_refused() {
+    fn container_injected_variables_are_ignored_but_unknown_keys_are_rejected() {
         let load = |all| {
             Config::load(&Sources {
                 env: environment(all),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_kafka_get_one_hint_with_keys_that_exist() {
+    fn kafka_variables_get_a_hint_that_names_a_valid_ottla_variable() {
         assert!(
             EQUIVALENTS
                 .iter()

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_reads_back_what_it_prints() {
+    fn an_address_round_trips_and_malformed_addresses_are_rejected() {
         for text in [
             "127.0.0.1:9092",
             "[::1]:0",
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn every_interface_is_told_from_one() {
+    fn wildcard_addresses_are_distinguished_from_specific_hosts() {
         assert!(HostPort::new("0.0.0.0", 1).is_unspecified());
         assert!(HostPort::new("::", 1).is_unspecified());
         assert!(!HostPort::new("localhost", 1).is_unspecified());

@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_match_what_they_match_in_java() {
+    fn translated_patterns_follow_java_regex_semantics() {
         for (java, matching, other) in [
             (r"[\w-.]+", "a-b.c_1", "ä"),
             (r"[a-c-e]", "-", "d"),
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_construct() {
+    fn an_error_names_the_unsupported_construct() {
         for construct in [r"\p{javaLowerCase}", r"\p{InGreek}", r"\X", "(?U)"] {
             assert!(
                 translate(&format!("a{construct}b"))

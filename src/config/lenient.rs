@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_its_parts_whatever_stands_between_them() {
+    fn lists_accept_common_separators_quotes_and_brackets() {
         let clean = ["a:1", "[::1]:2"];
         for typed in [
             "a:1,[::1]:2",
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_found_in_what_other_files_put_around_it() {
+    fn an_address_tolerates_quotes_and_a_plaintext_scheme() {
         let clean = HostPort::new("broker-1", 9092);
         for typed in [
             "PLAINTEXT://broker-1:9092",
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_editors_save_it() {
+    fn files_with_a_bom_utf_16_or_cr_line_endings_are_decoded() {
         let clean = "a = \"\u{fc}\"\nb = 1\n";
         let little: Vec<u8> = format!("\u{feff}{clean}")
             .encode_utf16()

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_rule_that_fits_the_whole_subject_gives_the_name() {
+    fn the_first_rule_that_matches_the_whole_subject_determines_the_principal() {
         let rules = r"RULE:^CN=(.*?),OU=Services$/$1_service/U, RULE:CN=([^,]+),O=(.*)/$1\/$2/L";
         let name = |rules: &str, subject| PrincipalRules::parse(rules).unwrap().name_of(subject);
         assert_eq!(name(rules, "CN=pay,OU=Services").unwrap(), "PAY_SERVICE");

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_of_the_finger_has_a_suggestion_and_another_word_has_none() {
+    fn a_typo_gets_a_suggestion_and_an_unrelated_word_does_not() {
         let names = ["listen", "advertise"];
         assert_eq!(nearest("lisen", names), Some("listen"));
         assert_eq!(nearest("lsiten", names), Some("listen"));

@@ -26,7 +26,7 @@ fn env(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[test]
-fn nothing_at_all_is_the_default() {
+fn an_empty_configuration_yields_the_defaults() {
     assert_eq!(Config::load(&Sources::default()), Ok(Config::default()));
     assert_eq!(load("# empty\n"), Ok(Config::default()));
 }
@@ -220,7 +220,7 @@ fn every_key_can_be_set() {
 }
 
 #[test]
-fn listeners_stand_beside_the_first_one_or_in_its_place() {
+fn listener_tables_replace_the_default_listener_unless_kafka_listen_is_set() {
     let secure = "[tls]\ndir = 'certs'\n[[kafka.listener]]\nlisten = '127.0.0.1:9093'\nprotocol = \
                   'sasl_ssl'\n";
     let names = |file: &str| {
@@ -277,7 +277,7 @@ fn listeners_stand_beside_the_first_one_or_in_its_place() {
 }
 
 #[test]
-fn a_secret_in_the_file_is_refused_and_not_repeated() {
+fn an_inline_secret_is_rejected_without_being_echoed() {
     let found =
         problems("[security]\nadmin_password = 'hunter2'\n[admin]\ntoken = 12345\n").join("\n");
     assert!(
@@ -287,7 +287,7 @@ fn a_secret_in_the_file_is_refused_and_not_repeated() {
 }
 
 #[test]
-fn all_problems_are_reported_at_once_in_the_file_s_order() {
+fn all_problems_are_reported_at_once_in_line_order() {
     let found = problems(
         "broker = 3\n[kafka]\nlisen = \"127.0.0.1:1\"\nadvertise = \
          5\n[topic]\n[topics]\npartitions = \"many\"\nretention = 1\nlevel = 1\n[log]\nformat = \
@@ -312,7 +312,7 @@ fn all_problems_are_reported_at_once_in_the_file_s_order() {
 }
 
 #[test]
-fn a_line_that_is_no_toml_is_named() {
+fn invalid_toml_is_reported_with_its_line_number() {
     let found = problems("[broker]\nid = 1\ndata_dir = oops\n");
     assert!(found[0].starts_with("ottla.toml:3: "), "{found:?}");
     let found = problems("[broker]\nid = 1\nid = 2\n");
@@ -320,7 +320,7 @@ fn a_line_that_is_no_toml_is_named() {
 }
 
 #[test]
-fn a_misspelt_log_level_is_found() {
+fn a_misspelled_log_level_is_rejected_with_a_suggestion() {
     assert!(load("[log]\nlevel = \"warn,ottla::raft=debug\"\n").is_ok());
     let found = problems("[log]\nlevel = \"inof\"\n");
     assert!(
@@ -331,7 +331,7 @@ fn a_misspelt_log_level_is_found() {
 }
 
 #[test]
-fn listening_everywhere_needs_an_address_to_advertise() {
+fn a_wildcard_listener_requires_an_advertised_address() {
     let found = problems("[kafka]\nlisten = \"0.0.0.0:9092\"\n");
     assert!(
         found[0].starts_with("ottla.toml:2: kafka.listen: 0.0.0.0:9092 listens on every"),
@@ -343,7 +343,7 @@ fn listening_everywhere_needs_an_address_to_advertise() {
 }
 
 #[test]
-fn seeds_are_a_list_in_the_file_and_have_commas_in_the_environment() {
+fn seeds_are_parsed_from_an_array_or_a_comma_separated_string() {
     let seeds = |seeds: &str| load(&format!("[broker]\nid = 1\n[cluster]\nseeds = {seeds}\n"));
     let two = vec![HostPort::new("a", 1), HostPort::new("b", 2)];
     assert_eq!(
@@ -390,7 +390,7 @@ fn seeds_are_a_list_in_the_file_and_have_commas_in_the_environment() {
 }
 
 #[test]
-fn a_broker_among_others_must_be_found_by_them() {
+fn a_broker_with_seeds_must_advertise_a_non_wildcard_inter_broker_address() {
     let among =
         |cluster: &str| format!("[broker]\nid = 1\n[cluster]\nseeds = [\"a:1\"]\n{cluster}\n");
     let found = problems(&among("listen = \"0.0.0.0:9192\""));
@@ -421,7 +421,7 @@ fn a_broker_among_others_must_be_found_by_them() {
 }
 
 #[test]
-fn a_seed_is_an_address_that_others_can_connect_to() {
+fn a_seed_with_port_zero_or_a_wildcard_address_is_rejected() {
     let seeds =
         |seeds: &str| problems(&format!("[broker]\nid = 1\n[cluster]\nseeds = [{seeds}]\n"));
     assert_eq!(
@@ -436,7 +436,7 @@ fn a_seed_is_an_address_that_others_can_connect_to() {
 }
 
 #[test]
-fn a_broker_with_seeds_has_an_id_of_its_own() {
+fn a_broker_with_seeds_requires_an_explicit_broker_id() {
     let seeds = "[cluster]\nseeds = [\"a:1\"]\n";
     let found = problems(seeds);
     assert_eq!(found.len(), 1, "{found:?}");
@@ -457,7 +457,7 @@ fn a_broker_with_seeds_has_an_id_of_its_own() {
 }
 
 #[test]
-fn the_shipped_cluster_is_of_one_piece() {
+fn the_shipped_cluster_config_files_are_consistent() {
     let files = [
         include_str!("../../config/cluster/broker-1.toml"),
         include_str!("../../config/cluster/broker-2.toml"),
@@ -503,7 +503,7 @@ fn the_shipped_cluster_is_of_one_piece() {
 }
 
 #[test]
-fn what_does_not_fit_together_is_reported() {
+fn conflicting_settings_are_reported() {
     let found =
         problems("[limits]\nin_flight_bytes = 1048576\n[admin]\nlisten = \"127.0.0.1:9092\"\n");
     assert_eq!(found.len(), 2, "{found:?}");
@@ -518,7 +518,7 @@ fn what_does_not_fit_together_is_reported() {
 }
 
 #[test]
-fn a_request_limit_above_what_brokers_can_send_each_other_is_refused() {
+fn a_request_limit_above_the_inter_broker_maximum_is_rejected() {
     let why =
         "must be at most 133169152, not 134217728: brokers cannot send each other larger batches";
     let found = problems("[limits]\nrequest_bytes = 134217728\n");
@@ -530,7 +530,7 @@ fn a_request_limit_above_what_brokers_can_send_each_other_is_refused() {
 }
 
 #[test]
-fn each_listener_has_an_address_of_its_own() {
+fn two_listeners_cannot_share_an_address() {
     let cluster = "[broker]\nid = 1\n[cluster]\nseeds = [\"a:1\"]\nlisten = \"127.0.0.1:9092\"\n";
     assert_eq!(
         problems(cluster),
@@ -548,7 +548,7 @@ fn each_listener_has_an_address_of_its_own() {
 }
 
 #[test]
-fn a_flag_is_stronger_than_the_environment_and_that_than_the_file() {
+fn flags_override_the_environment_which_overrides_the_file() {
     let sources = Sources {
         file: Some((
             "ottla.toml",
@@ -605,7 +605,7 @@ fn the_environment_and_flags_are_checked_like_the_file() {
 /// The values imitate `.env` files, with Windows line endings, quotes, and the conventions of other
 /// programs.
 #[test]
-fn values_are_read_with_what_stands_around_them() {
+fn environment_values_tolerate_quotes_whitespace_and_other_programs_conventions() {
     let clean = [
         (
             "OTTLA_KAFKA_LISTEN",
@@ -642,7 +642,7 @@ fn values_are_read_with_what_stands_around_them() {
 }
 
 #[test]
-fn a_character_that_looks_right_is_named() {
+fn a_lookalike_character_is_reported_with_its_line_and_column() {
     for (line, cause) in [
         (
             "partitions\u{a0}= 1",

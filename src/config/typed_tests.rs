@@ -127,7 +127,7 @@ fn load_with(key: &Key, value: &str, from: ValueSource) -> Result<Config, String
 }
 
 #[test]
-fn every_value_is_read_with_what_stands_around_it() {
+fn every_key_tolerates_whitespace_and_quotes_around_its_value() {
     let clean = Config::load(&Sources {
         file: Some(("ottla.toml", EVERY_KEY)),
         ..Sources::default()
@@ -160,7 +160,7 @@ fn every_value_is_read_with_what_stands_around_it() {
 }
 
 #[test]
-fn what_is_no_number_is_named_with_its_cause() {
+fn an_invalid_integer_is_reported_with_its_key_value_and_reason() {
     let mut wrong = Vec::new();
     for (key, _) in every_key().iter().filter(|(_, value)| value.is_integer()) {
         for (typed, cause) in [
@@ -251,7 +251,7 @@ fn zero_and_minus_one_mean_what_they_do_in_kafka() {
 /// Covers mistakes that are specific to one value type, and so cannot be generated from the table
 /// of keys.
 #[test]
-fn a_cause_is_named_where_there_is_one() {
+fn type_specific_mistakes_are_reported_with_their_cause() {
     let listen = "kafka.listen";
     for (key, typed, cause) in [
         (listen, "PLAINTEXT://a:1,SSL://b:2", "one address"),
@@ -287,7 +287,7 @@ fn a_cause_is_named_where_there_is_one() {
 }
 
 #[test]
-fn a_variable_that_is_not_utf_8_is_named() {
+fn a_non_utf_8_environment_variable_is_rejected_by_name() {
     let env = vec![("OTTLA_CLUSTER_NAME".to_owned(), "K\u{fffd}ln".to_owned())];
     let told = Config::load(&Sources {
         env,

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sign_in_leads_to_no_other_site() {
+    fn the_login_redirect_cannot_point_to_another_site() {
         assert_eq!(own_path("/topic?topic=a%20b"), "/topic?topic=a%20b");
         for next in [
             "",

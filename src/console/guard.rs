@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_this_machines_own_browser_gets_everything_without_signing_in() {
+    fn only_a_direct_loopback_request_gets_full_access_without_authentication() {
         let access = |site: &ConsoleContext, host: &str| admit(site, &headers(&[("host", host)]));
         for host in ["localhost:9644", "LOCALHOST", "127.0.0.1:1", "[::1]:9644"] {
             assert_eq!(access(&local(), host), Ok(Access::Full), "{host}");
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_cluster_shows_strangers_nothing_through_a_listener_on_loopback() {
+    fn a_secured_cluster_denies_anonymous_remote_access_via_a_loopback_listener() {
         let (site, host) = (
             ConsoleContext {
                 is_local: false,
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn another_site_may_link_here_and_nothing_else() {
+    fn cross_origin_requests_are_allowed_only_for_navigation() {
         let from = |dest| {
             headers(&[
                 ("host", "localhost"),

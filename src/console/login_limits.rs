@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_flood_of_wrong_passwords_is_limited_and_delays_no_other_user() {
+    async fn a_flood_of_failed_logins_is_throttled_without_delaying_other_users() {
         let (limits, address, began) = (
             LoginLimits::default(),
             PeerAddress::default(),
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_attempt_whose_client_has_gone_is_not_checked() {
+    async fn a_login_attempt_is_skipped_if_the_client_has_disconnected() {
         let gone = DisconnectSignal(watch::channel(()).1);
         let check = async { Ok::<(), ()>(()) };
         assert_eq!(

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn json_keeps_its_order_its_numbers_and_its_strings() {
+    fn pretty_printed_json_preserves_key_order_numbers_and_strings() {
         let json = br#" {"z":12345678901234567890123, "a":[ ],"s":["{,\"\\",1.10]} "#;
         let wanted = "{\n  \"z\": 12345678901234567890123,\n  \"a\": [],\n  \"s\": [\n    \
                       \"{,\\\"\\\\\",\n    1.10\n  ]\n}";
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_hex_and_a_cut_does_not_make_it_so() {
+    fn binary_data_is_shown_as_hex_but_text_truncated_mid_character_is_not() {
         assert_eq!(shown("aé".as_bytes(), 2, "auto"), "a");
         assert_eq!(shown(b"a\xc3", 9, "auto"), "61 c3");
         assert_eq!(shown(b"a\0\xff", 9, "text"), "a\u{2400}\u{fffd}");
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn markup_stays_text() {
+    fn html_in_record_data_is_escaped() {
         let markup = show(Some(&RecordData::new(b"<script>\"&", 99)), "auto").into_string();
         assert_eq!(
             markup,

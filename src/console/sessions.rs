@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_visitor_with_a_token_ends_no_session_of_another_token() {
+    fn logins_with_one_token_do_not_evict_sessions_of_another_token() {
         let (sessions, token) = (Sessions::default(), |secret: &str| Login {
             secret: secret.to_owned(),
             ..login("")
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_who_signs_in_again_and_again_ends_only_own_sessions() {
+    fn repeated_logins_evict_only_that_users_sessions() {
         let sessions = Sessions::default();
         let ann = sessions.begin(login("ann"));
         let cookies: Vec<String> = (0..2 * SESSIONS_MAX)

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_read_as_people_write_them() {
+    fn counts_sizes_and_durations_are_formatted_in_human_readable_form() {
         assert_eq!(
             [count(0), count(999), count(1000), count(-123_456)],
             ["0", "999", "1,000", "-123,456"]
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_read_as_it_is_shown_and_no_zone_is_passed_over() {
+    fn timestamps_round_trip_and_non_utc_offsets_are_rejected() {
         assert_eq!(time(1_700_000_000_050), "2023-11-14 22:13:20.050");
         assert_eq!(
             [time(-1), time(i64::MAX)],

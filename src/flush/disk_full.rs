@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_over_when_writes_find_room_and_none_was_refused_for_a_while() {
+    async fn recovery_requires_a_successful_write_and_a_period_without_rejections() {
         let room = DiskFull::default();
         room.granted();
         assert!(!room.check_recovered(), "no write has been rejected yet");

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn probes_and_metrics_are_answered_until_the_stop() {
+    async fn probes_and_metrics_are_served_until_shutdown() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("the listener is bound");
         let (stop, stopped) = oneshot::channel::<()>();

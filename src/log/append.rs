@@ -617,7 +617,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_a_file_or_space_or_its_turn_is_not_appended_at_once() {
+    fn try_append_declines_if_it_needs_a_new_segment_more_space_or_a_held_lock() {
         let kit = Kit::new(SEGMENT_BYTES);
         assert!(!at_once(&kit, 0, batch(0, 1, 50)), "there is no file");
         kit.append(1, batch(0, 1, 50));
@@ -651,7 +651,7 @@ mod tests {
     }
 
     #[test]
-    fn no_writer_makes_room_in_a_log_that_has_ended() {
+    fn a_closed_log_cannot_reserve_space_or_roll() {
         for is_sealed in [false, true] {
             let kit = Kit::new(SEGMENT_BYTES);
             kit.append(1, batch(0, 1, 50));

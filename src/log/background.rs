@@ -60,7 +60,7 @@ mod tests {
     use crate::{Log, LogConfig, PreviousShutdown, directory};
 
     #[test]
-    fn a_log_that_has_ended_removes_no_file_of_the_one_that_comes_after_it() {
+    fn queued_deletions_of_a_closed_log_do_not_remove_files_of_a_re_created_log() {
         let disk = MemDisk::queued();
         Journal::create(Arc::new(disk.clone())).expect("a new disk");
         let old = Kit::open(disk, 4000, false);

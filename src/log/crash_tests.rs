@@ -250,7 +250,7 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 #[test]
-fn whatever_crashes_when_a_log_is_found_to_be_what_it_said() {
+fn a_recovered_log_matches_the_model_after_random_crashes() {
     let seeds = match number("OTTLA_CRASH_SEED") {
         Some(seed) => seed..seed + 1,
         None => 0..number("OTTLA_CRASH_SEEDS").unwrap_or(SEEDS),

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_know_their_term_and_truncation_takes_it_back() {
+    fn term_lookups_follow_truncation_appends_and_prefix_removal() {
         let mut table = table();
         assert_eq!(table.term_at(RaftIndex(8)), Some(Term(3)));
         assert_eq!(table.term_at_offset(Offset(29)), Some(Term(4)));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_entry_turns_out_to_be_takes_the_place_of_what_was_guessed() {
+    fn correcting_an_entry_replaces_a_guessed_epoch_start() {
         // Term 3 was guessed to start at index 10, but actually starts one entry later.
         let mut table = EpochTable::new(vec![start(1, 0, 0), start(3, 10, 50)]).unwrap();
         table.correct(
@@ -313,13 +313,13 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_does_not_rise_is_refused() {
+    fn a_table_with_a_repeated_term_or_a_decreasing_offset_is_rejected() {
         assert_eq!(EpochTable::new(vec![start(2, 0, 0), start(2, 4, 9)]), None);
         assert_eq!(EpochTable::new(vec![start(2, 5, 9), start(3, 6, 8)]), None);
     }
 
     #[test]
-    fn the_last_entry_of_each_term_is_known_without_reading() {
+    fn last_ids_returns_the_last_entry_of_each_term_in_a_range() {
         let table =
             EpochTable::new(vec![start(1, 0, 0), start(4, 5, 10), start(9, 6, 20)]).unwrap();
         let id = |term, index| LogId {

@@ -15,7 +15,7 @@ fn id(term: u64, index: u64) -> LogId {
 }
 
 #[test]
-fn reserved_space_is_there_however_full_the_disk_is() {
+fn appends_into_reserved_space_succeed_on_a_full_disk() {
     let kit = Kit::new(4000);
     kit.append_raft(1, RaftEntryKind::Blank, b"");
     kit.append(1, batch(0, 1, 3000));
@@ -33,7 +33,7 @@ fn reserved_space_is_there_however_full_the_disk_is() {
 }
 
 #[test]
-fn a_full_disk_refuses_an_append_and_the_log_goes_on() {
+fn an_append_fails_on_a_full_disk_and_succeeds_once_space_is_freed() {
     let kit = Kit::new(1 << 20);
     kit.append_raft(1, RaftEntryKind::Blank, b"");
     kit.disk.set_capacity(Some(0));
@@ -49,7 +49,7 @@ fn a_full_disk_refuses_an_append_and_the_log_goes_on() {
 }
 
 #[test]
-fn entries_of_rafts_own_go_past_a_segments_limit_when_there_is_no_room_for_another() {
+fn raft_internal_entries_exceed_the_segment_size_when_a_full_disk_prevents_a_roll() {
     let kit = Kit::new(4000);
     kit.append_raft(1, RaftEntryKind::Blank, b"");
     kit.log.reserve(3900).expect("there is space");
@@ -73,7 +73,7 @@ fn entries_of_rafts_own_go_past_a_segments_limit_when_there_is_no_room_for_anoth
 
 /// Without the retry, these files would use disk space until the broker restarts.
 #[test]
-fn files_that_a_full_disk_kept_are_removed_when_there_is_room_again() {
+fn segment_removal_blocked_by_a_full_disk_is_retried_once_space_is_freed() {
     let kit = Kit::new(4000);
     for seed in 0..9 {
         kit.append(1, batch(seed, 1, 3000));
@@ -114,7 +114,7 @@ fn fill(disk: &MemDisk) {
 
 /// Reserved space must stay available, because a failed append shuts down the Raft group.
 #[test]
-fn what_was_reserved_is_there_after_a_truncation_and_a_roll_on_a_full_disk() {
+fn reserved_space_survives_a_truncation_and_a_roll_on_a_full_disk() {
     let kit = Kit::new(1 << 20);
     kit.append_raft(1, RaftEntryKind::Blank, b"");
     kit.log.reserve(6000).expect("there is space");
@@ -133,7 +133,7 @@ fn what_was_reserved_is_there_after_a_truncation_and_a_roll_on_a_full_disk() {
 }
 
 #[test]
-fn batches_leave_some_of_the_disk_to_what_makes_room_on_it() {
+fn batches_leave_enough_disk_space_for_retention_to_delete_segments() {
     const MIB: u64 = 1 << 20;
     let kit = Kit::new(MIB);
     kit.append_raft(1, RaftEntryKind::Blank, b"");

@@ -47,7 +47,7 @@ fn mixed(segment_bytes: u64) -> (Kit, Vec<Vec<u8>>) {
 }
 
 #[test]
-fn a_client_reads_whole_batches_without_rafts_own_entries() {
+fn client_reads_return_whole_batches_and_skip_raft_internal_entries() {
     for segment_bytes in [1 << 20, 600, 1] {
         let (kit, stored) = mixed(segment_bytes);
         let all = stored.concat();
@@ -99,7 +99,7 @@ fn a_client_reads_whole_batches_without_rafts_own_entries() {
 }
 
 #[test]
-fn what_is_read_is_the_same_after_a_kill_and_after_a_clean_stop() {
+fn reads_return_the_same_data_after_a_kill_and_after_a_clean_shutdown() {
     for segment_bytes in [1 << 20, 600] {
         let (kit, stored) = mixed(segment_bytes);
         let before = kit.log.state();
@@ -126,7 +126,7 @@ fn what_is_read_is_the_same_after_a_kill_and_after_a_clean_stop() {
 }
 
 #[test]
-fn after_a_clean_stop_behind_a_checkpoint_nothing_is_read() {
+fn recovery_reads_nothing_after_a_checkpoint_and_a_clean_shutdown() {
     let (kit, _) = mixed(600);
     kit.checkpoint(0);
     let kit = kit.stop_and_start(600);
@@ -203,7 +203,7 @@ fn raft_reads_back_entries_and_summaries() {
 }
 
 #[test]
-fn an_append_that_does_not_follow_changes_nothing() {
+fn an_append_with_a_bad_index_term_or_batch_is_rejected_and_changes_nothing() {
     let (kit, _) = mixed(1 << 20);
     let before = kit.log.state();
     let blank = || EntryBody::Raft {
@@ -237,7 +237,7 @@ fn an_append_that_does_not_follow_changes_nothing() {
 }
 
 #[test]
-fn many_entries_of_one_append_go_to_as_many_segments_as_they_need() {
+fn a_large_append_is_split_across_segments() {
     let kit = Kit::new(1000);
     let entries: Vec<_> = (0..700)
         .map(|index| entry(1, index, EntryBody::Records(batch(index, 2, 100))))
@@ -273,7 +273,7 @@ fn many_entries_of_one_append_go_to_as_many_segments_as_they_need() {
 }
 
 #[test]
-fn a_flush_says_durable_what_was_written_before_it_began() {
+fn a_flush_reports_only_entries_written_before_it_began_as_durable() {
     let (kit, _) = mixed(600);
     let plan = kit.log.begin_flush().expect("all is dirty");
     kit.append(2, batch(9, 1, 10));
@@ -291,7 +291,7 @@ fn a_flush_says_durable_what_was_written_before_it_began() {
 }
 
 #[test]
-fn a_failed_sync_stops_the_log_for_good() {
+fn a_failed_sync_fails_all_later_flushes_and_appends() {
     let (kit, _) = mixed(1 << 20);
     let plan = kit.log.begin_flush().expect("all is dirty");
     kit.disk.fail_sync_at(kit.disk.counters().syncs);
@@ -314,7 +314,7 @@ fn a_failed_sync_stops_the_log_for_good() {
 }
 
 #[test]
-fn truncated_entries_are_replaced_and_stay_away_after_a_restart() {
+fn truncated_entries_are_replaced_and_do_not_reappear_after_a_restart() {
     for segment_bytes in [1 << 20, 600] {
         for from in 0..8 {
             let (kit, _) = mixed(segment_bytes);
@@ -366,7 +366,7 @@ fn truncated_entries_are_replaced_and_stay_away_after_a_restart() {
 }
 
 #[test]
-fn a_flush_begun_before_a_truncation_says_nothing_of_what_came_after() {
+fn a_flush_begun_before_a_truncation_does_not_mark_later_entries_durable() {
     let (kit, _) = mixed(1 << 20);
     let plan = kit.log.begin_flush().expect("all is dirty");
     kit.log
@@ -394,7 +394,7 @@ fn committed_entries_cannot_be_truncated() {
 }
 
 #[test]
-fn a_log_holds_what_it_has_and_what_it_had_before_it_was_purged() {
+fn holds_requires_a_matching_term_and_index() {
     let (kit, _) = mixed(1 << 20);
     let last = kit.log.state().last.expect("there are entries");
     assert!(kit.log.holds(last));
@@ -425,7 +425,7 @@ fn a_log_holds_what_it_has_and_what_it_had_before_it_was_purged() {
 }
 
 #[test]
-fn committed_is_remembered_no_further_than_what_is_flushed() {
+fn the_journaled_commit_index_and_checkpoints_never_pass_the_flushed_index() {
     let (kit, _) = mixed(1 << 20);
     kit.log.save_committed(id(1, 3));
     assert_eq!(
@@ -448,7 +448,7 @@ fn committed_is_remembered_no_further_than_what_is_flushed() {
 }
 
 #[test]
-fn purged_entries_are_gone_and_segments_below_the_log_start_with_them() {
+fn purged_entries_stay_readable_by_clients_until_their_segments_are_deleted() {
     let (kit, stored) = mixed(600);
     kit.flush();
     kit.log.purge(id(1, 2)).expect("in the log");
@@ -489,7 +489,7 @@ fn purged_entries_are_gone_and_segments_below_the_log_start_with_them() {
 }
 
 #[test]
-fn a_file_that_cannot_be_removed_is_tried_again_and_the_log_goes_on() {
+fn a_failed_file_removal_can_be_retried_and_does_not_block_appends() {
     let kit = Kit::new(4000);
     for seed in 0..4 {
         kit.append(1, batch(seed, 1, 3000));
@@ -509,7 +509,7 @@ fn a_file_that_cannot_be_removed_is_tried_again_and_the_log_goes_on() {
 }
 
 #[test]
-fn a_purge_beyond_the_end_needs_a_checkpoint_and_begins_the_log_anew() {
+fn a_purge_past_the_log_end_requires_a_checkpoint_and_resets_the_log() {
     let (kit, _) = mixed(600);
     kit.flush();
     assert!(matches!(
@@ -610,7 +610,7 @@ fn a_record_is_found_by_its_timestamp() {
 }
 
 #[test]
-fn a_consumer_learns_where_an_epoch_ended() {
+fn leader_epoch_lookups_are_correct_after_a_restart() {
     let (kit, _) = mixed(600);
     let kit = kit.restart(600);
     assert_eq!(
@@ -627,7 +627,7 @@ fn a_consumer_learns_where_an_epoch_ended() {
 }
 
 #[test]
-fn a_flipped_bit_is_reported_and_only_its_batch_is_not_served() {
+fn a_batch_with_a_flipped_bit_is_reported_and_not_served_and_the_log_stays_writable() {
     for (in_header, sealed) in [(false, false), (false, true), (true, false), (true, true)] {
         let (kit, stored) = mixed(1 << 20);
         kit.checkpoint_at_start();
@@ -722,7 +722,7 @@ fn cold_bytes_are_checked_before_they_are_served() {
 }
 
 #[test]
-fn a_log_that_lost_its_end_has_forgotten() {
+fn recovery_reports_data_loss_when_flushed_entries_are_missing_from_the_log_end() {
     let (kit, _) = mixed(1 << 20);
     kit.checkpoint(0);
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
@@ -744,7 +744,7 @@ fn a_log_that_lost_its_end_has_forgotten() {
 }
 
 #[test]
-fn what_is_cut_is_kept_aside_and_reported() {
+fn a_garbage_tail_is_truncated_saved_to_a_cut_file_and_reported() {
     let (kit, _) = mixed(1 << 20);
     kit.flush();
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
@@ -770,7 +770,7 @@ fn what_is_cut_is_kept_aside_and_reported() {
 }
 
 #[test]
-fn an_index_file_is_used_and_a_bad_one_is_built_again() {
+fn sealed_segments_have_index_files_and_reads_tolerate_a_corrupt_one() {
     let kit = Kit::new(100_000);
     let mut offset = 0;
     for number in 0..100 {
@@ -834,7 +834,7 @@ fn the_bytes_of_entries_and_index_files_do_not_change() {
 }
 
 #[test]
-fn readers_are_not_in_the_way_of_a_writer() {
+fn readers_get_valid_batches_during_concurrent_appends() {
     let kit = Arc::new(Kit::new(200_000));
     kit.append_raft(1, RaftEntryKind::Blank, b"");
     std::thread::scope(|scope| {

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_segment_name_reads_back_and_sorts_by_index() {
+    fn a_segment_name_round_trips_and_sorts_by_index() {
         let name = |index, offset, generation| SegmentName {
             first_index: RaftIndex(index),
             first_offset: Offset(offset),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_controllers_log_lies_beside_the_topics() {
+    fn the_controller_log_is_stored_in_the_topics_directory() {
         assert_eq!(
             directory(PartitionId::CONTROLLER),
             "topics/00000000-0000-0000-0000-000000000001/0"

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_by_which_rule() {
+    fn a_new_log_start_offset_names_the_retention_configs_that_caused_it() {
         let by = |old, bytes| due(old, bytes, 0, 400).expect("some go").by.to_string();
         assert_eq!(by(2, None), "retention.ms");
         assert_eq!(by(0, Some(1000)), "retention.bytes");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_whose_newest_record_is_too_old_go() {
+    fn time_retention_deletes_expired_segments_below_the_high_watermark() {
         assert_eq!(start(0, None, 0, 400), None);
         assert_eq!(start(1, None, 0, 400), Some(100));
         assert_eq!(
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn sealed_segments_go_while_the_rest_is_large_enough() {
+    fn size_retention_deletes_segments_while_at_least_retention_bytes_remain() {
         assert_eq!(start(0, Some(4000), 0, 400), None);
         assert_eq!(start(0, Some(3001), 0, 400), None);
         assert_eq!(start(0, Some(3000), 0, 400), Some(100));

@@ -9,7 +9,7 @@ use crate::entry::{EntryBody, RaftEntryKind};
 use crate::test_kit::{Kit, PARTITION, batch, entry, timed_batch};
 
 #[test]
-fn a_segment_is_older_when_its_newest_record_is() {
+fn a_segment_expires_by_its_largest_record_timestamp() {
     let mut kit = Kit::new(10_000);
     let log = |kit: &Kit, than| {
         let segments = kit.log.segments();
@@ -50,7 +50,7 @@ fn a_segment_is_older_when_its_newest_record_is() {
 }
 
 #[test]
-fn batches_without_a_time_are_as_old_as_their_file() {
+fn batches_without_a_timestamp_expire_by_the_file_modification_time() {
     let mut kit = Kit::new(10_000);
     // Mix old batches, as if copied from another cluster, with new batches that a client sent
     // without a timestamp.
@@ -83,7 +83,7 @@ fn batches_without_a_time_are_as_old_as_their_file() {
 }
 
 #[test]
-fn a_segment_ends_where_a_batch_is_too_far_behind_the_first() {
+fn a_segment_rolls_when_a_batch_is_more_than_segment_ms_newer_than_its_first() {
     let config = LogConfig {
         segment_bytes: 1 << 20,
         segment_ms: 1000,
@@ -129,7 +129,7 @@ fn a_segment_ends_where_a_batch_is_too_far_behind_the_first() {
 }
 
 #[test]
-fn segments_are_rolled_apart_by_the_jitter() {
+fn segment_jitter_spreads_out_roll_times() {
     let config = LogConfig {
         segment_ms: 1000,
         segment_jitter_ms: 400,
@@ -151,7 +151,7 @@ fn segments_are_rolled_apart_by_the_jitter() {
 }
 
 #[test]
-fn a_segment_is_rolled_by_age() {
+fn a_segment_without_timestamps_is_due_to_roll_after_segment_ms_of_wall_clock_time() {
     let config = LogConfig {
         segment_bytes: 1 << 20,
         segment_ms: 1000,

@@ -687,7 +687,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_what_dashboards_rely_on() {
+    fn metric_names_that_dashboards_rely_on_do_not_change() {
         let metrics = metrics();
         metrics.produce_duplicate_batches.inc();
         metrics.produced(61);
@@ -726,7 +726,7 @@ mod tests {
     }
 
     #[test]
-    fn each_metric_is_in_the_document() {
+    fn every_metric_is_documented_in_the_metrics_reference() {
         let document = include_str!("../../docs/reference/metrics.md");
         let text = metrics().encode();
         let of_type = |line: &str| {

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_differences_of_counters_and_go_after_an_hour() {
+    fn rates_are_computed_from_counter_deltas_and_expire_after_an_hour() {
         let history = History::default();
         for step in 0..1000_u32 {
             history.record_totals(i64::from(step) * 10_000, 10.0, totals(u64::from(step) * 5));
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_come_and_go_take_bounded_memory() {
+    fn lag_history_stays_bounded_with_short_lived_consumer_groups() {
         let history = History::default();
         for step in 0..10 {
             let passing = (0..999).map(|number| format!("{step}-{number}"));
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_latest_slow_requests_are_told() {
+    fn only_the_latest_slow_requests_are_reported() {
         let history = History::default();
         (0..300).for_each(|time_ms| {
             history.note_slow(SlowRequest {

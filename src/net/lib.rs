@@ -375,7 +375,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_comes_before_a_listener_is_open_is_refused_and_not_kept_waiting() {
+    async fn a_bound_listener_refuses_connections_until_it_is_opened() {
         let listener = TokioNetwork.bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().to_string();
         let refused = TokioNetwork.connect(&address).await.unwrap_err();
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_with_two_addresses_is_listened_on_at_both() {
+    async fn a_listener_binds_every_address_of_a_host_name() {
         let two = ["127.0.0.1:0", "127.0.0.2:0"].map(|it| it.parse().unwrap());
         // On a host without IPv6, binding the other addresses is enough.
         let all = [two[0], "[::1]:0".parse().unwrap(), two[1], two[0]];
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_address_that_never_answers_keeps_no_caller_from_the_next() {
+    async fn an_unresponsive_address_does_not_block_connecting_to_the_next_one() {
         let [silent, refusing, there] =
             [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let connect = |address| async move {
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_end_is_known_before_what_came_earlier_has_been_read() {
+    async fn a_closed_connection_is_detected_even_with_unread_data() {
         let listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().to_string();
         let (called, taken) = tokio::join!(TokioNetwork.connect(&address), listener.accept());
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_of_a_broker_has_a_higher_descriptor_than_one_of_a_client() {
+    async fn inter_broker_connections_get_higher_file_descriptors_than_client_connections() {
         let limit = getrlimit(Resource::Nofile)
             .current
             .unwrap_or(u64::MAX)

@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_in_order_and_consistent() {
+    fn the_api_table_is_sorted_by_key_and_has_consistent_version_ranges() {
         assert!(
             ApiKey::ALL
                 .windows(2)
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn api_versions_is_answered_with_the_plain_header_in_every_version() {
+    fn the_api_versions_response_header_is_not_flexible_even_in_a_flexible_version() {
         assert!(ApiKey::ApiVersions.is_flexible(3));
         assert!(!ApiKey::ApiVersions.has_flexible_response_header(3));
         assert!(ApiKey::Fetch.has_flexible_response_header(12));

@@ -408,7 +408,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_compressed_comes_back(plain in incompressible_and_not()) {
+        fn data_round_trips_through_every_codec(plain in incompressible_and_not()) {
             for codec in Compression::ALL {
                 let packed = Bytes::from(codec.compress(&plain));
                 prop_assert_eq!(&codec.decompress(&packed, plain.len()).unwrap(), &plain);
@@ -416,7 +416,7 @@ mod tests {
         }
 
         #[test]
-        fn junk_is_an_error_or_bounded(junk in proptest::collection::vec(any::<u8>(), 0..500)) {
+        fn decompressing_junk_fails_or_stays_within_the_size_limit(junk in proptest::collection::vec(any::<u8>(), 0..500)) {
             for codec in Compression::ALL {
                 if let Ok(plain) = codec.decompress(&Bytes::from(junk.clone()), 100) {
                     prop_assert!(plain.len() <= 100);
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_stops_at_the_bound() {
+    fn a_decompression_bomb_is_rejected_as_too_large() {
         for codec in Compression::ALL {
             let packed = Bytes::from(codec.compress(&vec![0; 10_000_000]));
             assert!(
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_higher_level_packs_more_and_every_level_comes_back() {
+    fn a_higher_compression_level_gives_smaller_output_and_both_round_trip() {
         let line = |n: u32| {
             format!(
                 "user-{} saw /pages/{}\n",
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snappy_block_that_claims_gigabytes_allocates_nothing() {
+    fn a_snappy_block_that_claims_gigabytes_is_rejected_as_invalid() {
         let claim = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0]);
         assert!(matches!(
             Compression::Snappy.decompress(&claim, usize::MAX),
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn members_and_frames_one_after_another_are_all_read() {
+    fn concatenated_gzip_members_and_codec_frames_are_all_decompressed() {
         for codec in [
             Compression::Gzip,
             Compression::Snappy,
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_and_names_are_kafkas() {
+    fn codec_ids_and_names_match_kafka() {
         let table: Vec<_> = Compression::ALL
             .iter()
             .map(|c| (c.code(), c.name()))

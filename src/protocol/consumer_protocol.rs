@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again_as_far_as_its_version_has_it() {
+    fn subscriptions_and_assignments_round_trip_the_fields_of_their_version() {
         let whole = Subscription {
             topics: vec!["a".into(), "b".into()],
             user_data: Some(Bytes::from_static(b"x")),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_read_as_the_newest_known_and_damage_is_an_error() {
+    fn a_newer_version_decodes_as_the_latest_known_and_malformed_input_is_an_error() {
         let whole = Subscription {
             topics: vec!["a".into()],
             ..Subscription::default()

@@ -230,13 +230,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_has_no_gap() {
+    fn error_codes_are_contiguous() {
         let codes: Vec<i16> = ErrorCode::ALL.iter().map(|code| code.0).collect();
         assert_eq!(codes, (-1..=133).collect::<Vec<_>>());
     }
 
     #[test]
-    fn clients_retry_what_kafka_says_they_retry() {
+    fn retriable_error_codes_match_kafka() {
         let retriable = |metadata: bool| -> Vec<i16> {
             let picked = ErrorCode::ALL
                 .iter()
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_of_the_future_is_carried_and_not_retried() {
+    fn an_unknown_error_code_is_preserved_and_not_retriable() {
         let code = ErrorCode(999);
         assert_eq!(code.to_string(), "UNKNOWN (999)");
         assert!(code.is_error() && !code.is_retriable());

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_refused_by_its_first_bytes() {
+    fn a_bad_request_size_or_api_key_is_rejected_from_the_frame_prefix() {
         assert_eq!(request_size(front(8, 18), 1 << 30), Ok(8));
         assert_eq!(
             request_size(front(-1, 18), 1 << 30),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_and_its_response_cross_both_ways() {
+    fn a_request_and_its_response_round_trip() {
         let request = ApiVersionsRequest {
             client_software_name: "a".into(),
             client_software_version: "1".into(),
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_body_says_what_and_where() {
+    fn a_malformed_body_error_names_the_message_version_and_byte_position() {
         let hostile = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff]);
         let error = decode_body::<MetadataRequest>(hostile, 0).unwrap_err();
         assert!(
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_unfolds_to_less_than_a_response() {
+    fn decoding_a_request_has_a_lower_memory_limit_than_decoding_a_response() {
         // A topic that takes two bytes on the wire is more than twenty times larger when decoded.
         let topics = 2_000_000;
         let mut body = i32::to_be_bytes(topics).to_vec();
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_that_the_api_lacks_is_not_encoded() {
+    fn encoding_an_unsupported_api_version_fails() {
         let error = encode_request(14, 0, None, &MetadataRequest::default()).unwrap_err();
         assert_eq!(
             error,

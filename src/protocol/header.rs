@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_read_back_in_both_forms() {
+    fn classic_and_flexible_request_headers_round_trip() {
         for version in [8, 9] {
             for client_id in [None, Some(""), Some("me")] {
                 let header = header(ApiKey::Produce, version, client_id);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_supported_is_named() {
+    fn header_errors_identify_an_unknown_api_an_unsupported_version_or_truncation() {
         let decode =
             |frame: &'static [u8]| RequestHeader::decode(Bytes::from_static(frame)).unwrap_err();
         assert_eq!(decode(b"\0\x63\0\0\0\0\0\0"), HeaderError::UnknownApi(99));

@@ -250,7 +250,7 @@ mod tests {
     use crate::record::{BatchBuilder, NewRecord};
 
     #[test]
-    fn records_of_every_size_are_seen_through_every_codec() {
+    fn validation_visits_records_of_every_size_with_every_codec() {
         // Use record sizes close to the window size and far above it.
         let sizes = [
             0,
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_claims_gigabytes_takes_what_is_there() {
+    fn a_record_that_claims_gigabytes_is_rejected_as_truncated() {
         for codec in Compression::ALL {
             let mut builder = BatchBuilder::new(codec);
             builder.push(&NewRecord {

@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_found_by_str_and_refuses_what_is_not_utf8() {
+    fn text_keys_can_be_looked_up_by_str_and_invalid_utf8_is_rejected() {
         let map = BTreeMap::from([(Text::from("ö"), 1), (Text::from("a"), 2)]);
         assert_eq!(map.get("ö"), Some(&1));
         assert!(Text::from_utf8(Bytes::from_static(b"\xff")).is_none());
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_equal_however_they_are_cut() {
+    fn records_are_equal_regardless_of_how_they_are_split_into_slices() {
         let whole = Records::from(Bytes::from_static(b"abcd"));
         let cut = Records::from(vec![
             Bytes::from_static(b"a"),

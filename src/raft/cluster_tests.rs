@@ -41,7 +41,7 @@ async fn all_have(cluster: &Cluster, brokers: &[i32], offset: i64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_leader_acknowledges_its_followers_hold_byte_for_byte() {
+async fn followers_replicate_acknowledged_entries_byte_for_byte() {
     let cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(2).await;
     produce(&cluster, 2, term, 0..50).await;
@@ -57,7 +57,7 @@ async fn what_a_leader_acknowledges_its_followers_hold_byte_for_byte() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_was_away_is_sent_what_it_missed() {
+async fn a_restarted_follower_catches_up_on_the_entries_it_missed() {
     let mut cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
     produce(&cluster, 1, term, 0..10).await;
@@ -70,7 +70,7 @@ async fn a_follower_that_was_away_is_sent_what_it_missed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_largest_batch_that_is_taken_reaches_every_broker() {
+async fn a_batch_of_the_maximum_size_is_replicated_to_every_broker() {
     let cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
     let largest = usize::try_from(BATCH_BYTES_MAX).unwrap();
@@ -113,7 +113,7 @@ async fn longest_wait(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_is_opened_late_is_sent_at_once_what_it_lacks() {
+async fn a_replica_that_is_opened_late_catches_up_promptly() {
     let mut cluster = Cluster::start(3, 3).await;
     let waited = longest_wait(
         &mut cluster,
@@ -125,7 +125,7 @@ async fn a_replica_that_is_opened_late_is_sent_at_once_what_it_lacks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_has_started_again_is_sent_at_once_what_it_lacks() {
+async fn a_restarted_broker_catches_up_promptly() {
     let mut cluster = Cluster::start(3, 3).await;
     let waited = longest_wait(
         &mut cluster,
@@ -137,14 +137,14 @@ async fn a_broker_that_has_started_again_is_sent_at_once_what_it_lacks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_is_reached_again_is_sent_at_once_what_it_lacks() {
+async fn a_broker_catches_up_promptly_after_a_network_partition_heals() {
     let mut cluster = Cluster::start(3, 3).await;
     let waited = longest_wait(&mut cluster, async |it| it.cut(1, 3), async |it| it.heal()).await;
     assert!(waited < CATCH_UP_MAX, "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_stays_away_is_not_tried_more_often_than_it_is_sent_beats() {
+async fn reconnects_to_an_offline_broker_are_limited_to_about_one_per_heartbeat() {
     let mut cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
     produce(&cluster, 1, term, 0..1).await;
@@ -163,7 +163,7 @@ async fn a_broker_that_stays_away_is_not_tried_more_often_than_it_is_sent_beats(
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_a_leader_dies_another_goes_on_with_all_that_was_acknowledged() {
+async fn acknowledged_records_survive_repeated_leader_failovers() {
     let mut cluster = Cluster::start(3, 3).await;
     let mut next = 0;
     let mut last_term = Term(0);
@@ -187,7 +187,7 @@ async fn when_a_leader_dies_another_goes_on_with_all_that_was_acknowledged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_cut_off_acknowledges_nothing_and_follows_when_it_is_back() {
+async fn an_isolated_leader_acknowledges_nothing_and_rejoins_as_a_follower() {
     let cluster = Cluster::start(3, 3).await;
     let old = cluster.elect(1).await;
     produce(&cluster, 1, old, 0..5).await;
@@ -212,7 +212,7 @@ async fn a_leader_that_is_cut_off_acknowledges_nothing_and_follows_when_it_is_ba
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_makes_room_is_followed_at_once() {
+async fn a_leadership_transfer_makes_the_target_replica_the_leader() {
     let cluster = Cluster::start(3, 3).await;
     let old = cluster.elect(1).await;
     produce(&cluster, 1, old, 0..5).await;
@@ -229,7 +229,7 @@ async fn a_leader_that_makes_room_is_followed_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_has_handed_over_does_not_claim_its_term_again() {
+async fn a_leader_that_withdrew_its_claim_does_not_claim_the_same_term_again() {
     let cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
     let claims = |cluster: &Cluster| cluster.node(1).leader(ID) == Some((BrokerId(1), term));
@@ -245,7 +245,7 @@ async fn a_leader_that_has_handed_over_does_not_claim_its_term_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_comes_later_is_sent_the_state_and_what_is_behind_it() {
+async fn a_replica_added_after_a_purge_catches_up_from_a_snapshot_and_the_log() {
     let mut cluster = Cluster::start(4, 3).await;
     let term = cluster.elect(1).await;
     produce(&cluster, 1, term, 0..400).await;
@@ -283,7 +283,7 @@ async fn a_replica_that_comes_later_is_sent_the_state_and_what_is_behind_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_waits_until_enough_replicas_hold_an_entry_or_it_cannot_know() {
+async fn a_replication_wait_ends_on_enough_replicas_loss_of_leadership_or_shutdown() {
     let cluster = Cluster::start(4, 3).await;
     let (term, group) = (cluster.elect(1).await, cluster.group(1));
     cluster.unregister_replica(3);
@@ -377,7 +377,7 @@ async fn request_vote(peers: Arc<Peers>, group: PartitionId, to: ReplicaId) -> S
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_of_another_cluster_and_one_that_asks_for_a_replica_that_is_not_there_are_refused() {
+async fn vote_requests_for_the_wrong_cluster_partition_or_incarnation_are_rejected() {
     let cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
     let told = request_vote(cluster.peers(3, "another"), ID, replica(1)).await;
@@ -422,7 +422,7 @@ async fn failover_time(began: tokio::time::Instant, cluster: &Cluster, not: i32)
 const FAILOVER_MAX: Duration = Duration::from_millis(1_200);
 
 #[tokio::test(start_paused = true)]
-async fn a_group_that_rests_keeps_its_leader_and_takes_the_first_write_at_once() {
+async fn an_idle_group_keeps_its_leader_and_accepts_the_next_write_without_delay() {
     let cluster = Cluster::start(3, 3).await;
     let (leader, term) = cluster.elected().await;
     produce(&cluster, leader, term, 0..1).await;
@@ -444,7 +444,7 @@ async fn a_group_that_rests_keeps_its_leader_and_takes_the_first_write_at_once()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_leader_of_a_group_that_rests_is_replaced() {
+async fn an_idle_group_elects_a_new_leader_when_its_leader_dies() {
     let mut cluster = Cluster::start(3, 3).await;
     let (leader, term) = cluster.elected().await;
     produce(&cluster, leader, term, 0..3).await;
@@ -459,7 +459,7 @@ async fn a_dead_leader_of_a_group_that_rests_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_back_before_it_is_suspected_does_not_go_on_as_one() {
+async fn a_leader_that_restarts_before_failure_detection_does_not_serve_in_its_old_term() {
     let mut cluster = Cluster::start(3, 3).await;
     let (leader, old) = cluster.elected().await;
     produce(&cluster, leader, old, 0..3).await;
@@ -487,7 +487,7 @@ async fn a_leader_that_is_back_before_it_is_suspected_does_not_go_on_as_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_core_in_a_process_that_lives_is_replaced() {
+async fn a_leader_whose_raft_core_stops_is_replaced_although_its_broker_is_alive() {
     let cluster = Cluster::start(3, 3).await;
     let (leader, term) = cluster.elected().await;
     produce(&cluster, leader, term, 0..3).await;
@@ -501,7 +501,7 @@ async fn a_dead_core_in_a_process_that_lives_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_between_two_of_three_moves_nothing_back_and_forth() {
+async fn a_network_partition_between_the_leader_and_one_follower_does_not_change_the_leader() {
     let cluster = Cluster::start(3, 3).await;
     let (leader, term) = cluster.elected().await;
     produce(&cluster, leader, term, 0..3).await;

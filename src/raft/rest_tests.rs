@@ -54,7 +54,7 @@ async fn hibernate_all(cluster: &Cluster) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_wakes_on_a_cold_log_in_its_term_and_neither_reads_nor_appends() {
+async fn a_hibernating_leader_wakes_in_the_same_term_without_reading_or_appending() {
     // In the case with followers, write more entries than fit in one AppendEntries request.
     for (brokers, records) in [(1, 100), (3, 1100)] {
         let (cluster, term) = cluster_with_records(brokers, 0).await;
@@ -113,7 +113,7 @@ async fn a_leader_wakes_on_a_cold_log_in_its_term_and_neither_reads_nor_appends(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_leader_that_rests_and_wakes_does_not_lead() {
+async fn a_restarted_leader_does_not_regain_leadership_by_hibernating_and_waking() {
     let (mut cluster, term) = cluster_with_records(3, 3).await;
     for broker in [2, 3, 1] {
         cluster.kill(broker).await;
@@ -140,7 +140,7 @@ async fn a_restarted_leader_that_rests_and_wakes_does_not_lead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_that_is_stopped_at_rest_stays_stopped() {
+async fn a_group_stopped_while_hibernating_stays_stopped() {
     let (cluster, term) = cluster_with_records(1, 3).await;
     hibernate_all(&cluster).await;
     let (group, before) = (cluster.group(1), cluster.entries(1));
@@ -159,7 +159,7 @@ async fn a_group_that_is_stopped_at_rest_stays_stopped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_that_comes_while_the_core_shuts_down_wakes_it() {
+async fn a_write_that_races_with_hibernation_wakes_the_group() {
     let (cluster, term) = cluster_with_records(1, 1).await;
     let (rested, ()) =
         futures::future::join(try_hibernate(&cluster, 1), produce(&cluster, 1, term, 1..2)).await;
@@ -180,7 +180,7 @@ async fn a_group_with_a_follower_that_is_behind_stays_awake() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn resting_followers_replace_a_leader_that_is_cut_off_and_it_commits_nothing() {
+async fn hibernating_followers_replace_an_isolated_leader_which_commits_nothing() {
     let (cluster, old) = cluster_with_records(3, 3).await;
     hibernate_all(&cluster).await;
     cluster.cut(1, 2);
@@ -206,7 +206,7 @@ async fn resting_followers_replace_a_leader_that_is_cut_off_and_it_commits_nothi
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_does_not_rest_while_answers_to_its_pre_vote_may_come() {
+async fn a_follower_does_not_hibernate_while_its_pre_vote_is_in_flight() {
     let (cluster, _) = cluster_with_records(3, 1).await;
     hibernate_all(&cluster).await;
     let member = cluster

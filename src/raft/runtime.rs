@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_channels_do_what_openraft_asks() {
+    async fn the_channels_pass_the_openraft_runtime_test_suite() {
         type Suite = openraft_rt::testing::Suite<OrderedRuntime>;
         Suite::test_mpsc_recv_empty().await;
         Suite::test_mpsc_recv_channel_closed().await;
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_group_knows_of_a_panic_in_any_of_its_tasks() {
+    async fn a_panic_in_a_nested_task_marks_the_group_unhealthy() {
         let health = Arc::new(Health::default());
         let fails = || OrderedRuntime::spawn(async { panic!("a planted bug") });
         let works = async { OrderedRuntime::spawn(async { 7 }).await.unwrap() };

@@ -360,7 +360,7 @@ async fn propose(
 }
 
 #[tokio::test]
-async fn a_group_of_one_keeps_what_it_acknowledged_through_kills_and_power_cuts() {
+async fn a_single_voter_group_keeps_acknowledged_writes_across_crashes_and_power_loss() {
     let mut disk = MemDisk::inline().seeded(3);
     let mut next = 0;
     let mut last_term = Term(0);
@@ -395,7 +395,7 @@ async fn a_group_of_one_keeps_what_it_acknowledged_through_kills_and_power_cuts(
 }
 
 #[tokio::test]
-async fn a_group_whose_first_entries_were_lost_while_its_vote_was_kept_is_founded_again() {
+async fn a_group_that_kept_its_vote_but_lost_its_first_entries_bootstraps_again() {
     let disk = MemDisk::inline();
     {
         let parts = open(&disk, LogConfig::default());
@@ -424,7 +424,7 @@ async fn a_group_whose_first_entries_were_lost_while_its_vote_was_kept_is_founde
 }
 
 #[tokio::test]
-async fn a_proposal_in_a_term_that_is_over_is_refused() {
+async fn a_proposal_for_a_term_other_than_the_current_one_is_rejected() {
     let disk = MemDisk::inline();
     let life = start_group(&disk).await;
     let term = life.group.term().unwrap();
@@ -443,7 +443,7 @@ async fn a_proposal_in_a_term_that_is_over_is_refused() {
 }
 
 #[tokio::test]
-async fn a_stopped_group_answers_what_it_is_asked() {
+async fn a_proposal_to_a_stopped_group_fails_with_stopped() {
     let life = start_group(&MemDisk::inline()).await;
     let term = life.group.term().unwrap();
     life.group.stop().await;
@@ -454,7 +454,7 @@ async fn a_stopped_group_answers_what_it_is_asked() {
 }
 
 #[tokio::test]
-async fn moving_log_start_lets_the_log_be_purged() {
+async fn advancing_the_log_start_offset_allows_the_log_to_be_purged() {
     use ottla_state::partition::Command as PartitionCommand;
     let disk = MemDisk::inline();
     let life = start_group(&disk).await;
@@ -490,7 +490,7 @@ async fn moving_log_start_lets_the_log_be_purged() {
 }
 
 #[tokio::test]
-async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_again() {
+async fn snapshots_of_a_large_state_are_amortized_over_log_growth_and_survive_restarts() {
     use ottla_state::partition::Command as PartitionCommand;
     const KEYS: usize = 30;
     let mut disk = MemDisk::inline();
@@ -561,7 +561,7 @@ async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_
 }
 
 #[test]
-fn a_log_is_taken_over_by_a_later_incarnation_of_its_only_voter_and_by_no_other_replica() {
+fn only_a_later_incarnation_of_the_sole_voter_takes_over_its_log() {
     let disk = MemDisk::inline();
     let parts = open(
         &disk,
@@ -607,7 +607,7 @@ fn a_log_is_taken_over_by_a_later_incarnation_of_its_only_voter_and_by_no_other_
 }
 
 #[tokio::test]
-async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
+async fn a_group_resumes_at_the_same_offset_after_a_repair_removes_corrupt_entries() {
     let disk = MemDisk::inline();
     let life = start_group(&disk).await;
     let term = life.group.term().unwrap();
@@ -680,7 +680,7 @@ impl StateMachine for PanickingMachine {
 }
 
 #[tokio::test]
-async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
+async fn a_state_machine_panic_stops_the_replica_without_poisoning_its_lock() {
     let parts = open(
         &MemDisk::inline(),
         LogConfig {
@@ -728,7 +728,7 @@ async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_cache_log_is_synced_when_its_topic_says_at_the_latest() {
+async fn a_page_cache_log_is_synced_when_flush_messages_or_flush_ms_is_reached() {
     use ottla_base::ids::{LogId, RaftIndex};
     use ottla_log::entry::{EntryBody, NewEntry};
     use tokio::time::{Duration, sleep};

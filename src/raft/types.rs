@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_reads_back_as_it_was_stored() {
+    fn a_vote_round_trips_and_invalid_bytes_are_rejected() {
         for committed in [false, true] {
             let vote = RaftVote {
                 leader_id: leader_id_std::LeaderId {
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_membership_reads_back_as_it_was_stored() {
+    fn a_membership_round_trips_and_truncated_bytes_are_rejected() {
         let sets = vec![
             BTreeSet::from([replica(1, 1), replica(2, 5)]),
             BTreeSet::from([replica(1, 1)]),

@@ -107,7 +107,7 @@ impl TestPartition {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_batches_serves_reads_and_recovers_when_retention_may_make_room() {
+async fn a_full_disk_rejects_writes_serves_reads_and_recovers_when_retention_frees_space() {
     for setting in [("retention.bytes", "1000000"), ("retention.ms", "1")] {
         let kept = [("segment.bytes", "1048576"), ("retention.ms", "-1")];
         let life = open_partition(MemDisk::inline(), config(&kept)).await;
@@ -135,7 +135,7 @@ async fn a_full_disk_refuses_batches_serves_reads_and_recovers_when_retention_ma
 }
 
 #[tokio::test]
-async fn a_disk_that_others_have_filled_to_the_last_byte_still_takes_commands_and_restarts() {
+async fn reserved_space_allows_commands_and_a_restart_on_a_completely_full_disk() {
     let config = config(&[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
     let life = open_partition(MemDisk::inline(), Arc::clone(&config)).await;
     for _ in 0..130 {
@@ -176,7 +176,7 @@ async fn a_disk_that_others_have_filled_to_the_last_byte_still_takes_commands_an
 }
 
 #[tokio::test]
-async fn commands_without_end_on_a_full_disk_are_refused_before_raft_sees_them() {
+async fn commands_are_rejected_without_stopping_the_group_when_reserved_space_runs_out() {
     let life = open_partition(MemDisk::inline(), config(&[("segment.bytes", "1048576")])).await;
     for _ in 0..5 {
         life.produce().await.unwrap();

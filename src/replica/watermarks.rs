@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subscriber_learns_which_partition_moved() {
+    fn a_subscriber_is_notified_of_the_partition_whose_watermarks_changed() {
         let (one, two) = (
             PublishedWatermarks::default(),
             PublishedWatermarks::default(),
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "hw-regress")]
-    fn a_high_watermark_never_goes_back() {
+    fn lowering_the_high_watermark_panics() {
         let published = PublishedWatermarks::default();
         published.update(|marks| marks.high_watermark = Offset(5));
         published.update(|marks| marks.high_watermark = Offset(4));

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_seed_founds_when_all_are_there_and_empty() {
+    fn the_lowest_seed_bootstraps_when_all_seeds_are_reachable_and_empty() {
         let all = answers([1, 2, 3].map(broker));
         let steps = [1, 2, 3].map(|id| step(&broker(id), &all).unwrap());
         assert_eq!(steps[0], BootstrapStep::Found);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn no_broker_founds_while_a_seed_is_silent_or_was_told_something_else() {
+    fn bootstrap_waits_while_a_seed_is_unreachable_or_has_a_different_seed_list() {
         let mut all = answers([1, 2].map(broker));
         all.insert(at(3), None);
         assert_eq!(
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_hides_the_lowest_seed_is_noticed() {
+    fn a_seed_address_that_reaches_the_wrong_broker_is_detected() {
         let mut all = answers([1, 2, 3].map(broker));
         assert_eq!(misdirected(&broker(2), &all), None);
         for other in [2, 3, 4] {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_is_no_seed_never_founds() {
+    fn a_non_seed_broker_never_bootstraps_a_cluster() {
         let mut newcomer = broker(0);
         newcomer.seeds = vec![at(1), at(2), at(3)];
         assert!(matches!(
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_an_operator_can_put_right_is_said() {
+    fn conflicting_cluster_ids_cluster_names_or_broker_ids_are_errors() {
         let two = step(&broker(1), &answers([broker(1), of(2, "c"), of(3, "d")]));
         assert!(
             matches!(two, Err(BootstrapError::TwoClusters { .. })),

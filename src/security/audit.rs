@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_flood_of_refusals_is_bounded_and_leaves_room_for_changes() {
+    async fn a_flood_of_denials_is_bounded_and_leaves_queue_capacity_for_change_events() {
         let (mut config, metrics) = (Config::default(), SecurityMetrics::default());
         config.audit.topic = Some("audit".to_owned());
         let audit = Audit::new(&config, &(Arc::new(SystemClock) as _), &metrics).unwrap();

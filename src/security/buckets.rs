@@ -94,7 +94,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn what_exceeds_the_burst_is_owed_and_idle_time_is_not_saved_up() {
+    fn usage_above_the_burst_is_throttled_and_idle_time_earns_no_extra_credit() {
         let (buckets, now) = (Buckets::default(), Instant::now());
         let bucket = buckets.of("ann", 100.0, SECOND);
         assert_eq!(buckets.take(bucket, 100.0, now), Duration::ZERO);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_used_once_take_no_memory_for_good() {
+    fn idle_buckets_are_pruned_to_bound_memory() {
         let (buckets, now) = (Buckets::default(), Instant::now());
         for number in 0..100_000 {
             buckets.take(

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_thousand_guesses_at_once_take_their_time_and_hold_up_no_other_user() {
+    async fn concurrent_password_guesses_are_throttled_without_delaying_other_users() {
         let (passwords, began, address) = (
             Passwords::open(None).unwrap(),
             Instant::now(),

@@ -269,7 +269,7 @@ mod tests {
 
     /// Uses the test vector from RFC 7677, section 3.
     #[test]
-    fn both_ends_say_what_the_standard_says_and_a_repeated_answer_proves_nothing() {
+    fn the_exchange_matches_rfc_7677_and_a_replayed_proof_is_rejected() {
         let (hash, salt) = (
             ScramHash::Sha256,
             STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap(),
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unescaped_and_malformed_messages_refused() {
+    fn usernames_are_unescaped_and_malformed_messages_are_rejected() {
         let first = Client::new(ScramHash::Sha512, "a,b=2Cc", nonce()).first();
         assert_eq!(ClientFirst::parse(&first).unwrap().user, "a,b=2Cc");
         for wrong in [

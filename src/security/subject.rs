@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_arcs_are_printed_in_decimal() {
+    fn large_oid_arcs_are_printed_in_decimal() {
         assert_eq!(dotted(&[0x88, 0x37, 0x01]).unwrap(), "2.999.1");
         assert_eq!(
             dotted(&[[0x69, 0x81].as_slice(), &[0x80; 9], &[0]].concat()).unwrap(),
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_is_written_from_its_end_with_separators_escaped() {
+    fn a_subject_is_formatted_in_reverse_order_with_separators_escaped() {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(

@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_signed_current_token_for_this_cluster_names_a_user() {
+    fn a_token_needs_a_valid_signature_lifetime_issuer_audience_and_subject() {
         let pair = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
         let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": BASE64.encode(pair.public_key())});
         let keys = KeySet::parse(json!({"keys": [key]}).to_string().as_bytes()).unwrap();

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_has_the_table_and_only_signing_in_is_unchecked() {
+    fn the_manual_lists_the_acl_checks_and_only_sasl_and_api_versions_have_none() {
         let open: Vec<_> = Api::ALL
             .iter()
             .copied()

@@ -517,7 +517,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_protocols_are_named_and_none_of_them_is_a_frame() {
+    fn http_and_tls_prefixes_are_detected_and_are_not_valid_frames() {
         let said = |front: &[u8; PREFIX_BYTES]| detect_other_protocol(front).unwrap_or("a frame");
         for (front, what) in [
             (b"GET / ", "received an HTTP request"),

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_is_said_once_an_hour_and_memory_is_bounded() {
+    fn a_repeated_warning_is_logged_once_an_hour_and_memory_is_bounded() {
         let (seldom, now) = (LogLimiter::default(), Instant::now());
         let is_due = |client: u32, what: &str, now| {
             seldom.is_due(client.to_be_bytes().into(), what.to_owned(), now)

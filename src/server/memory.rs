@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn one_frame_goes_on_when_all_hold_some_and_want_more() {
+    fn only_one_frame_at_a_time_may_overdraw_the_memory_budget() {
         let memory = RequestMemory::new(800 * KIB);
         let (mut one, mut two, mut three) = (
             MemoryPermit::default(),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn large_lists_are_handled_one_or_two_at_a_time() {
+    fn only_one_request_with_large_arrays_may_overdraw_the_memory_budget() {
         let memory = RequestMemory::new(32 << 20);
         let mut held: [MemoryPermit; 3] = Default::default();
         let mut grow = |number: usize, bytes| {

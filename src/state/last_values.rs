@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_value_of_each_key_stays() {
+    fn only_the_latest_value_of_each_key_is_kept() {
         let mut values = LastValues::default();
         for (key, value) in [
             (&b"a1"[..], Some(&b"1"[..])),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again_and_cut_bytes_are_refused() {
+    fn values_round_trip_and_truncated_bytes_are_rejected() {
         let mut values = LastValues::default();
         values.put(b"", Some(b"value"));
         values.put(b"key", Some(b""));

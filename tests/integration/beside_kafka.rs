@@ -67,7 +67,7 @@ fn read_recorded(group: &str) -> Recording {
 }
 
 #[test]
-fn every_answer_is_kafkas_but_for_the_differences_listed() {
+fn responses_match_kafka_except_for_the_listed_differences() {
     if let Ok(address) = std::env::var(RECORD) {
         let peer = run::Peer::new(address.parse().expect("an address"), run::Kind::Kafka);
         peer.assert_fresh();
@@ -92,7 +92,7 @@ fn every_answer_is_kafkas_but_for_the_differences_listed() {
 }
 
 #[test]
-fn a_secured_broker_allows_refuses_and_hides_what_kafka_does() {
+fn a_secured_broker_matches_kafka_except_for_the_listed_differences() {
     if let Ok(port) = std::env::var(RECORD_SECURED) {
         let kafka = Site::kafka(port.parse().expect("a port"));
         for (group, recording) in cases::secured::run_all(&kafka) {
@@ -170,7 +170,7 @@ fn every_advertised_version_of_every_api_has_a_case() {
 }
 
 #[test]
-fn every_reason_stands_in_the_documentation_and_is_needed() {
+fn documented_reasons_match_the_reasons_of_the_listed_differences() {
     let documented: BTreeSet<&str> =
         differences::documented(include_str!("../../docs/reference/compatibility.md"));
     let listed: BTreeSet<&str> = DIFFERENCES

@@ -35,7 +35,7 @@ impl Visit for ReadsBack {
 }
 
 #[test]
-fn every_message_reads_back_at_every_version() {
+fn every_message_round_trips_at_every_version() {
     every_message(&mut ReadsBack);
 }
 
@@ -55,7 +55,7 @@ impl Visit for DefaultsReadBack {
 }
 
 #[test]
-fn only_a_metadata_request_for_all_topics_has_a_version_that_cannot_say_its_defaults() {
+fn every_default_message_round_trips_except_metadata_request_v0() {
     let mut cannot = DefaultsReadBack(Vec::new());
     every_message(&mut cannot);
     assert_eq!(cannot.0, [("MetadataRequest", 0)]);
@@ -88,7 +88,7 @@ impl Visit for Truncated {
 }
 
 #[test]
-fn a_message_cut_at_any_byte_is_an_error() {
+fn a_message_truncated_at_any_byte_fails_to_decode() {
     every_message(&mut Truncated);
 }
 
@@ -130,7 +130,7 @@ impl Visit for Damaged {
 }
 
 #[test]
-fn a_hostile_count_or_length_anywhere_allocates_no_more_than_the_frame_can_hold() {
+fn a_malicious_count_or_length_cannot_cause_an_oversized_allocation() {
     every_message(&mut Damaged);
 }
 
@@ -159,12 +159,12 @@ impl Visit for Junk {
 }
 
 #[test]
-fn junk_is_refused_or_reads_back_like_any_message() {
+fn random_bytes_either_fail_to_decode_or_round_trip() {
     every_message(&mut Junk);
 }
 
 #[test]
-fn a_few_bytes_that_announce_two_billion_topics_are_refused() {
+fn a_tiny_request_that_claims_two_billion_topics_is_rejected() {
     for (body, version) in [
         (&[0x7f, 0xff, 0xff, 0xff][..], 1),
         (&[0xff, 0xff, 0xff, 0xff, 0x0f], 12),
@@ -176,7 +176,7 @@ fn a_few_bytes_that_announce_two_billion_topics_are_refused() {
 }
 
 #[test]
-fn many_tiny_elements_do_not_multiply_into_more_memory_than_allowed() {
+fn a_request_with_many_tiny_elements_is_rejected_at_the_memory_limit() {
     // 56 MB of partitions of eight bytes each, which are many times larger once decoded.
     let mut frame = b"\xff\xff\0\x01\0\0\0\0\0\0\0\x01\0\0".to_vec();
     let count = 7_000_000;
@@ -187,7 +187,7 @@ fn many_tiny_elements_do_not_multiply_into_more_memory_than_allowed() {
 }
 
 #[test]
-fn records_of_a_produce_request_are_copied_on_neither_side() {
+fn produce_records_are_encoded_and_decoded_without_copying() {
     let batch = Bytes::from(vec![7; 64 * 1024]);
     let partition = PartitionProduceData {
         index: 3,
@@ -229,7 +229,7 @@ fn records_of_a_produce_request_are_copied_on_neither_side() {
 }
 
 #[test]
-fn unknown_tags_and_tags_below_their_version_are_skipped() {
+fn unknown_tags_and_tags_from_later_versions_are_skipped() {
     // Fetch version 12: in a partition tag 0 (from version 17), at the top tag 1 (from version 15)
     // and an unknown one.
     let partition =
@@ -250,7 +250,7 @@ fn unknown_tags_and_tags_below_their_version_are_skipped() {
 }
 
 #[test]
-fn bytes_behind_a_request_are_ignored_as_kafka_does() {
+fn trailing_bytes_after_a_request_are_ignored_as_in_kafka() {
     let request = FindCoordinatorRequest {
         key: "group".into(),
         ..Default::default()
@@ -260,7 +260,7 @@ fn bytes_behind_a_request_are_ignored_as_kafka_does() {
 }
 
 #[test]
-fn a_field_that_a_version_lacks_is_dropped_or_refused_as_declared() {
+fn a_field_unsupported_by_a_version_is_dropped_if_ignorable_and_rejected_otherwise() {
     let ignorable = ApiVersionsResponse {
         throttle_time_ms: 5,
         ..Default::default()
@@ -289,7 +289,7 @@ fn a_field_that_a_version_lacks_is_dropped_or_refused_as_declared() {
 }
 
 #[test]
-fn topics_have_either_names_or_ids() {
+fn produce_encodes_topic_names_up_to_v12_and_topic_ids_from_v13() {
     let topic = TopicProduceData {
         name: "orders".into(),
         topic_id: TopicId([7; 16]),
@@ -331,7 +331,7 @@ fn assert_written<M: Message>(version: i16, message: &M, hex: &str) {
 /// The bytes are from kafka-clients 4.3.1. `codec_oracle` lists these versions, which it cannot
 /// check.
 #[test]
-fn versions_newer_than_the_oracle_are_written_as_kafka_writes_them() {
+fn versions_newer_than_the_oracle_match_the_kafka_encoding() {
     let topic_id = TopicId([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);
     offsets_by_id(topic_id);
     let partition = list_offsets::ListOffsetsPartition {
@@ -417,7 +417,7 @@ fn versions_newer_than_the_oracle_are_written_as_kafka_writes_them() {
 /// The bytes are from kafka-clients 4.4.0. The other messages of these versions have the fields of
 /// the version before.
 #[test]
-fn fields_that_came_with_kafka_4_4_are_written_as_kafka_writes_them() {
+fn fields_added_in_kafka_4_4_match_the_kafka_encoding() {
     let request = ApiVersionsRequest {
         client_software_name: "n".into(),
         client_software_version: "1".into(),
@@ -589,7 +589,7 @@ fn offsets_by_id(topic_id: TopicId) {
 }
 
 #[test]
-fn a_fetch_response_says_empty_and_null_records_apart() {
+fn a_fetch_response_distinguishes_empty_from_null_records() {
     use fetch::{FetchableTopicResponse, PartitionData};
     for (records, compact, classic) in [(None, 0u8, -1i32), (Some(Records::default()), 1, 0)] {
         let partition = PartitionData {
@@ -613,7 +613,7 @@ fn a_fetch_response_says_empty_and_null_records_apart() {
 }
 
 #[test]
-fn an_unsupported_api_versions_request_is_answered_in_version_0() {
+fn an_unsupported_version_response_to_api_versions_round_trips_in_version_0() {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UNSUPPORTED_VERSION,
         ..Default::default()

@@ -74,7 +74,7 @@ fn agree_on<M: Message, T: Encodable + Decodable + std::fmt::Debug>(message: &M,
 }
 
 #[test]
-fn produce_and_fetch_agree() {
+fn produce_and_fetch_messages_match_the_oracle() {
     agree::<ours::ProduceRequest, theirs::ProduceRequest>();
     agree::<ours::ProduceResponse, theirs::ProduceResponse>();
     agree::<ours::FetchRequest, theirs::FetchRequest>();
@@ -82,7 +82,7 @@ fn produce_and_fetch_agree() {
 }
 
 #[test]
-fn security_agrees() {
+fn acl_and_sasl_messages_match_the_oracle() {
     agree::<ours::CreateAclsRequest, theirs::CreateAclsRequest>();
     agree::<ours::CreateAclsResponse, theirs::CreateAclsResponse>();
     agree::<ours::DeleteAclsRequest, theirs::DeleteAclsRequest>();
@@ -96,7 +96,7 @@ fn security_agrees() {
 }
 
 #[test]
-fn users_and_quotas_agree() {
+fn scram_credential_and_quota_messages_match_the_oracle() {
     agree::<ours::DescribeClientQuotasRequest, theirs::DescribeClientQuotasRequest>();
     agree::<ours::DescribeClientQuotasResponse, theirs::DescribeClientQuotasResponse>();
     agree::<ours::AlterClientQuotasRequest, theirs::AlterClientQuotasRequest>();
@@ -110,7 +110,7 @@ fn users_and_quotas_agree() {
 }
 
 #[test]
-fn discovery_agrees() {
+fn discovery_messages_match_the_oracle() {
     agree::<ours::ApiVersionsRequest, theirs::ApiVersionsRequest>();
     agree::<ours::ApiVersionsResponse, theirs::ApiVersionsResponse>();
     agree::<ours::MetadataRequest, theirs::MetadataRequest>();
@@ -126,7 +126,7 @@ fn discovery_agrees() {
 }
 
 #[test]
-fn offsets_and_producer_ids_agree() {
+fn offset_and_producer_id_messages_match_the_oracle() {
     agree::<ours::ListOffsetsRequest, theirs::ListOffsetsRequest>();
     agree::<ours::ListOffsetsResponse, theirs::ListOffsetsResponse>();
     agree::<ours::OffsetForLeaderEpochRequest, theirs::OffsetForLeaderEpochRequest>();
@@ -138,7 +138,7 @@ fn offsets_and_producer_ids_agree() {
 }
 
 #[test]
-fn transactions_agree() {
+fn transaction_messages_match_the_oracle() {
     agree::<ours::AddPartitionsToTxnRequest, theirs::AddPartitionsToTxnRequest>();
     agree::<ours::AddPartitionsToTxnResponse, theirs::AddPartitionsToTxnResponse>();
     agree::<ours::AddOffsetsToTxnRequest, theirs::AddOffsetsToTxnRequest>();
@@ -158,7 +158,7 @@ fn transactions_agree() {
 }
 
 #[test]
-fn groups_agree() {
+fn classic_group_messages_match_the_oracle() {
     agree::<ours::OffsetCommitRequest, theirs::OffsetCommitRequest>();
     agree::<ours::OffsetCommitResponse, theirs::OffsetCommitResponse>();
     agree::<ours::OffsetFetchRequest, theirs::OffsetFetchRequest>();
@@ -182,7 +182,7 @@ fn groups_agree() {
 }
 
 #[test]
-fn groups_of_the_consumer_protocol_agree() {
+fn consumer_protocol_group_messages_match_the_oracle() {
     agree::<ours::ConsumerGroupHeartbeatRequest, theirs::ConsumerGroupHeartbeatRequest>();
     agree::<ours::ConsumerGroupHeartbeatResponse, theirs::ConsumerGroupHeartbeatResponse>();
     agree::<ours::ConsumerGroupDescribeRequest, theirs::ConsumerGroupDescribeRequest>();
@@ -190,7 +190,7 @@ fn groups_of_the_consumer_protocol_agree() {
 }
 
 #[test]
-fn topics_and_configurations_agree() {
+fn topic_config_and_log_dir_messages_match_the_oracle() {
     agree::<ours::CreateTopicsRequest, theirs::CreateTopicsRequest>();
     agree::<ours::CreateTopicsResponse, theirs::CreateTopicsResponse>();
     agree::<ours::DeleteTopicsRequest, theirs::DeleteTopicsRequest>();
@@ -210,7 +210,7 @@ fn topics_and_configurations_agree() {
 }
 
 #[test]
-fn moves_and_elections_agree() {
+fn reassignment_election_and_cluster_admin_messages_match_the_oracle() {
     agree::<ours::AlterPartitionReassignmentsRequest, theirs::AlterPartitionReassignmentsRequest>();
     agree::<ours::AlterPartitionReassignmentsResponse, theirs::AlterPartitionReassignmentsResponse>(
     );
@@ -225,7 +225,7 @@ fn moves_and_elections_agree() {
 }
 
 #[test]
-fn the_oracle_and_we_place_the_fields_alike() {
+fn the_debug_output_parser_extracts_struct_fields() {
     let said = parse(
         "A { b: 1, c: [Some(\"x,]\")], d: None, e: NOT_CONTROLLER (41), unknown_tagged_fields: {} \
          }",
@@ -242,7 +242,7 @@ fn the_oracle_and_we_place_the_fields_alike() {
 }
 
 #[test]
-fn unknown_tags_are_skipped_at_every_level() {
+fn unknown_tags_are_skipped_at_every_nesting_level() {
     use theirs::produce_request::{PartitionProduceData, TopicProduceData};
     let tags = || {
         BTreeMap::from([
@@ -276,7 +276,7 @@ fn unknown_tags_are_skipped_at_every_level() {
 }
 
 #[test]
-fn request_headers_agree() {
+fn request_headers_match_the_oracle() {
     for api in ApiKey::ALL.iter().filter(|api| !api.is_extension()) {
         for version in api.spec().versions.clone() {
             for client_id in [None, Some("me")] {

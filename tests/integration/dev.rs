@@ -263,7 +263,7 @@ fn two_replicas_are_warned_of(dev: &Dev) {
 }
 
 #[test]
-fn three_brokers_share_topics_outlive_one_of_them_and_end_with_ctrl_c() {
+fn three_brokers_replicate_topics_survive_a_broker_kill_and_stop_on_ctrl_c() {
     let mut dev = Dev::start(3, &[]);
     for broker in 1..=3 {
         let topic = &format!("by-{broker}");
@@ -334,7 +334,7 @@ fn three_brokers_share_topics_outlive_one_of_them_and_end_with_ctrl_c() {
 }
 
 #[test]
-fn one_broker_is_enough_and_a_data_directory_is_kept() {
+fn a_single_broker_cluster_keeps_its_data_directory_across_restarts() {
     let data = tempfile::tempdir().unwrap();
     let arguments = ["--data-dir", data.path().to_str().unwrap()];
     let mut dev = Dev::start(1, &arguments);
@@ -364,7 +364,7 @@ fn one_broker_is_enough_and_a_data_directory_is_kept() {
 }
 
 #[test]
-fn brokers_end_with_a_command_that_is_killed() {
+fn brokers_exit_when_the_dev_command_is_killed() {
     let mut dev = Dev::start(2, &[]);
     assert!(dev.pids.iter().all(|pid| is_running(*pid)));
     assert_eq!(dev.end(Signal::KILL).code(), None);
@@ -372,7 +372,7 @@ fn brokers_end_with_a_command_that_is_killed() {
 }
 
 #[test]
-fn a_port_in_use_is_named_before_anything_is_started() {
+fn a_port_in_use_is_reported_before_any_broker_starts() {
     let home = tempfile::tempdir().unwrap();
     fs::create_dir(home.path().join("tmp")).unwrap();
     let port = free_ports(2).next().unwrap();
@@ -394,7 +394,7 @@ fn a_port_in_use_is_named_before_anything_is_started() {
 }
 
 #[test]
-fn a_secure_cluster_serves_the_profile_of_admin_and_is_not_started_open_by_mistake() {
+fn a_secure_cluster_accepts_the_admin_profile_and_refuses_to_restart_unsecured() {
     let data = tempfile::tempdir().unwrap();
     let (directory, profile) = (
         data.path().to_str().unwrap(),

@@ -49,7 +49,7 @@ async fn librdkafka_produces_to_an_embedded_cluster() {
 }
 
 #[test]
-fn an_invalid_cluster_is_rejected_with_its_cause() {
+fn an_invalid_cluster_config_is_rejected_with_the_reason() {
     assert!(
         TestCluster::start(0)
             .unwrap_err()
@@ -65,7 +65,7 @@ fn an_invalid_cluster_is_rejected_with_its_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_share_a_client_while_a_fetch_waits() {
+async fn a_long_polling_fetch_does_not_block_other_tasks_on_a_shared_client() {
     let cluster = TestCluster::start_with(1, "topics.retention_ms = -1").unwrap();
     let client = connect(cluster.bootstrap_servers()).await;
     let topics = vec![topic("busy", 1), topic("quiet", 1)];

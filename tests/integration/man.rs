@@ -85,7 +85,7 @@ fn each_command_has_a_page_with_its_flags_and_examples() {
 }
 
 #[test]
-fn a_place_that_takes_no_pages_is_named() {
+fn an_unusable_output_directory_is_named_in_the_error() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let output = man(file.path());
     assert_eq!(output.status.code(), Some(1));

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 #[test]
-fn the_generated_code_is_that_of_the_protocol() {
+fn the_generated_code_matches_the_proto_files() {
     let proto = Path::new(env!("CARGO_MANIFEST_DIR")).join("proto");
     let files = protox::compile([proto.join("ottla/broker/v1/broker.proto")], [&proto])
         .expect("the protocol is valid");

@@ -215,7 +215,7 @@ fn owned(header: Header<'_, &[u8]>) -> (String, Option<Vec<u8>>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_of_every_codec_come_back_as_they_were_sent_and_after_a_kill() {
+async fn records_of_every_codec_round_trip_before_and_after_a_broker_kill() {
     let mut broker = Broker::start();
     for codec in CODECS {
         broker.create_topic(codec, 1).await;
@@ -242,7 +242,7 @@ async fn records_of_every_codec_come_back_as_they_were_sent_and_after_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idempotent_producer_writes_once_and_in_order_over_a_kill() {
+async fn an_idempotent_producer_writes_exactly_once_and_in_order_across_broker_kills() {
     let mut broker = Broker::start();
     broker.create_topic("once", 1).await;
     let producer = broker.producer(&[("enable.idempotence", "true"), ("linger.ms", "1")]);
@@ -319,7 +319,7 @@ async fn a_consumer_finds_records_by_time_and_by_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_administrator_creates_describes_grows_and_deletes_topics() {
+async fn the_admin_client_creates_describes_expands_and_deletes_topics() {
     let broker = Broker::start();
     let admin = broker.admin();
     let topic =
@@ -440,7 +440,7 @@ async fn send_numbered(broker: &Broker, topic: &str, partitions: i32, each: u8) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_goes_on_where_it_committed_whichever_member_comes_leaves_or_dies() {
+async fn a_group_resumes_from_committed_offsets_after_rebalances_and_a_broker_kill() {
     for strategy in ["range", "cooperative-sticky"] {
         let mut broker = Broker::start();
         broker.create_topic("shared", 4).await;

@@ -117,7 +117,7 @@ unsafe extern "C" fn getrandom(out: *mut u8, length: usize, flags: u32) -> isize
 }
 
 #[test]
-fn a_sealed_thread_has_the_same_time_and_the_same_randomness_each_time() {
+fn a_deterministic_thread_sees_the_same_clock_and_randomness_for_the_same_seed() {
     use std::collections::hash_map::RandomState;
     use std::hash::BuildHasher;
     use std::time::{Instant, SystemTime};

@@ -217,7 +217,7 @@ pub fn draw(state: &mut u64, below: u64) -> u64 {
 }
 
 #[test]
-fn a_run_without_faults_shows_clients_every_record_once() {
+fn a_run_without_faults_delivers_every_record_exactly_once() {
     let outcome = check(&Plan::new(1));
     assert_eq!(
         outcome.acked, 180,
@@ -227,7 +227,7 @@ fn a_run_without_faults_shows_clients_every_record_once() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_bytes_on_wire_and_disk() {
+fn the_same_seed_produces_identical_network_and_disk_bytes() {
     let plan = Plan {
         batches: 1_100,
         value_bytes: 40,
@@ -241,7 +241,7 @@ fn the_same_seed_gives_the_same_bytes_on_wire_and_disk() {
 }
 
 #[test]
-fn power_cut_at_every_operation_loses_nothing_acknowledged() {
+fn acknowledged_writes_survive_a_power_cut_at_every_disk_operation() {
     // Each partition rolls once.
     let plan = Plan {
         batches: 136,

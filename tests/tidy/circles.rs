@@ -149,7 +149,7 @@ fn circle(mut named: BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> 
 }
 
 #[test]
-fn files_that_name_each_other_are_found() {
+fn circular_module_dependencies_are_reported() {
     let room = |index: &str, disk: &str, entry: &str| {
         let sources = [
             ("log/lib.rs", index),

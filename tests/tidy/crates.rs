@@ -86,7 +86,7 @@ fn forbidden_dependencies(crates: &Crates) -> Vec<String> {
 }
 
 #[test]
-fn a_runtime_in_a_pure_crate_and_openraft_outside_raft_are_found() {
+fn forbidden_dependencies_of_pure_crates_and_openraft_outside_raft_are_reported() {
     let count = |name: &str, dependency: &str| {
         let manifest = format!(
             "[dependencies]\n{dependency}.workspace = true\n[dev-dependencies]\ntokio = \"1\""

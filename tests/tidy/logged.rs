@@ -264,7 +264,7 @@ fn check(code: &str, rows: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_message_without_a_row_is_found_in_each_form() {
+fn an_undocumented_log_message_is_reported_for_every_macro_form() {
     for code in [
         "tracing::warn!(\"it is full\");",
         "use tracing::warn; warn!(%id, why = f(\"a, b\", [1, 2]), \"it is full\");",
@@ -290,7 +290,7 @@ fn a_message_without_a_row_is_found_in_each_form() {
 }
 
 #[test]
-fn a_message_that_cannot_be_searched_for_is_found() {
+fn a_log_message_that_is_not_searchable_is_reported() {
     for bad in [
         "error!(%error);",
         "fn say(what: &str) { warn!(\"{what}\") }",
@@ -304,7 +304,7 @@ fn a_message_that_cannot_be_searched_for_is_found() {
 }
 
 #[test]
-fn a_row_that_is_wrong_incomplete_or_stale_is_found() {
+fn a_wrong_incomplete_or_stale_troubleshooting_row_is_reported() {
     let code = "error!(\"it is full: {bytes} are left\"); error!(\"it is gone\");";
     let good = "| `it is full: ...` | ERROR | a | b |\n";
     assert!(check(code, &format!("{good}| `it is gone` | ERROR | a | b |")).is_empty());
@@ -340,7 +340,7 @@ fn a_row_that_is_wrong_incomplete_or_stale_is_found() {
 }
 
 #[test]
-fn a_link_to_no_section_is_found() {
+fn a_link_to_a_missing_section_is_reported() {
     let page = "## The disk\n[a](#the-disk), [b](o.md#a-brokers-disk-is-full), [c](o.md), \
                 [d](o.md#the-disk)";
     let found = dead_sections(page, |_| "## A broker's disk, is full".to_owned());

@@ -131,7 +131,7 @@ const TOP_LEVEL_ALWAYS: &[&str] = &[
 const TOP_LEVEL_MAYBE: &[&str] = &["proto", "benches"];
 
 #[test]
-fn the_tree_is_tidy() {
+fn the_repository_passes_all_tidy_checks() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let sources = read_sources(&root.join("src"));
     assert!(
@@ -221,7 +221,7 @@ fn impure_words(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn a_pure_room_with_a_runtime_a_clock_a_draw_or_a_thread_is_found() {
+fn clocks_randomness_and_threads_in_a_pure_crate_are_reported() {
     for bad in [
         "let t = std::time::Instant::now();",
         "let t = SystemTime::now();",
@@ -264,7 +264,7 @@ fn unsafe_outside_its_file(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn unsafe_outside_its_file_is_found() {
+fn unsafe_code_outside_the_allowed_file_is_reported() {
     let bad = "fn f(p: *const u8) -> u8 { unsafe { *p } }";
     assert_eq!(
         unsafe_outside_its_file(&Source::new("log/segment.rs", bad)).len(),
@@ -290,7 +290,7 @@ fn system_clock(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn the_system_clock_in_the_shell_is_found() {
+fn using_the_system_clock_instead_of_the_runtime_clock_is_reported() {
     for bad in [
         "use std::time::Instant;",
         "let t = std::time::SystemTime::now();",
@@ -328,7 +328,7 @@ fn system_locks(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn a_lock_outside_the_order_is_found() {
+fn a_std_lock_that_bypasses_lock_order_checking_is_reported() {
     for bad in ["use std::sync::{Arc, Mutex};", "x: std::sync::RwLock<u8>,"] {
         assert_eq!(
             system_locks(&Source::new("replica/set.rs", bad)).len(),
@@ -358,7 +358,7 @@ fn planted_flaws(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn a_planted_flaw_is_found() {
+fn a_planted_bug_enabled_in_production_code_is_reported() {
     let bad = "let env = Env { flaws: Flaws::plant(Flaw::AckBeforeSync), ..env };";
     assert_eq!(planted_flaws(&Source::new("cli/serve.rs", bad)).len(), 1);
     assert!(planted_flaws(&Source::new("cli/serve.rs", "flaws: Flaws::NONE")).is_empty());
@@ -384,7 +384,7 @@ fn unbiased_select(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn a_select_that_is_not_biased_is_found() {
+fn an_unbiased_select_is_reported() {
     let bad = "tokio::select! {\n  a = x => {}\n}";
     assert_eq!(unbiased_select(&Source::new("server/mod.rs", bad)).len(), 1);
     let good = "tokio::select! {\n  // why\n  biased;\n  a = x => {}\n}";
@@ -406,7 +406,7 @@ fn leftovers(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn unfinished_work_is_found() {
+fn todo_markers_and_debug_macros_are_reported() {
     for bad in [
         "fn f() { todo!() }",
         "unimplemented!();",
@@ -443,7 +443,7 @@ fn detached_tasks(source: &Source, places: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn a_detached_task_is_found() {
+fn a_detached_task_is_reported() {
     for bad in ["tokio::spawn(async {});", "task::spawn(f());"] {
         assert_eq!(
             detached_tasks(&Source::new("server/mod.rs", bad), &[]).len(),
@@ -473,7 +473,7 @@ fn test_names(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn a_test_named_test_is_found() {
+fn a_test_name_with_a_test_prefix_is_reported() {
     assert_eq!(
         test_names(&Source::new("ids.rs", "#[test]\nfn test_ids() {}")).len(),
         1
@@ -493,7 +493,7 @@ fn file_lengths(sources: &[Source], exceptions: &[(&str, usize)]) -> Vec<String>
 }
 
 #[test]
-fn a_file_that_is_too_long_or_a_stale_exception_is_found() {
+fn an_overlong_file_or_a_stale_exception_is_reported() {
     let long = Source::new("log/a.rs", &"\n".repeat(FILE_LINES_MAX + 1));
     let sources = [long, Source::new("log/b.rs", "")];
     assert!(file_lengths(&sources, &[])[0].contains("1201 lines"));
@@ -528,7 +528,7 @@ fn function_lengths(sources: &[Source], exceptions: &[(&str, &str, usize)]) -> V
 }
 
 #[test]
-fn a_function_that_is_too_long_is_found() {
+fn an_overlong_function_is_reported() {
     let body = "    let s = \"}\"; // }\n".repeat(FUNCTION_LINES_MAX - 1);
     let sample = format!(
         "trait T {{ fn declared(&self, n: [u8; 3]); }}\nimpl T for X {{\n  fn long() {{\n{body}  \
@@ -577,7 +577,7 @@ fn dead_files(sources: &[Source]) -> Vec<String> {
 }
 
 #[test]
-fn a_file_outside_the_module_tree_is_found() {
+fn a_file_outside_the_module_tree_is_reported() {
     let tree = |root: &str| {
         [
             Source::new("log/lib.rs", root),
@@ -613,7 +613,7 @@ fn top_level(names: &[String], gitignore: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_stray_or_missing_top_level_entry_is_found() {
+fn a_stray_or_missing_top_level_entry_is_reported() {
     let mut names: Vec<String> = TOP_LEVEL_ALWAYS
         .iter()
         .map(|name| (*name).to_owned())

@@ -75,7 +75,7 @@ pub fn unread_keys(sources: &[Source]) -> Vec<String> {
 }
 
 #[test]
-fn a_key_that_no_code_reads_is_found() {
+fn a_config_key_that_no_code_reads_is_reported() {
     let table = "key(\"limits\", \"a\", |c, v| v.to(c.limits.a)),\n key(\"limits\", \"b\", |c, v| \
                  v.to(c.limits.b)),";
     let tree = |reader: &str| {
@@ -126,7 +126,7 @@ pub fn unused_metrics(sources: &[Source]) -> Vec<String> {
 }
 
 #[test]
-fn a_metric_that_no_code_updates_is_found() {
+fn an_unused_metric_is_reported() {
     let metrics = "pub struct Metrics { pub a: Counter,\n pub b: Counter }\nimpl Metrics {\n pub \
                    fn new(n: i32) {}\n pub fn c(&self) {} }";
     let tree = |user: &str| {
@@ -209,7 +209,7 @@ fn outside_fences(text: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 #[test]
-fn a_path_that_leads_nowhere_is_found() {
+fn a_documented_path_that_does_not_exist_is_reported() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let good = "`src/lib.rs`, `log/lib.rs`, `server/connection`, `tests/tidy/main.rs --all`, `topics/<id>/0`, `/metrics`, `a/b`, `src/`\n\
                 ```\nsrc/gone.rs `src/gone.rs`\n```\n[a](internals/architecture.md), [b](https://example.com/src), [c](#here), `server/*.rs`";

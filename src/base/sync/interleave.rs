@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "lost update")]
-    fn the_scheduler_switches_threads_at_these_locks() {
+    fn the_scheduler_finds_a_lost_update_by_switching_threads_at_locks() {
         explore(|| {
             let counter: Arc<Mutex<u8>> = Arc::default();
             let threads = [Arc::clone(&counter), Arc::clone(&counter)].map(|counter| {

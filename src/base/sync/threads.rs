@@ -138,7 +138,7 @@ mod tests {
     use crate::sync;
 
     #[test]
-    fn a_thread_that_waits_is_named_with_what_it_holds() {
+    fn the_thread_report_shows_lock_waiters_and_lock_holders() {
         let (held, wanted) = (
             sync::Mutex::<u8>::new(0),
             sync::Mutex::<u8, sync::order::Serving>::new(0),

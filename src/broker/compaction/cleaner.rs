@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_grows_while_a_damage_stays_and_begins_anew_with_the_next() {
+    fn the_backoff_grows_for_the_same_corruption_and_resets_for_a_new_one() {
         assert_eq!(
             pauses_ms(&[0, 0, 0, 100, 200, 200].map(damage_at)),
             [250, 500, 1_000, 250, 250, 500]
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_grows_on_a_full_disk_although_the_estimate_changes() {
+    fn the_backoff_grows_on_a_full_disk_even_if_the_space_estimate_changes() {
         assert_eq!(
             pauses_ms(&[10, 20, 30].map(CleanError::Room)),
             [250, 500, 1_000]

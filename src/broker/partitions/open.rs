@@ -647,7 +647,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_not_be_opened_to_be_synced_is_no_failed_sync() {
+    fn a_failure_to_open_a_file_for_syncing_is_not_a_sync_failure() {
         let of_errno =
             |errno: rustix::io::Errno| io::Error::from_raw_os_error(errno.raw_os_error());
         for errno in [

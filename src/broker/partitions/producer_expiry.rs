@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_of_a_new_term_gives_every_producer_its_time_again() {
+    fn a_new_term_resets_the_producer_idle_timeout() {
         let id = PartitionId {
             topic: TopicId([1; 16]),
             partition: PartitionIndex(0),

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ends_again_and_again_waits_longer_and_longer() {
+    fn the_reopen_backoff_doubles_up_to_a_limit_and_resets_after_a_stable_period() {
         let id = PartitionId {
             topic: TopicId([7; 16]),
             partition: PartitionIndex(0),

@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_alone_until_enough_of_the_new_replicas_vote() {
+    fn quorum_requires_a_majority_of_current_replicas_in_every_voter_set() {
         let replica = |broker, incarnation| ReplicaId {
             broker: BrokerId(broker),
             incarnation: Incarnation(incarnation),
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_log_goes_on_but_never_one_that_lacks_what_is_committed() {
+    fn recovery_picks_the_most_up_to_date_log_that_has_all_committed_entries() {
         assert_eq!(
             best_of(&[end((2, 7), true), end((2, 9), true), end((1, 20), true)]),
             Some(2)

@@ -669,7 +669,7 @@ mod tests {
     }
 
     #[test]
-    fn three_voters_do_not_become_two_of_which_one_is_away() {
+    fn two_voters_have_no_majority_if_one_is_offline() {
         let is_alive = |broker| broker != BrokerId(2);
         assert!(!has_majority(&replicas(&[1, 2]), is_alive));
         assert!(has_majority(&replicas(&[1, 3]), is_alive));
@@ -677,7 +677,7 @@ mod tests {
     }
 
     #[test]
-    fn the_controllers_voters_stay_until_they_are_lost() {
+    fn controller_voters_are_kept_until_they_are_declared_lost() {
         assert_eq!(chosen(&[1], &[1], &[]), [1]);
         assert_eq!(chosen(&[1, 2], &[1], &[]), [1]);
         assert_eq!(

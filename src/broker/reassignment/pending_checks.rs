@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_looks_at_what_has_changed_and_at_what_was_left_open() {
+    fn a_check_covers_changed_and_unfinished_partitions_and_periodically_all() {
         let (mut pending, mut controller, now) = (
             PendingChecks::default(),
             ClusterMetadata::default(),

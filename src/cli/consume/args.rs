@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_stand_behind_the_topic() {
+    fn a_partition_list_is_parsed_after_the_topic_name() {
         let read = |text: &str| {
             parse_topic_selection(text).map(|chosen| (chosen.topic, chosen.partitions))
         };

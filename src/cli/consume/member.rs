@@ -364,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_is_what_it_says_of_the_topic() {
+    fn decoding_an_assignment_returns_only_partitions_of_the_subscribed_topic() {
         let member = Member::new("g", "orders", vec![0, 1, 2]);
         assert_eq!(
             member

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_pipe_has_taken_is_printed_and_no_more() {
+    async fn only_records_written_to_the_pipe_count_as_printed() {
         let (mut reader, writer) = io::pipe().unwrap();
         let mut out = Output::of(File::from(std::os::fd::OwnedFd::from(writer))).unwrap();
         out.begin(BTreeMap::from([(0, 10), (1, 0)]));

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn each_letter_stands_for_its_field() {
+    fn each_format_specifier_prints_its_field() {
         assert_eq!(
             printed(r"%t %p %o %k %v\n", Some(b"k"), Some(b"v")),
             "t 3 0 k v\n"
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn json_keeps_bytes_that_are_no_text() {
+    fn json_output_encodes_non_utf_8_values_as_base64() {
         let value: Value = serde_json::from_str(&printed("json", None, Some(b"\xff"))).unwrap();
         assert_eq!(value["key"], Value::Null);
         assert_eq!(value["value_base64"], "/w==");
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_means_nothing_is_refused() {
+    fn an_invalid_template_is_rejected() {
         for bad in ["%", "%q", r"\", r"\q", r"\xg1", "%k{", "%k{rot13}"] {
             assert!(bad.parse::<Template>().is_err(), "{bad}");
         }

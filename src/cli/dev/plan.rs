@@ -300,7 +300,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_three_brokers_have_the_usual_ports_and_the_same_seeds() {
+    fn three_brokers_get_consecutive_default_ports_and_the_same_seeds() {
         let plan = Plan::new(3, 9092).unwrap();
         let data = DataRoot {
             path: "/data".into(),
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_brokers_as_are_allowed_have_different_ports_and_no_more_than_there_are() {
+    fn ports_are_distinct_at_the_broker_limit_and_cannot_exceed_65535() {
         let plan = Plan::new(BROKERS_MAX, 1).unwrap();
         let ports: std::collections::BTreeSet<u16> = plan
             .brokers()
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_another_process_has_is_named_with_what_it_is_for() {
+    fn a_port_in_use_is_reported_with_its_broker_and_purpose() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let error = Plan {
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_more_brokers_is_refused_and_a_temporary_one_goes_with_its_owner() {
+    fn a_larger_clusters_directory_is_rejected_and_a_temporary_one_is_removed_on_drop() {
         let parent = tempfile::tempdir().unwrap();
         let given = parent.path().join("cluster");
         drop(DataRoot::open(Some(&given), 3).unwrap());
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_that_starts_a_broker_survives_a_shell() {
+    fn the_broker_start_command_is_shell_quoted() {
         let plan = Plan::new(1, 9092).unwrap();
         let data = DataRoot {
             path: "/it's here".into(),

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_character_that_only_looks_right_is_named() {
+    fn a_json_error_identifies_a_lookalike_character() {
         let text = "{\"group\": \"a\",\n \u{201c}offsets\u{201d}: []}";
         let error = serde_json::from_str::<Exported>(text).unwrap_err();
         let told = describe_json_error(text, &error);

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_whole_however_they_come() {
+    fn lines_are_reassembled_across_chunk_boundaries() {
         for size in 1..8 {
             let mut lines = Lines::default();
             let mut got = Vec::new();

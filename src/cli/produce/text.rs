@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_are_no_content_and_a_cr_is_only_if_the_first_line_has_one() {
+    fn a_leading_bom_is_stripped_and_crs_only_if_the_first_line_ends_in_crlf() {
         assert_eq!(
             lines(&[b"\xef\xbb\xbfa\r", b"b\r", b"c", b"\r\r"]).unwrap(),
             ["a", "b", "c", "\r"]
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn utf_16_is_named_and_binary_data_is_not_taken_for_it() {
+    fn utf_16_input_is_rejected_but_binary_data_is_not_mistaken_for_it() {
         for first in [&b"\xff\xfea\0"[..], b"\xfe\xff\0a\0", b"\xff\xfe"] {
             let error = lines(&[first]).unwrap_err().to_string();
             assert!(

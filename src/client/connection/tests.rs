@@ -83,7 +83,7 @@ fn metadata(id: i32, controller: i32) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn requests_under_way_get_their_answers_in_order_however_they_are_cut() {
+async fn pipelined_requests_get_fragmented_responses_in_order() {
     let client = |address: String| async move {
         let mut connection = Connection::open(&plain(address), TIMEOUT).await.unwrap();
         assert_eq!(connection.version(ApiKey::Metadata).unwrap(), 2);
@@ -120,7 +120,7 @@ async fn requests_under_way_get_their_answers_in_order_however_they_are_cut() {
 }
 
 #[tokio::test]
-async fn a_broker_that_is_older_is_asked_in_its_own_versions() {
+async fn the_client_falls_back_to_the_api_versions_of_an_older_broker() {
     let client =
         |address: String| async move { Connection::open(&plain(address), TIMEOUT).await.unwrap() };
     let broker = |mut broker: Broker| async move {
@@ -152,7 +152,7 @@ async fn a_broker_that_is_older_is_asked_in_its_own_versions() {
 }
 
 #[test]
-fn a_version_that_has_no_names_for_topics_is_not_asked_in() {
+fn version_negotiation_skips_produce_and_offset_versions_without_topic_names() {
     let of = |api: ApiKey, last| Versions(vec![(api.key(), 0, last)]).common(api);
     assert_eq!(
         (of(ApiKey::Produce, 13), of(ApiKey::Produce, 11)),
@@ -166,7 +166,7 @@ fn a_version_that_has_no_names_for_topics_is_not_asked_in() {
 }
 
 #[tokio::test]
-async fn an_answer_to_another_request_ends_the_connection() {
+async fn a_correlation_id_mismatch_makes_the_connection_unusable() {
     let client = |address: String| async move {
         let mut connection = Connection::open(&plain(address), TIMEOUT).await.unwrap();
         let error = connection
@@ -196,7 +196,7 @@ async fn an_answer_to_another_request_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_closed_connection_names_the_broker_and_what_was_asked() {
+async fn a_closed_connection_is_a_retriable_error_that_names_the_pending_request() {
     let client = |address: String| async move {
         let mut connection = Connection::open(&plain(address), TIMEOUT).await.unwrap();
         connection
@@ -219,7 +219,7 @@ async fn a_closed_connection_names_the_broker_and_what_was_asked() {
 }
 
 #[tokio::test]
-async fn another_protocol_is_recognised_by_its_frame() {
+async fn a_non_kafka_response_is_reported_as_the_wrong_protocol() {
     let client = |address: String| async move {
         Connection::open(&plain(address), TIMEOUT)
             .await
@@ -239,7 +239,7 @@ async fn another_protocol_is_recognised_by_its_frame() {
 }
 
 #[test]
-fn frames_are_taken_whole() {
+fn only_complete_frames_are_read_from_the_buffer() {
     let mut buffer = BytesMut::from(&b"\0\0\0\x04abcd\0\0\0\x05"[..]);
     assert_eq!(take_frame(&mut buffer), Ok(Ok(Bytes::from_static(b"abcd"))));
     assert_eq!(take_frame(&mut buffer), Ok(Err(5)));

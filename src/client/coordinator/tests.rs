@@ -88,7 +88,7 @@ async fn serve_mock_broker(mut stream: TcpStream, address: SocketAddr, codes: Ve
 }
 
 #[tokio::test]
-async fn a_request_follows_its_coordinator_and_other_refusals_are_not_repeated() {
+async fn coordinator_errors_are_retried_and_other_errors_are_returned() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {

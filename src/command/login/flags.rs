@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_add_to_a_profile_and_only_the_protocol_takes_away() {
+    fn flags_extend_a_profile_and_only_security_protocol_can_disable_sasl() {
         let with_ca = Login {
             tls_ca: Some("ca".into()),
             ..Login::default()
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn the_password_of_a_profile_is_its_users_alone_and_is_never_shown() {
+    fn a_profile_password_is_not_used_for_another_user_or_shown_in_debug_output() {
         let ann = Login {
             user: Some("ann".to_owned()),
             ..Login::default()
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_goes_unencrypted_only_if_the_protocol_says_so() {
+    fn sasl_plain_without_tls_requires_an_explicit_security_protocol() {
         let plain = Login {
             mechanism: Some(Mechanism::Plain),
             ..Login::default()

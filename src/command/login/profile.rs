@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_java_clients_file_is_read_as_an_editor_on_windows_has_saved_it() {
+    fn java_client_properties_with_a_bom_and_crlf_are_parsed() {
         let profile = parse(
             "\u{feff}bootstrap.servers=a\\:1,b\\:2\r\nsecurity.protocol = \
              SASL_SSL\r\nsasl.mechanism=SCRAM-SHA-512\r\nsasl.jaas.config=org.apache.kafka.common.\
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_librdkafka_clients_file_has_no_escapes() {
+    fn librdkafka_properties_are_parsed_without_unescaping() {
         let text = "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=ann\n\
                     sasl.password=a\\nb#\nssl.ca.location=probe\nssl.certificate.location=/c\n\
                     ssl.key.location=/k\n";
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keystore_beside_the_profile_gets_the_command_that_converts_it() {
+    fn a_jks_or_pkcs12_store_is_reported_with_a_conversion_command() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("a.jks"), [0xfe, 0xed, 0xfe, 0xed, 0]).unwrap();
         std::fs::write(directory.path().join("b.p12"), [0x30, 0x82, 0]).unwrap();
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_key_and_no_value() {
+    fn errors_name_the_key_without_leaking_the_value() {
         for (text, named) in [
             (
                 "sasl.jaas.config=M required password=\"hunter2;",

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_any_separator_and_lines_go_on_behind_a_backslash() {
+    fn properties_support_all_separators_and_backslash_line_continuations() {
         let all = properties(
             "# a=0 \\\r\n a = 1 \r\n! b\r\nb:2\r\nc 3\r\nd=4,\\\r\n   \
              5\r\ne=6\\\\\r\nf\r\na=7=8\r\ng=\\",
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_escaped_is_read_back() {
+    fn escaped_values_round_trip() {
         assert_eq!(unescaped(r"a\:b\u00f6\t\uX"), "a:bö\tuX");
         let odd = "C:\\new \"ö\"\n😀";
         assert!(escaped(odd).is_ascii());
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn options_of_a_jaas_line_have_any_quotes_or_none() {
+    fn jaas_options_can_be_single_quoted_double_quoted_or_unquoted() {
         let options =
             jaas_options(r#"a.Module required username = 'ann' password="a=\"b; c\\" more=x;"#)
                 .unwrap();

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_add_up_whatever_the_brokers_clocks_say() {
+    fn rates_are_summed_across_brokers_despite_clock_skew() {
         let report = |time_ms: i64, ages: &[i64], requests| {
             let rates = ages
                 .iter()

@@ -99,11 +99,11 @@ fn requests_are_answered_or_sent_away(ends: TaskExit) {
 }
 
 #[test]
-fn interleaved_requests_to_a_coordinator_that_stops_are_answered_or_sent_away() {
+fn interleaved_requests_complete_or_are_rejected_when_the_coordinator_stops() {
     requests_are_answered_or_sent_away(TaskExit::WhenStopped);
 }
 
 #[test]
-fn interleaved_requests_to_a_coordinator_that_dies_are_answered_or_sent_away() {
+fn interleaved_requests_complete_or_are_rejected_when_the_coordinator_dies() {
     requests_are_answered_or_sent_away(TaskExit::InATurn);
 }

@@ -53,7 +53,7 @@ fn setup() -> Setup {
 }
 
 #[tokio::test]
-async fn no_offset_is_forgotten_by_a_broker_that_may_not_know_its_topic() {
+async fn offsets_are_not_expired_until_the_broker_has_caught_up_on_metadata() {
     let id = PartitionId {
         topic: TopicId([9; 16]),
         partition: PartitionIndex(0),
@@ -106,7 +106,7 @@ async fn no_offset_is_forgotten_by_a_broker_that_may_not_know_its_topic() {
 }
 
 #[tokio::test]
-async fn whoever_waits_does_not_keep_a_stopped_coordinator_going() {
+async fn a_pending_request_does_not_keep_a_stopped_coordinator_running() {
     let id = PartitionId {
         topic: TopicId([9; 16]),
         partition: PartitionIndex(0),
@@ -141,7 +141,7 @@ fn task() -> Task<GroupShard> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_is_taken_for_dead_while_a_sign_of_life_waits() {
+async fn a_member_is_not_expired_while_its_heartbeat_is_queued() {
     let mut committed = LastValues::default();
     let member = MemberValue {
         member_id: "m".into(),
@@ -233,7 +233,7 @@ async fn nobody_is_taken_for_dead_while_a_sign_of_life_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn groups_are_read_once_a_term_however_short_the_lease() {
+async fn groups_are_not_reloaded_when_the_lease_lapses_within_a_term() {
     let fresh = PartitionState::coordinator();
     let life = test_kit::open(MemDisk::inline(), test_kit::config(&[]), fresh).await;
     let (replica, threads) = (&life.replica, MemDisk::queued());
@@ -285,7 +285,7 @@ async fn groups_are_read_once_a_term_however_short_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bug_that_is_met_while_groups_are_read_leaves_one_partition_without_a_coordinator() {
+async fn after_a_panic_while_loading_groups_the_coordinator_survives_and_rejects_requests() {
     // This is not a coordinator state machine, so loading groups from it panics.
     let fresh = PartitionState::default();
     let life = test_kit::open(MemDisk::inline(), test_kit::config(&[]), fresh).await;

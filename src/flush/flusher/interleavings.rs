@@ -93,7 +93,7 @@ fn interleaved_appends_are_acknowledged_when_they_are_durable() {
 }
 
 #[test]
-fn interleaved_ends_leave_no_flush_behind_that_would_miss_the_files() {
+fn interleaved_log_shutdown_completes_all_appends_and_leaves_no_pending_flush() {
     let run = || {
         let (appender, told) = (Appender::new(), Arc::new(AtomicU64::new(0)));
         for index in 0..2 {
@@ -132,7 +132,7 @@ fn interleaved_ends_leave_no_flush_behind_that_would_miss_the_files() {
 }
 
 #[test]
-fn interleaved_truncations_acknowledge_nothing_of_what_came_after() {
+fn interleaved_appends_after_a_truncation_are_acknowledged_only_when_durable() {
     let run = || {
         let (appender, told) = (Appender::new(), Arc::default());
         appender.append(1, 0, &told);

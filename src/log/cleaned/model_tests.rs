@@ -327,22 +327,22 @@ fn corruption_runs(flaws: Flaws) -> Outcome {
 }
 
 #[test]
-fn readers_see_what_the_model_says() -> Outcome {
+fn reads_match_the_model_in_random_runs() -> Outcome {
     random_runs(Flaws::NONE)
 }
 
 #[test]
-fn a_power_cut_at_any_operation_leaves_the_old_segments_or_the_new() -> Outcome {
+fn a_power_failure_at_any_operation_leaves_either_the_old_or_the_new_segments() -> Outcome {
     Fault::PowerCut.at_every_operation(2, Flaws::NONE)
 }
 
 #[test]
-fn a_kill_at_any_operation_leaves_the_old_segments_or_the_new() -> Outcome {
+fn a_kill_at_any_operation_leaves_either_the_old_or_the_new_segments() -> Outcome {
     Fault::Kill.at_every_operation(1, Flaws::NONE)
 }
 
 #[test]
-fn damage_stops_the_cleaner_until_it_is_mended() -> Outcome {
+fn corruption_stops_the_cleaner_until_it_is_repaired() -> Outcome {
     corruption_runs(Flaws::NONE)
 }
 

@@ -43,7 +43,7 @@ fn next_swap(pass: &mut CleanerPass) -> Result<SegmentSwap, CleanError> {
 }
 
 #[test]
-fn small_segments_are_merged_within_a_size_and_a_span_of_time() -> Outcome {
+fn small_segments_are_merged_up_to_the_size_and_time_span_limits() -> Outcome {
     let size = keyed(["k"], NOW).len() as u64;
     for (segment_bytes, span_ms, files) in [
         (1 << 20, None, 1),
@@ -77,7 +77,7 @@ fn small_segments_are_merged_within_a_size_and_a_span_of_time() -> Outcome {
 }
 
 #[test]
-fn keys_of_a_megabyte_differ_by_their_last_byte() -> Outcome {
+fn megabyte_keys_that_differ_only_in_the_last_byte_are_distinct() -> Outcome {
     let mut replica =
         segments([1, 2, 1].map(|last| keyed([[vec![0; 1 << 20], vec![last]].concat()], NOW)))?;
     assert_eq!(
@@ -92,7 +92,7 @@ fn keys_of_a_megabyte_differ_by_their_last_byte() -> Outcome {
 }
 
 #[test]
-fn passes_depend_on_the_keys_and_not_on_the_records() -> Outcome {
+fn the_number_of_passes_depends_on_distinct_keys_and_not_on_record_count() -> Outcome {
     let options = CleanOptions {
         memory_bytes: 4 * KEY_BYTES,
         ..OPTIONS
@@ -109,7 +109,7 @@ fn passes_depend_on_the_keys_and_not_on_the_records() -> Outcome {
 }
 
 #[test]
-fn a_batch_with_more_keys_than_the_map_is_cleaned() -> Outcome {
+fn a_batch_with_more_keys_than_fit_in_the_offset_map_is_compacted() -> Outcome {
     let many = keyed((0..60_u8).map(|key| [key % 50]), NOW);
     let mut replica = segments([keyed([[7]], NOW), many, keyed([[9]], NOW)])?;
     replica.clean(CleanOptions {
@@ -121,7 +121,7 @@ fn a_batch_with_more_keys_than_the_map_is_cleaned() -> Outcome {
 }
 
 #[test]
-fn a_batch_that_cannot_be_parsed_stays_and_supersedes_nothing() -> Outcome {
+fn an_unparsable_batch_is_retained_and_supersedes_no_records() -> Outcome {
     let good = keyed(["a", "b"], NOW);
     let (header, records) = (BatchHeader::parse(&good)?, &good[HEADER_BYTES..]);
     let first_twice = records[..records.len() / 2].repeat(2);
@@ -194,7 +194,7 @@ fn a_batch_that_cannot_be_parsed_stays_and_supersedes_nothing() -> Outcome {
 }
 
 #[test]
-fn a_full_disk_is_told_before_anything_is_written() -> Outcome {
+fn a_full_disk_is_reported_before_anything_is_written() -> Outcome {
     let mut replica = distinct()?;
     replica.disk.set_capacity(Some(1));
     let ops = replica.disk.ops();
@@ -238,7 +238,7 @@ fn a_disk_that_fills_up_at_any_step_postpones_the_cleaning() -> Outcome {
 }
 
 #[test]
-fn the_files_of_a_closed_log_are_left_alone() -> Outcome {
+fn the_cleaner_does_not_touch_the_files_of_a_closed_log() -> Outcome {
     for steps in 0.. {
         let mut replica = distinct()?;
         let (swap, mut pass) = (
@@ -267,7 +267,7 @@ fn the_files_of_a_closed_log_are_left_alone() -> Outcome {
 }
 
 #[test]
-fn of_two_swaps_at_once_the_second_is_superseded() -> Outcome {
+fn the_second_of_two_concurrent_swaps_is_superseded() -> Outcome {
     let mut replica = distinct()?;
     let (first, second) = (
         next_swap(&mut replica.begin(OPTIONS)?)?,
@@ -287,7 +287,7 @@ fn of_two_swaps_at_once_the_second_is_superseded() -> Outcome {
 }
 
 #[test]
-fn a_fetch_in_flight_goes_on_with_the_old_file() -> Outcome {
+fn an_in_flight_fetch_can_still_read_a_replaced_segment() -> Outcome {
     let mut replica = Replica::cleaned(1, 30)?;
     let (all, old) = (Offset(0)..replica.model.end(), replica.cleaned_paths());
     let LogReadOutcome::NeedsDevice(cold) = replica.log.read(all.start, 1, all.end)? else {
@@ -304,7 +304,7 @@ fn a_fetch_in_flight_goes_on_with_the_old_file() -> Outcome {
 }
 
 #[test]
-fn only_what_is_sealed_stable_and_old_enough_is_cleanable() -> Outcome {
+fn only_sealed_stable_segments_past_the_minimum_compaction_lag_are_cleanable() -> Outcome {
     let mut replica = distinct()?;
     replica.append(keyed(["active"], 5))?;
     let dirty = |end, older_than: Option<i64>| {

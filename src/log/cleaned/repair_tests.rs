@@ -67,7 +67,7 @@ fn for_each_corruption(whole: &Replica, each: impl Fn(MemDisk) -> Outcome) -> Ou
 }
 
 #[test]
-fn a_copy_ends_with_the_same_records_although_the_lender_cleans_meanwhile() -> Outcome {
+fn a_copy_converges_with_its_source_even_if_the_source_compacts_concurrently() -> Outcome {
     for seed in 0..10 {
         let (mut lender, mut dice) = (Replica::cleaned(seed, 30)?, TestRng(seed));
         let mut borrower = Replica::cleaned(seed, 30)?;
@@ -110,7 +110,7 @@ fn a_copy_ends_with_the_same_records_although_the_lender_cleans_meanwhile() -> O
 }
 
 #[test]
-fn a_power_cut_leaves_all_of_a_copy_or_nothing() -> Outcome {
+fn a_copy_is_atomic_across_a_power_failure() -> Outcome {
     let (lender, before) = (Replica::cleaned(1, 30)?, Replica::written(1, 30)?);
     let end = lender.log.cleaned().end;
     for at in 0.. {
@@ -137,7 +137,7 @@ fn a_power_cut_leaves_all_of_a_copy_or_nothing() -> Outcome {
 }
 
 #[test]
-fn a_copy_without_its_snapshot_counts_as_forgotten_entries() -> Outcome {
+fn a_copy_without_its_snapshot_is_reported_as_lost_entries_on_restart() -> Outcome {
     let (lender, mut borrower) = (Replica::cleaned(1, 30)?, Replica::written(1, 3)?);
     complete(
         CleanedCopy::whole(&borrower.log, lender.log.cleaned().end),
@@ -152,7 +152,7 @@ fn a_copy_without_its_snapshot_counts_as_forgotten_entries() -> Outcome {
 }
 
 #[test]
-fn what_is_lent_wrongly_is_refused() -> Outcome {
+fn a_corrupt_or_mismatched_chunk_is_rejected() -> Outcome {
     let (lender, borrower) = (Replica::cleaned(1, 30)?, Replica::new(0)?);
     let end = lender.log.cleaned().end;
     let good = lender.log.read_cleaned_chunk(Offset(0)..end, 1 << 20)?;
@@ -215,7 +215,7 @@ fn is_in_stamp(entries: &[u8], pos: usize) -> bool {
 }
 
 #[test]
-fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
+fn the_scrub_detects_corruption_and_a_copy_from_another_replica_repairs_it() -> Outcome {
     let (whole, mut lender) = (Replica::cleaned(1, 30)?, Replica::written(1, 30)?);
     lender.clean(CleanOptions {
         segment_bytes: 1 << 20,
@@ -261,7 +261,7 @@ fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
 }
 
 #[test]
-fn segments_of_a_swap_that_the_journal_has_lost_are_kept() -> Outcome {
+fn segments_of_a_swap_missing_from_the_journal_are_kept_as_unlisted() -> Outcome {
     let mut replica = Replica::cleaned(1, 30)?;
     let lost = replica
         .log
@@ -289,7 +289,7 @@ fn segments_of_a_swap_that_the_journal_has_lost_are_kept() -> Outcome {
 }
 
 #[test]
-fn segments_of_a_first_swap_that_the_journal_has_lost_are_kept() -> Outcome {
+fn segments_of_a_first_swap_missing_from_the_journal_are_kept_as_unlisted() -> Outcome {
     let replica = Replica::cleaned(1, 30)?;
     let disk = replica.disk.after_power_cut();
     let journal = Journal::open(Arc::new(Replica::written(1, 30)?.disk.after_power_cut()))?;
@@ -313,7 +313,7 @@ fn segments_of_a_first_swap_that_the_journal_has_lost_are_kept() -> Outcome {
 }
 
 #[test]
-fn the_scrub_writes_again_what_is_whole_in_the_page_cache() -> Outcome {
+fn the_scrub_repairs_on_disk_corruption_from_an_intact_page_cache() -> Outcome {
     let replica = Replica::cleaned(1, 30)?;
     replica.disk.rot_bit(&replica.cleaned_paths()[0], 40, 0)?;
     assert_eq!(replica.scrub()?, 1);
@@ -321,7 +321,7 @@ fn the_scrub_writes_again_what_is_whole_in_the_page_cache() -> Outcome {
 }
 
 #[test]
-fn an_offline_repair_gives_up_only_what_is_damaged() -> Outcome {
+fn an_offline_repair_discards_only_corrupt_entries() -> Outcome {
     let look = |disk: &MemDisk| -> Outcome<ExaminedLog> {
         Ok(examine(
             disk,

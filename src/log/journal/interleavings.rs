@@ -13,12 +13,12 @@ use crate::disk::mem_disk::MemDisk;
 const VOTES: u8 = 3;
 
 #[test]
-fn interleaved_votes_are_durable_when_they_are_said_to_be() {
+fn interleaved_votes_complete_in_order_and_survive_a_power_cut() {
     votes_are_kept(None);
 }
 
 #[test]
-fn interleaved_votes_are_durable_whatever_file_they_are_in() {
+fn interleaved_votes_survive_a_power_cut_with_concurrent_journal_compaction() {
     votes_are_kept(Some(0));
 }
 

@@ -82,7 +82,7 @@ fn checkpoint(index: u64, next_offset: i64, log_start: i64, roll: bool) -> Check
 }
 
 #[test]
-fn everything_put_is_there_after_a_power_cut() {
+fn journaled_group_state_survives_a_power_cut() {
     let disk = MemDisk::inline();
     let journal = Journal::create(shared(&disk)).expect("created");
     journal.put_vote(GROUP, Bytes::from_static(b"vote 1"), ignore());
@@ -129,7 +129,7 @@ fn lazy_values_wait_for_the_next_frame_or_a_sync() {
 }
 
 #[test]
-fn what_is_put_during_a_commit_shares_the_next_one() {
+fn votes_queued_before_a_commit_runs_share_one_sync() {
     let disk = MemDisk::queued();
     let journal = Journal::create(shared(&disk)).expect("created");
     let results = Results::default();
@@ -150,7 +150,7 @@ fn what_is_put_during_a_commit_shares_the_next_one() {
 }
 
 #[test]
-fn a_failed_sync_fails_everything_waiting_and_everything_later() {
+fn a_failed_sync_fails_all_pending_and_later_writes() {
     let disk = MemDisk::queued();
     let journal = Journal::create(shared(&disk)).expect("created");
     let results = Results::default();
@@ -167,7 +167,7 @@ fn a_failed_sync_fails_everything_waiting_and_everything_later() {
 }
 
 #[test]
-fn a_failed_sync_is_told_though_no_caller_waits_for_it() {
+fn a_failed_sync_calls_the_failure_hook_once_even_if_no_caller_is_waiting() {
     let disk = MemDisk::queued();
     let journal = Journal::create(shared(&disk)).expect("created");
     let told = Arc::new(Mutex::<_, ottla_base::sync::order::Leaf>::new(Vec::new()));
@@ -191,7 +191,7 @@ fn a_failed_sync_is_told_though_no_caller_waits_for_it() {
 }
 
 #[test]
-fn a_torn_last_frame_is_cut_and_a_bad_one_before_it_refuses() {
+fn a_torn_last_frame_is_truncated_but_an_earlier_corrupt_frame_fails_the_open() {
     let disk = MemDisk::inline();
     let journal = Journal::create(shared(&disk)).expect("created");
     for number in 0..4_u8 {
@@ -244,7 +244,7 @@ fn a_journal_that_is_missing_or_of_another_version_does_not_open() {
 }
 
 #[test]
-fn a_record_of_a_newer_version_is_no_damage() {
+fn an_unknown_record_kind_is_reported_as_a_newer_version_not_as_corruption() {
     let disk = MemDisk::inline();
     drop(Journal::create(shared(&disk)).expect("created"));
     let file = disk.open(JOURNAL, Open::Existing).expect("there");
@@ -291,7 +291,7 @@ fn dead_bytes_are_compacted_away_and_nothing_is_lost() {
 }
 
 #[test]
-fn votes_are_durable_while_a_compaction_is_under_way() {
+fn votes_become_durable_while_a_compaction_is_in_progress() {
     let disk = MemDisk::inline();
     drop(Journal::create(shared(&disk)).expect("created"));
     let journal = Journal::open(shared(&disk)).expect("whole");
@@ -356,7 +356,7 @@ fn sync_all_waits_for_a_compaction() {
 }
 
 #[test]
-fn votes_are_written_on_a_full_disk_and_checkpoints_refused() {
+fn a_full_disk_accepts_votes_but_rejects_checkpoints() {
     let disk = MemDisk::inline();
     let journal = Journal::create(shared(&disk)).expect("created");
     disk.set_capacity(Some(0));
@@ -405,7 +405,7 @@ fn put_lazily(journal: &Arc<Journal>, round: u64) {
 }
 
 #[test]
-fn lazy_values_of_thousands_of_groups_leave_votes_their_room_on_a_full_disk() {
+fn lazy_values_of_thousands_of_groups_leave_space_for_votes_on_a_full_disk() {
     let disk = MemDisk::inline();
     let journal = Journal::create(shared(&disk)).expect("created");
     disk.set_capacity(Some(0));
@@ -433,7 +433,7 @@ fn lazy_values_of_thousands_of_groups_leave_votes_their_room_on_a_full_disk() {
 }
 
 #[test]
-fn what_is_left_of_the_reserve_is_there_for_votes_after_a_restart_on_a_full_disk() {
+fn votes_can_use_the_remaining_reserve_after_a_restart_on_a_full_disk() {
     let disk = MemDisk::inline();
     let journal = Journal::create(shared(&disk)).expect("created");
     disk.set_capacity(Some(0));
@@ -454,7 +454,7 @@ fn what_is_left_of_the_reserve_is_there_for_votes_after_a_restart_on_a_full_disk
 }
 
 #[test]
-fn nothing_is_remembered_of_a_removed_group_until_it_begins_again() {
+fn writes_to_a_removed_group_are_discarded_until_it_is_recreated() {
     let disk = MemDisk::inline();
     let journal = Journal::create(shared(&disk)).expect("created");
     let results = Results::default();
@@ -488,7 +488,7 @@ fn nothing_is_remembered_of_a_removed_group_until_it_begins_again() {
 }
 
 #[test]
-fn kept_are_the_newest_checkpoint_and_those_of_rolls_that_can_be_sent() {
+fn the_newest_checkpoint_and_roll_checkpoints_usable_as_snapshots_are_retained() {
     let mut state = GroupState::default();
     let mut put = |index, next_offset, log_start, roll| {
         state.apply(Change::Checkpoint(Box::new(checkpoint(
@@ -553,7 +553,7 @@ fn held_bytes(state: &GroupState) -> usize {
 }
 
 #[test]
-fn what_is_kept_for_a_log_does_not_grow_with_its_segments() {
+fn retained_checkpoint_bytes_stay_bounded_as_segments_roll() {
     let disk = MemDisk::inline();
     let journal = Journal::create(shared(&disk)).expect("created");
     for (group, machine_bytes, most) in [(GROUP, 10_000, 18 * 10_000), (OTHER, 100, 64 << 10)] {
@@ -577,7 +577,7 @@ fn what_is_kept_for_a_log_does_not_grow_with_its_segments() {
 }
 
 #[test]
-fn a_log_can_be_cut_close_to_its_start_wherever_that_is() {
+fn a_snapshot_is_retained_close_to_any_log_start_offset() {
     for (machine_bytes, parts) in [(10_000, 8), (100, 60)] {
         let mut state = GroupState::default();
         let kept = 1000;
@@ -606,7 +606,7 @@ fn a_log_can_be_cut_close_to_its_start_wherever_that_is() {
 /// Checkpoints must be spaced by bytes rather than offsets, because retention frees bytes and
 /// record sizes vary.
 #[test]
-fn a_log_can_be_cut_close_to_its_start_whatever_size_its_records_have() {
+fn retained_checkpoints_are_spaced_by_bytes_not_by_offsets() {
     const MIB: u64 = 1 << 20;
     let mut state = GroupState::default();
     let (mut sizes, mut offsets) = (Vec::new(), 0);
@@ -641,7 +641,7 @@ fn a_log_can_be_cut_close_to_its_start_whatever_size_its_records_have() {
 }
 
 #[test]
-fn the_state_at_which_a_log_may_be_cut_is_kept() {
+fn the_checkpoint_in_use_as_a_snapshot_survives_later_rolls_and_a_restart() {
     let disk = MemDisk::inline();
     let journal = Journal::create(shared(&disk)).expect("created");
     let put = |numbers: std::ops::RangeInclusive<u64>| {
@@ -672,7 +672,7 @@ fn the_state_at_which_a_log_may_be_cut_is_kept() {
 /// The checkpoint at the old purge point is needed until the new purge is durable. After that, an
 /// empty follower needs the checkpoint at the new purge point.
 #[test]
-fn the_state_at_the_next_cut_is_kept_beside_that_at_the_last_one() {
+fn the_checkpoint_for_the_next_purge_point_is_retained_after_an_earlier_purge() {
     let mut state = GroupState::default();
     let add = |state: &mut GroupState, number| {
         state.apply(Change::Checkpoint(Box::new(roll(number, 0, 10_000))));
@@ -692,7 +692,7 @@ fn the_state_at_the_next_cut_is_kept_beside_that_at_the_last_one() {
 }
 
 #[test]
-fn a_journal_with_a_checkpoint_for_every_roll_is_read_and_the_most_are_dropped() {
+fn opening_a_journal_with_a_checkpoint_for_every_roll_drops_most_of_them() {
     let disk = MemDisk::inline();
     drop(Journal::create(shared(&disk)).expect("created"));
     let file = disk.open(JOURNAL, Open::Existing).expect("there");
@@ -775,7 +775,7 @@ fn acknowledged_votes_survive_a_power_cut_at_every_operation() {
 }
 
 #[test]
-fn a_journal_that_does_not_sync_is_caught_by_the_same_test() {
+fn the_power_cut_test_detects_skipped_file_and_directory_syncs() {
     assert!(!(0..40).all(|seed| votes_survive(seed, |disk| disk.set_sync_is_noop(true))));
     assert!(!(0..40).all(|seed| votes_survive(seed, |disk| disk.set_dir_sync_is_noop(true))));
 }
@@ -804,7 +804,7 @@ fn the_bytes_of_format_version_1_do_not_change() {
 }
 
 #[test]
-fn the_record_of_cleaned_segments_keeps_its_bytes() {
+fn the_cleaned_segment_manifest_survives_a_power_cut_and_matches_the_golden_file() {
     let file = |first, generation, first_expiring| CleanedFile {
         name: SegmentName {
             first_index: RaftIndex(0),

@@ -73,7 +73,7 @@ fn put(kit: &Kit, checkpoint: Checkpoint) {
 }
 
 #[test]
-fn entries_that_are_kept_keep_their_terms_when_segments_before_them_are_deleted() {
+fn retained_entries_keep_their_terms_when_earlier_segments_are_deleted() {
     let kit = filled(&[1, 1, 1, 1, 2, 2, 3, 3, 4, 4]);
     kit.flush();
     kit.log.purge(id(2, 4)).expect("in the log");
@@ -94,7 +94,7 @@ fn entries_that_are_kept_keep_their_terms_when_segments_before_them_are_deleted(
 }
 
 #[test]
-fn what_was_truncated_does_not_come_back_whatever_ends_the_process() {
+fn truncated_entries_do_not_reappear_after_a_kill_power_cut_or_clean_shutdown() {
     for seed in 0..60 {
         let kit = queued(seed, &[1; 10]);
         kit.log.truncate_from(RaftIndex(4)).expect("not committed");
@@ -121,7 +121,7 @@ fn truncated_at_four(kit: &Kit) {
 }
 
 #[test]
-fn an_empty_file_at_a_clean_stop_keeps_its_name_when_entries_have_come_to_it() {
+fn entries_flushed_to_a_segment_that_was_empty_at_shutdown_survive_a_power_cut() {
     for seed in 0..20 {
         let kit = filled(&[1; 3]);
         kit.flush();
@@ -139,7 +139,7 @@ fn an_empty_file_at_a_clean_stop_keeps_its_name_when_entries_have_come_to_it() {
 }
 
 #[test]
-fn a_log_whose_every_entry_was_truncated_begins_anew_and_has_not_forgotten() {
+fn a_fully_truncated_log_reopens_empty_and_reports_no_data_loss() {
     let kit = filled(&[1; 6]);
     kit.flush();
     kit.log.mark_flushed();
@@ -168,7 +168,7 @@ fn a_log_whose_every_entry_was_truncated_begins_anew_and_has_not_forgotten() {
 }
 
 #[test]
-fn a_later_file_does_not_join_a_history_that_its_generation_has_ended() {
+fn recovery_never_mixes_segments_from_before_and_after_a_truncation() {
     // The entries have the same sizes before and after the truncation, so only the new generation's
     // first file distinguishes the two histories.
     for seed in 0..100 {
@@ -195,7 +195,7 @@ fn a_later_file_does_not_join_a_history_that_its_generation_has_ended() {
 }
 
 #[test]
-fn what_stood_before_a_received_checkpoint_is_gone_even_if_the_cut_was_not_recorded() {
+fn entries_before_a_received_snapshot_are_dropped_even_if_the_purge_was_not_journaled() {
     let kit = filled(&[1; 8]);
     kit.flush();
     put(&kit, received(id(3, 20), 20));
@@ -236,7 +236,7 @@ fn copy(from: &Kit, to: &Kit, path: &str) {
 }
 
 #[test]
-fn a_log_that_began_anew_has_not_forgotten_what_it_had_before() {
+fn a_log_reset_by_a_snapshot_drops_its_old_segments_and_reports_no_data_loss() {
     let kit = filled(&[1; 8]);
     kit.flush();
     kit.log.mark_flushed();
@@ -254,7 +254,7 @@ fn a_log_that_began_anew_has_not_forgotten_what_it_had_before() {
 }
 
 #[test]
-fn an_index_of_entries_that_were_cut_is_not_used_for_those_that_come_in_their_place() {
+fn a_stale_index_file_is_not_used_for_entries_that_replace_a_lost_tail() {
     const LARGE: u64 = 1 << 20;
     let kit = Kit::new(LARGE);
     kit.append(1, batch(0, 1, 10));
@@ -291,7 +291,7 @@ fn an_index_of_entries_that_were_cut_is_not_used_for_those_that_come_in_their_pl
 }
 
 #[test]
-fn what_a_recovery_puts_aside_is_not_removed_for_older_cuts_with_higher_names() {
+fn pruning_keeps_the_new_cut_file_even_if_older_ones_sort_after_it() {
     let kit = filled(&[1; 3]);
     kit.flush();
     for number in 0..9 {
@@ -347,7 +347,7 @@ fn of_a_newer_version(base_offset: i64) -> Vec<u8> {
 }
 
 #[test]
-fn what_a_newer_version_wrote_is_neither_cut_nor_passed_over() {
+fn an_entry_from_a_newer_version_fails_recovery_and_is_not_truncated() {
     let kit = filled(&[1; 3]);
     kit.flush();
     let path = format!(
@@ -406,7 +406,7 @@ fn what_a_newer_version_wrote_is_neither_cut_nor_passed_over() {
 
 /// The broker relies on `LogError::Sync` to decide whether the process must stop.
 #[test]
-fn each_sync_of_a_recovery_that_fails_is_told_as_one() {
+fn every_failed_sync_during_recovery_is_returned_as_a_sync_error() {
     for nth in 0.. {
         let kit = filled(&[1; 5]);
         let disk = kit.disk.crash_process();
@@ -478,7 +478,7 @@ impl StartingProcess {
 }
 
 #[test]
-fn what_is_above_the_logs_of_a_topic_is_synced_once_after_a_kill() {
+fn parent_directories_are_synced_once_for_all_logs_of_a_topic_after_a_kill() {
     let disk = filled(&[1; 5]).disk;
     let first = StartingProcess::of(disk.crash_process());
     for partition in 0..3 {
@@ -496,7 +496,7 @@ fn what_is_above_the_logs_of_a_topic_is_synced_once_after_a_kill() {
 }
 
 #[test]
-fn a_log_that_was_made_has_a_durable_name_whatever_was_synced_before() {
+fn a_new_log_directory_survives_a_power_cut_regardless_of_earlier_syncs() {
     for (seed, clean) in (0..20).flat_map(|seed| [(seed, false), (seed, true)]) {
         let disk = MemDisk::inline().seeded(seed);
         journal::Journal::create(Arc::new(disk.clone())).expect("a new disk");

@@ -156,7 +156,7 @@ fn assert_whole(kit: &Kit, before: &BTreeMap<String, Vec<u8>>, what: &str) {
 }
 
 #[test]
-fn any_flipped_bit_is_mended_and_nothing_else_changes() {
+fn a_flipped_bit_is_repaired_from_a_peer_and_nothing_else_changes() {
     let mut found = 0;
     for seed in 0..300 {
         let (kit, peer) = (replica(seed, SEGMENT_BYTES), replica(seed, 1700));
@@ -200,7 +200,7 @@ fn any_flipped_bit_is_mended_and_nothing_else_changes() {
 }
 
 #[test]
-fn several_damages_are_mended_together() {
+fn multiple_corrupt_ranges_are_repaired_from_a_peer() {
     let mut forgotten = 0;
     for seed in 0..100 {
         let (kit, peer) = (replica(seed, SEGMENT_BYTES), replica(seed, 4000));
@@ -244,7 +244,7 @@ fn several_damages_are_mended_together() {
 }
 
 #[test]
-fn files_that_are_too_short_are_filled() {
+fn truncated_segment_files_are_restored_from_a_peer() {
     for seed in 0..60 {
         let (kit, peer) = (replica(seed, SEGMENT_BYTES), replica(seed, 4000));
         let disk = kit.disk.crash_process();
@@ -293,7 +293,7 @@ fn damaged(seed: u64) -> (Kit, BTreeMap<String, Vec<u8>>) {
 }
 
 #[test]
-fn a_mending_that_is_cut_short_is_finished_by_the_next() {
+fn an_interrupted_repair_is_completed_by_the_next_one() {
     let peer = replica(1, SEGMENT_BYTES);
     let (kit, _) = damaged(0);
     assert_eq!(kit.recovered.damage.len(), 2, "{:?}", kit.recovered);
@@ -328,7 +328,7 @@ fn a_mending_that_is_cut_short_is_finished_by_the_next() {
 }
 
 #[test]
-fn nothing_is_taken_that_did_not_stand_there() {
+fn repair_rejects_empty_truncated_corrupt_or_extra_entries_from_a_peer() {
     let peer = replica(1, SEGMENT_BYTES);
     let (kit, _) = damaged(0);
     let unchanged = logs(&kit.disk);
@@ -362,7 +362,7 @@ fn nothing_is_taken_that_did_not_stand_there() {
 }
 
 #[test]
-fn a_replica_with_another_history_lends_nothing() {
+fn a_replica_with_a_divergent_log_refuses_to_serve_a_repair() {
     let (kit, _) = damaged(0);
     let gap = kit.log.gaps().expect("the disk works").gaps.remove(0);
     let other = Kit::new(SEGMENT_BYTES);
@@ -392,7 +392,7 @@ fn a_replica_with_another_history_lends_nothing() {
 }
 
 #[test]
-fn an_entry_that_can_be_read_is_never_changed() {
+fn repair_rewrites_only_the_corrupt_entry_of_a_segment_without_an_index() {
     // Without an index to locate the next entry, one corrupt entry makes the entire segment count
     // as corrupt.
     let kit = replica(2, SEGMENT_BYTES);
@@ -439,7 +439,7 @@ impl CorruptionHandler for RecordingHandler {
 }
 
 #[test]
-fn the_scrub_finds_what_no_client_reads_and_tells_it_once() {
+fn a_scrub_finds_corruption_in_unread_data_and_reports_it_once() {
     let kit = replica(1, SEGMENT_BYTES);
     let name = kit.files(".log")[2].clone();
     let heard = RecordingHandler::default();
@@ -467,7 +467,7 @@ fn the_scrub_finds_what_no_client_reads_and_tells_it_once() {
 }
 
 #[test]
-fn what_is_whole_in_memory_is_written_again() {
+fn a_scrub_rewrites_data_that_is_corrupt_on_disk_but_intact_in_the_page_cache() {
     let kit = replica(1, SEGMENT_BYTES);
     let name = kit.files(".log")[1].clone();
     let before = logs(&kit.disk);
@@ -495,7 +495,7 @@ fn what_is_whole_in_memory_is_written_again() {
 }
 
 #[test]
-fn a_log_that_has_ended_is_neither_mended_nor_written_again() {
+fn a_closed_log_rejects_repairs_and_scrub_rewrites() {
     let (kit, peer) = (damaged(0).0, replica(1, SEGMENT_BYTES));
     let mut gap = kit.log.gaps().expect("the disk works").gaps.remove(0);
     let lent = peer
@@ -526,7 +526,7 @@ fn a_log_that_has_ended_is_neither_mended_nor_written_again() {
 }
 
 #[test]
-fn damage_that_a_start_does_not_read_is_known_again_if_it_was_before() {
+fn known_corruption_below_the_checkpoint_is_rechecked_after_a_restart() {
     let kit = replica(3, SEGMENT_BYTES);
     let name = kit.files(".log")[0].clone();
     let disk = kit.disk.crash_process();
@@ -556,7 +556,7 @@ fn damage_that_a_start_does_not_read_is_known_again_if_it_was_before() {
 }
 
 #[test]
-fn the_scrub_reads_what_rests_to_its_end() {
+fn a_scrub_reads_the_tail_of_an_idle_log_but_skips_that_of_an_active_one() {
     let kit = replica(1, 1 << 20);
     let [name] = &kit.files(".log")[..] else {
         panic!("one segment")
@@ -579,7 +579,7 @@ fn the_scrub_reads_what_rests_to_its_end() {
 }
 
 #[test]
-fn a_log_without_its_first_file_serves_the_rest_and_gets_it_back() {
+fn a_log_missing_its_first_segment_serves_the_rest_and_is_repaired_from_a_peer() {
     // Cover logs with and without a checkpoint, after a clean shutdown and after a crash.
     for (seed, clean) in [(1, false), (1, true), (3, false), (3, true)] {
         let what = format!("seed {seed}, clean: {clean}");

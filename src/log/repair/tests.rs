@@ -192,7 +192,7 @@ fn repair(disk: &MemDisk) -> Vec<Hole> {
 }
 
 #[test]
-fn a_flipped_bit_costs_the_entry_that_it_is_in() {
+fn repairing_a_flipped_bit_leaves_one_hole_usually_of_a_single_entry() {
     let mut whole = 0;
     for seed in 0..250 {
         let (kit, entries) = stored(seed);
@@ -226,7 +226,7 @@ fn a_flipped_bit_costs_the_entry_that_it_is_in() {
 }
 
 #[test]
-fn files_that_are_missing_or_too_short_are_filled_to_where_they_were() {
+fn missing_or_truncated_segment_files_are_filled_with_lost_entries() {
     for seed in 0..60 {
         let (kit, entries) = stored(seed);
         let disk = kit.disk.crash_process();
@@ -253,7 +253,7 @@ fn files_that_are_missing_or_too_short_are_filled_to_where_they_were() {
 }
 
 #[test]
-fn several_damages_of_a_log_are_taken_out_at_once() {
+fn one_repair_handles_multiple_corrupt_ranges() {
     for seed in 0..60 {
         let (kit, entries) = stored(seed);
         let disk = kit.disk.crash_process();
@@ -280,7 +280,7 @@ fn several_damages_of_a_log_are_taken_out_at_once() {
 }
 
 #[test]
-fn a_repair_that_the_power_cuts_is_finished_by_the_next() {
+fn a_repair_interrupted_by_a_power_cut_is_completed_by_the_next_one() {
     let damaged = |seed| {
         let (kit, entries) = stored(seed);
         let disk = kit.disk.crash_process();
@@ -322,7 +322,7 @@ fn a_repair_that_the_power_cuts_is_finished_by_the_next() {
 }
 
 #[test]
-fn a_whole_log_has_no_holes_whatever_its_last_life_left_unsynced() {
+fn an_intact_log_with_unsynced_writes_has_no_holes() {
     let (kit, _) = stored(1);
     kit.append(9, batch(7, 1, 1000));
     kit.log.truncate_from(RaftIndex(23)).expect("not committed");

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn appending_vouches_only_for_chunks_that_were_empty() {
+    fn an_append_marks_only_previously_empty_chunks_as_verified() {
         let mut checked = CheckedChunks::default();
         checked.appended(100, CHUNK_BYTES + 5);
         assert!(!checked.is_set(0) && checked.is_set(1) && !checked.is_set(2));

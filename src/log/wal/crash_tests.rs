@@ -162,7 +162,7 @@ impl Fault {
 }
 
 #[test]
-fn the_run_goes_through_the_wal_and_past_it() -> Outcome {
+fn the_crash_workload_covers_wal_writes_a_full_wal_and_replay() -> Outcome {
     let (mut process, mut model) = Process::first(0, Flaws::NONE)?;
     process.run(&RUN.concat(), &mut model)?;
     assert_eq!(process.frames, (14, 1));
@@ -191,7 +191,7 @@ fn a_failure_of_any_sync_loses_nothing_acknowledged() -> Outcome {
 }
 
 #[test]
-fn an_erasure_that_ends_at_any_operation_loses_nothing_acknowledged() -> Outcome {
+fn a_fault_at_any_operation_of_an_erasure_loses_nothing_acknowledged() -> Outcome {
     for fault in [Fault::PowerCut, Fault::Kill, Fault::FailedSync] {
         fault.sweep(|at, seed| {
             let (mut process, mut model) = Process::first(seed, Flaws::NONE)?;
@@ -213,7 +213,7 @@ fn an_erasure_that_ends_at_any_operation_loses_nothing_acknowledged() -> Outcome
 }
 
 #[test]
-fn a_replay_that_ends_at_any_operation_is_repeated() -> Outcome {
+fn a_replay_interrupted_at_any_operation_succeeds_on_the_next_startup() -> Outcome {
     let (mut process, mut model) = Process::first(0, Flaws::NONE)?;
     process.run(&RUN[..3].concat(), &mut model)?;
     for fault in [Fault::PowerCut, Fault::Kill, Fault::FailedSync] {

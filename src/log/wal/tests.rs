@@ -38,7 +38,7 @@ fn fill(disk: &MemDisk) -> Outcome {
 }
 
 #[test]
-fn the_format_is_the_golden_one() -> Outcome {
+fn the_wal_format_matches_the_golden_file() -> Outcome {
     let (mut process, mut model) = begun()?;
     // Make every field of a record location non-zero.
     process.run(&[Append(2, 1), Truncate(2, 1), Write(&[2])], &mut model)?;
@@ -58,7 +58,7 @@ fn the_format_is_the_golden_one() -> Outcome {
 }
 
 #[test]
-fn small_writes_to_several_logs_take_one_sync() -> Outcome {
+fn small_writes_to_several_logs_share_one_sync() -> Outcome {
     let (mut process, mut model) = begun()?;
     let before = process.disk.counters().syncs;
     process.run(&[Write(ALL)], &mut model)?;
@@ -85,7 +85,7 @@ fn a_wal_that_is_not_recycled_refuses_frames_and_does_not_grow() -> Outcome {
 }
 
 #[test]
-fn a_closed_wal_is_empty_and_stays_so() -> Outcome {
+fn a_closed_wal_stays_empty_after_further_writes() -> Outcome {
     let (mut process, mut model) = begun()?;
     process.run(&[Write(&[0, 1]); 5], &mut model)?;
     assert!(process.wal.has_records_of(partition(1)) && !process.wal.has_records_of(partition(2)));
@@ -102,7 +102,7 @@ fn a_closed_wal_is_empty_and_stays_so() -> Outcome {
 }
 
 #[test]
-fn on_a_full_disk_the_wal_uses_only_the_blocks_that_it_has() -> Outcome {
+fn on_a_full_disk_the_wal_uses_only_already_allocated_blocks() -> Outcome {
     let (mut process, mut model) = begun()?;
     fill(&process.disk)?;
     process.run(&[Write(ALL)], &mut model)?;
@@ -118,7 +118,7 @@ fn on_a_full_disk_the_wal_uses_only_the_blocks_that_it_has() -> Outcome {
 }
 
 #[test]
-fn a_wal_that_has_no_room_to_open_says_so() {
+fn opening_a_wal_without_disk_space_fails_with_storage_full() {
     for blocks in 0..4 {
         let disk = MemDisk::inline();
         disk.set_capacity(Some(blocks * BLOCK_BYTES as u64));
@@ -133,7 +133,7 @@ fn a_wal_that_has_no_room_to_open_says_so() {
 }
 
 #[test]
-fn no_frame_is_whole_with_any_bit_flipped() -> Outcome {
+fn any_flipped_bit_invalidates_a_frame() -> Outcome {
     let (mut process, mut model) = begun()?;
     process.run(
         &[Write(&[0]), Append(1, 9), Append(2, 9), Write(&[])],
@@ -181,7 +181,7 @@ fn shows_loss(disk: &MemDisk, model: &mut Model) -> Outcome<bool> {
 }
 
 #[test]
-fn a_flipped_bit_before_the_last_frame_cuts_nothing_silently() -> Outcome {
+fn a_flipped_bit_before_the_last_frame_never_loses_data_silently() -> Outcome {
     let (mut process, mut model) = begun()?;
     // Log 2's last record is in the middle of the first WAL file, and is followed by an empty
     // segment. Log 1's last record is at the end of that file.
@@ -269,7 +269,7 @@ fn a_replay_creates_no_file_and_overwrites_no_other_entry() -> Outcome {
 }
 
 #[test]
-fn a_deleted_segment_that_a_power_cut_brings_back_is_not_taken_for_a_loss() -> Outcome {
+fn a_deleted_segment_that_reappears_after_a_power_cut_is_not_reported_as_data_loss() -> Outcome {
     let (mut process, mut model) = begun()?;
     process.run(&[Write(&[0])], &mut model)?;
     let (log, disk) = (&process.logs[0], process.disk.clone());
@@ -296,7 +296,7 @@ fn a_deleted_segment_that_a_power_cut_brings_back_is_not_taken_for_a_loss() -> O
 }
 
 #[test]
-fn an_erasure_leaves_only_headers_even_of_earlier_epochs() -> Outcome {
+fn an_erasure_zeroes_all_frames_including_those_of_earlier_epochs() -> Outcome {
     let (mut process, mut model) = begun()?;
     process.run(&[Write(ALL); 7], &mut model)?;
     process.run(&[Drain, Write(&[0])], &mut model)?;

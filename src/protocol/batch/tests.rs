@@ -30,7 +30,7 @@ fn put<const N: usize>(batch: &mut [u8], at: usize, bytes: [u8; N]) {
 }
 
 #[test]
-fn a_client_batch_of_each_codec_passes() {
+fn a_valid_client_batch_is_accepted_with_every_codec() {
     for compression in Compression::ALL {
         let batch = built(compression, &[b"one", b"two"]);
         let header = check_client_batch(&batch).unwrap();
@@ -48,7 +48,7 @@ fn a_client_batch_of_each_codec_passes() {
 }
 
 #[test]
-fn the_bytes_of_a_batch_are_kafkas() {
+fn a_built_batch_matches_the_kafka_wire_format() {
     let mut builder = BatchBuilder::new(Compression::None).producer(Producer {
         id: 5,
         epoch: 1,
@@ -87,14 +87,14 @@ fn the_bytes_of_a_batch_are_kafkas() {
 }
 
 #[test]
-fn a_header_reads_back_from_its_bytes() {
+fn a_parsed_header_encodes_to_the_same_bytes() {
     let batch = built(Compression::Lz4, &[b"one"]);
     let header = BatchHeader::parse(&batch).unwrap();
     assert_eq!(header.encode(), batch[..HEADER_BYTES]);
 }
 
 #[test]
-fn what_is_not_one_whole_batch_is_refused_as_kafka_does() {
+fn anything_but_exactly_one_complete_batch_is_rejected() {
     let batch = built(Compression::None, &[b"one"]);
     assert_eq!(check_client_batch(&[]), Err(BatchError::Missing));
     assert_eq!(
@@ -126,7 +126,7 @@ fn what_is_not_one_whole_batch_is_refused_as_kafka_does() {
 }
 
 #[test]
-fn every_other_magic_is_refused() {
+fn every_magic_other_than_2_is_rejected() {
     for magic in i8::MIN..=i8::MAX {
         let expected = match magic {
             0 | 1 => BatchError::OldMagic(magic),
@@ -141,7 +141,7 @@ fn every_other_magic_is_refused() {
 }
 
 #[test]
-fn a_header_that_lies_is_refused_though_its_crc_is_right() {
+fn invalid_header_fields_are_rejected_despite_a_valid_crc() {
     assert_eq!(
         lying(|b| put(b, 0, 7i64.to_be_bytes())),
         Err(BatchError::BaseOffset(7))
@@ -176,7 +176,7 @@ fn a_header_that_lies_is_refused_though_its_crc_is_right() {
 }
 
 #[test]
-fn records_that_lie_are_refused_though_the_crc_is_right() {
+fn malformed_records_are_rejected_despite_a_valid_crc() {
     let both = |b: &mut Vec<u8>, count: i32| {
         put(b, 23, (count - 1).to_be_bytes());
         put(b, 57, count.to_be_bytes());
@@ -205,7 +205,7 @@ fn records_that_lie_are_refused_though_the_crc_is_right() {
 }
 
 #[test]
-fn a_flipped_bit_is_found() {
+fn a_flipped_bit_fails_the_crc_check() {
     let batch = built(Compression::Gzip, &[b"one", b"two"]);
     assert!(crc_matches(&batch));
     for byte in CRC_AT..batch.len() {
@@ -221,7 +221,7 @@ fn a_flipped_bit_is_found() {
 }
 
 #[test]
-fn the_stamp_lies_outside_the_crc_and_log_append_time_inside() {
+fn the_crc_stays_valid_after_setting_base_offset_leader_epoch_and_log_append_time() {
     let mut batch = built(Compression::None, &[b"one"]);
     put(&mut batch, 0, 99i64.to_be_bytes());
     put(&mut batch, 12, 3i32.to_be_bytes());
@@ -246,14 +246,14 @@ fn the_stamp_lies_outside_the_crc_and_log_append_time_inside() {
 }
 
 #[test]
-fn sequences_go_on_from_zero() {
+fn sequence_numbers_wrap_around_to_zero() {
     assert_eq!(advance_sequence(i32::MAX, 1), 0);
     assert_eq!(advance_sequence(i32::MAX - 1, 5), 3);
     assert_eq!(advance_sequence(7, 0), 7);
 }
 
 #[test]
-fn the_crc_is_crc_32c_whole_or_in_parts() {
+fn the_checksum_is_crc32c_for_contiguous_and_split_input() {
     assert_eq!(crc32c(&[b"123456789"]), 0xe306_9283);
     assert_eq!(crc32c(&[b"1234", b"", b"56789"]), 0xe306_9283);
     assert_eq!(crc32c(&[]), 0);
@@ -289,7 +289,7 @@ proptest! {
     }
 
     #[test]
-    fn any_header_reads_back(base_offset in any::<i64>(), batch_length in LENGTH_MIN..i32::MAX, crc in any::<u32>(), attributes in any::<i16>(),
+    fn any_header_round_trips(base_offset in any::<i64>(), batch_length in LENGTH_MIN..i32::MAX, crc in any::<u32>(), attributes in any::<i16>(),
         deltas in any::<(i32, i64, i64)>(), producer in any::<(i64, i16, i32)>(), record_count in any::<i32>(), magic in any::<i8>()) {
         let header = BatchHeader { base_offset, batch_length, leader_epoch: 4, magic, crc, attributes, last_offset_delta: deltas.0,
             base_timestamp: deltas.1, max_timestamp: deltas.2, producer_id: producer.0, producer_epoch: producer.1,

@@ -22,7 +22,7 @@ fn written(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
 }
 
 #[test]
-fn varints_read_back_and_stop_at_32_bits() {
+fn varints_round_trip_and_are_limited_to_32_bits() {
     for value in [0, 1, 127, 128, 16383, 16384, u32::MAX >> 1, u32::MAX] {
         assert_eq!(reader(&written(|w| w.varint(value))).varint(), Ok(value));
     }
@@ -75,7 +75,7 @@ fn a_string_is_utf8_and_no_longer_than_kafka_allows() {
 }
 
 #[test]
-fn a_count_is_not_believed_before_the_bytes_are_there() {
+fn an_array_count_is_checked_against_the_remaining_bytes_and_the_memory_limit() {
     let hostile = [0x7f, 0xff, 0xff, 0xff, 0, 0];
     assert!(matches!(
         reader(&hostile).count(CLASSIC, 1, 8),
@@ -120,7 +120,7 @@ fn tags_are_read_within_their_size_and_unknown_ones_skipped() {
 }
 
 #[test]
-fn a_tagged_field_has_its_size_in_front_whatever_its_length() {
+fn a_tagged_field_of_any_length_is_prefixed_with_its_size() {
     for length in [0, 127, 128, 300] {
         let bytes = written(|w| {
             w.varint(1);
@@ -142,7 +142,7 @@ fn a_tagged_field_has_its_size_in_front_whatever_its_length() {
 }
 
 #[test]
-fn records_leave_as_the_slices_they_came_in() {
+fn large_record_slices_are_written_without_copying() {
     let (big, small) = (Bytes::from(vec![1; 4096]), Bytes::from_static(b"tiny"));
     let records = Records::from(vec![big.clone(), small.clone(), big.clone()]);
     let mut writer = Writer::default();

@@ -50,7 +50,7 @@ fn plain(record: &Record) -> Plain {
 
 proptest! {
     #[test]
-    fn records_come_back_through_every_codec(records in records()) {
+    fn records_round_trip_through_every_codec(records in records()) {
         for compression in Compression::ALL {
             let batch = build(compression, &records);
             prop_assert!(check_client_batch(&batch).is_ok());
@@ -61,7 +61,7 @@ proptest! {
     }
 
     #[test]
-    fn another_implementation_reads_the_same(records in records()) {
+    fn the_kafka_protocol_crate_decodes_the_same_records(records in records()) {
         let mut batch = build(Compression::None, &records);
         let read = kafka_protocol::records::RecordBatchDecoder::decode(&mut batch).unwrap();
         prop_assert_eq!(read.records.len(), records.len());
@@ -88,7 +88,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_come_back(n in any::<i64>(), small in any::<i32>()) {
+    fn varints_and_varlongs_round_trip(n in any::<i64>(), small in any::<i32>()) {
         let mut out = Vec::new();
         put_varint(&mut out, n);
         put_varint(&mut out, i64::from(small));
@@ -100,7 +100,7 @@ proptest! {
 }
 
 #[test]
-fn a_million_headers_in_a_few_bytes_allocate_nothing() {
+fn a_record_with_a_huge_header_count_is_rejected_as_truncated() {
     let mut batch = build(Compression::None, &[(0, None, None, vec![])]).to_vec();
     // The header count is the record's last byte. Replace it with i32::MAX, which makes the record
     // four bytes longer.
@@ -121,7 +121,7 @@ fn a_million_headers_in_a_few_bytes_allocate_nothing() {
 }
 
 #[test]
-fn numbers_of_too_many_bytes_are_refused() {
+fn overlong_and_truncated_varints_are_rejected() {
     assert_eq!(get_varint(&mut &[0xff; 6][..]), Err(RecordError::Number));
     assert_eq!(
         get_varint(&mut &[0xff, 0xff, 0xff, 0xff, 0x1f][..]),

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_looked_at_until_just_after_it_rests_and_again_when_it_wakes() {
+    fn a_group_is_polled_while_awake_and_twice_more_after_it_hibernates() {
         let (awake, group) = (AwakeGroups::default(), PartitionId::CONTROLLER);
         let looks = || {
             (0..10)

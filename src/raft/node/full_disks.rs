@@ -61,7 +61,7 @@ mod tests {
     use crate::cluster_kit::replica;
 
     #[test]
-    fn two_full_followers_of_three_voters_block_the_majority() {
+    fn full_disks_on_both_followers_of_three_voters_block_the_majority() {
         let disks = FullDisks::default();
         let blocks =
             |leader| disks.block_majority(BrokerId(leader), || vec![[1, 2, 3].map(replica).into()]);

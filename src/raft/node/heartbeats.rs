@@ -228,7 +228,7 @@ mod tests {
     const PEERS: [BrokerId; 2] = [BrokerId(2), BrokerId(3)];
 
     #[test]
-    fn news_goes_at_once_to_a_peer_that_has_answered() {
+    fn an_early_heartbeat_is_sent_only_to_peers_that_have_responded() {
         let began = Instant::now();
         let mut rounds = HeartbeatSchedule::new(began);
         assert_eq!(rounds.due(began, &PEERS), (PEERS.to_vec(), true));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_that_rises_is_not_still() {
+    fn the_watchdog_counts_stalled_checks_and_resets_when_the_counter_advances() {
         let mut turns = Watchdog::default();
         assert_eq!(
             [1, 2, 2, 2, 3, 3].map(|count| turns.stalled_checks(count)),

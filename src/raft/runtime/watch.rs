@@ -157,7 +157,7 @@ mod tests {
 
     /// A task that has exhausted its tokio cooperative budget must still see a change.
     #[tokio::test]
-    async fn a_change_is_seen_however_busy_its_task_is() {
+    async fn a_change_is_seen_after_the_task_exhausts_its_cooperative_budget() {
         let (sender, mut receiver) = OrderedWatch::channel(0);
         for value in 1..2_000 {
             sender.send(value).unwrap();

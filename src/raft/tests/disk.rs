@@ -22,7 +22,7 @@ fn holds_syncs() -> (MemDisk, Arc<AtomicBool>, Arc<Mutex<Vec<Job>>>) {
 }
 
 #[test]
-fn new_files_and_cold_reads_wait_for_the_disks_threads_and_a_small_append_does_not() {
+fn new_files_and_cold_reads_wait_for_the_disk_threads_but_small_appends_do_not() {
     let disk = MemDisk::queued();
     let parts = open(&disk, LogConfig::default());
     let flusher = LogFlusher::new(
@@ -102,7 +102,7 @@ fn new_files_and_cold_reads_wait_for_the_disks_threads_and_a_small_append_does_n
 }
 
 #[tokio::test]
-async fn a_log_that_was_closed_is_flushed_no_more_and_its_files_may_go() {
+async fn flushes_of_a_closed_log_fail_and_its_files_can_be_deleted() {
     use ottla_base::ids::{LogId, RaftIndex};
     use ottla_log::entry::{EntryBody, NewEntry, RaftEntryKind};
     let disk = MemDisk::queued();
@@ -142,7 +142,7 @@ async fn a_log_that_was_closed_is_flushed_no_more_and_its_files_may_go() {
 }
 
 #[tokio::test]
-async fn the_states_that_are_kept_of_a_log_with_many_producers_do_not_grow_with_it() {
+async fn the_checkpoint_count_stays_bounded_as_a_log_with_many_producers_grows() {
     const PRODUCERS: i32 = 100;
     let disk = MemDisk::inline();
     let life = start_group(&disk).await;
@@ -217,7 +217,7 @@ fn writers_do_not_wait_for_the_syncs_of_other_logs() {
 /// openraft treats a saved vote as proof that all earlier appends are durable. If they were not, a
 /// leader could commit them too early.
 #[test]
-fn a_vote_is_not_saved_before_what_was_appended_is_durable() {
+fn saving_a_vote_waits_until_earlier_appends_are_durable() {
     use openraft::impls::leader_id_std::LeaderId;
 
     use crate::types::RaftVote;
@@ -283,7 +283,7 @@ fn a_vote_is_not_saved_before_what_was_appended_is_durable() {
 /// A read error would stop this leader and then its successor, so one replica that cannot catch up
 /// would take the partition offline.
 #[tokio::test(start_paused = true)]
-async fn a_follower_waits_for_what_the_leader_has_lost() {
+async fn replication_reads_stop_at_a_corrupt_entry_instead_of_failing() {
     let disk = MemDisk::inline();
     let parts = open(&disk, LogConfig::default());
     let flusher = LogFlusher::new(

@@ -6,7 +6,7 @@ use super::*;
 use crate::test_kit::{config, open};
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_for_a_leader_that_is_cut_off_is_told_and_may_go_on_waiting() {
+async fn a_pending_append_reports_a_lost_leader_lease_and_can_still_complete() {
     let life = open(MemDisk::inline(), config(&[]), PartitionState::default()).await;
     let replica = &life.replica;
     let term = replica.group().term();

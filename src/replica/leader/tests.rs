@@ -64,7 +64,7 @@ fn apply(machine: &mut PartitionState, place: PredictedPosition, base_sequence: 
 }
 
 #[test]
-fn a_retry_of_an_undecided_batch_waits_for_that_very_entry() {
+fn a_retry_of_an_in_flight_batch_waits_for_the_original_entry() {
     let (mut machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
     let first = propose(&mut leader, &machine, 0);
     let second = propose(&mut leader, &machine, 2);
@@ -94,7 +94,7 @@ fn a_retry_of_an_undecided_batch_waits_for_that_very_entry() {
 }
 
 #[test]
-fn a_refusal_that_rests_on_an_undecided_batch_waits_for_it_too() {
+fn a_rejection_that_depends_on_an_in_flight_batch_waits_for_that_batch() {
     let (machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
     let first = propose(&mut leader, &machine, 0);
     match leader.decide(&machine, &header(9)) {
@@ -104,7 +104,7 @@ fn a_refusal_that_rests_on_an_undecided_batch_waits_for_it_too() {
 }
 
 #[test]
-fn a_failed_proposal_stops_deciding_until_the_overlay_is_rebuilt_whichever_it_is() {
+fn any_failed_proposal_poisons_the_overlay_until_it_is_rebuilt() {
     for failing in 0..4u64 {
         let (mut machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
         let places: Vec<PredictedPosition> = (0..4)
@@ -135,7 +135,7 @@ fn a_failed_proposal_stops_deciding_until_the_overlay_is_rebuilt_whichever_it_is
 }
 
 #[test]
-fn nothing_is_decided_on_a_poisoned_overlay() {
+fn a_poisoned_overlay_defers_new_batches() {
     let (machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
     let place = propose(&mut leader, &machine, 0);
     leader.failed(place.index);
@@ -143,7 +143,7 @@ fn nothing_is_decided_on_a_poisoned_overlay() {
 }
 
 #[test]
-fn what_follows_a_batch_that_was_sent_back_waits_for_it() {
+fn batches_after_a_rejected_batch_wait_for_its_retry() {
     let mut leader = Leader::new(
         Term(1),
         PredictedPosition {
@@ -205,7 +205,7 @@ fn what_follows_a_batch_that_was_sent_back_waits_for_it() {
 }
 
 #[test]
-fn a_known_producer_is_not_told_of_a_gap_that_its_leader_has_made() {
+fn a_sequence_gap_caused_by_the_leader_is_not_reported_to_a_known_producer() {
     let (mut machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
     let first = propose(&mut leader, &machine, 0);
     apply(&mut machine, first, 0);
@@ -237,7 +237,7 @@ fn a_known_producer_is_not_told_of_a_gap_that_its_leader_has_made() {
 }
 
 #[test]
-fn the_leader_does_not_wait_for_a_batch_that_its_producer_has_sent_elsewhere_since() {
+fn the_leader_does_not_wait_for_a_retry_that_another_leader_has_accepted() {
     let (mut machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
     let first = propose(&mut leader, &machine, 0);
     apply(&mut machine, first, 0);
@@ -263,7 +263,7 @@ fn the_leader_does_not_wait_for_a_batch_that_its_producer_has_sent_elsewhere_sin
 }
 
 #[test]
-fn a_batch_that_does_not_come_again_is_not_waited_for_for_ever() {
+fn the_wait_for_a_retry_that_never_arrives_is_bounded() {
     let (machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
     leader.expect_retry(&header(0));
     assert!((0..WAITS_MAX).all(|_| leader.must_wait_for_retry(&machine, &header(2))));

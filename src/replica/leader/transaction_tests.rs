@@ -132,7 +132,7 @@ impl Partition {
 }
 
 #[test]
-fn what_comes_behind_a_proposed_marker_is_refused_once_that_is_committed() {
+fn writes_after_a_proposed_marker_are_rejected_once_the_marker_commits() {
     let mut partition = Partition::new();
     assert_eq!(
         (partition.records(0, None), partition.abort(1)),
@@ -153,7 +153,7 @@ fn what_comes_behind_a_proposed_marker_is_refused_once_that_is_committed() {
 }
 
 #[test]
-fn a_marker_that_comes_again_does_not_end_the_next_transaction() {
+fn a_duplicate_marker_does_not_end_the_next_transaction() {
     for number in [1, i32::MAX] {
         let mut partition = Partition::new();
         assert_eq!(
@@ -173,7 +173,7 @@ fn a_marker_that_comes_again_does_not_end_the_next_transaction() {
 }
 
 #[test]
-fn a_producer_is_forgotten_only_without_an_open_transaction() {
+fn a_producer_does_not_expire_while_it_has_an_open_transaction() {
     let mut partition = Partition::new();
     partition.records(0, None);
     partition.commit();

@@ -102,7 +102,7 @@ impl Core {
 }
 
 #[test]
-fn interleaved_refusals_leave_no_gap_in_what_a_producer_sent() {
+fn interleaved_rejections_leave_no_gap_in_a_producers_sequence() {
     explore(|| {
         let start = PredictedPosition {
             index: RaftIndex(0),

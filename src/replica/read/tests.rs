@@ -35,7 +35,7 @@ async fn cold() -> (TestPartition, MemDisk, String) {
 }
 
 #[tokio::test]
-async fn a_read_fetches_from_the_device_what_its_watermarks_and_limit_allow() {
+async fn a_cold_read_respects_the_high_watermark_and_the_byte_limit() {
     let (life, ..) = cold().await;
     let marks = life.replica.watermarks();
     let at_once = life
@@ -107,7 +107,7 @@ impl CorruptionHandler for StalledRepair {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_waits_once_for_all_the_damage_that_it_meets() {
+async fn a_request_waits_for_repair_only_once_across_several_corrupt_batches() {
     let (life, disk, path) = cold().await;
     for offset in [2, 4] {
         let middle = (2 * offset + 1) * BATCH_BYTES / 2;

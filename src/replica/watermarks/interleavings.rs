@@ -10,7 +10,7 @@ use super::*;
 const MOVES: i64 = 3;
 
 #[test]
-fn interleaved_moves_reach_a_fetch_that_waits() {
+fn interleaved_watermark_updates_reach_a_waiting_fetch() {
     explore(|| {
         let published = Arc::new(PublishedWatermarks::default());
         let moves = {

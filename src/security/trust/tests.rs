@@ -94,7 +94,7 @@ fn is_server(listed: &Party, leaf: &Party, host: &str, check: ServerCheck) -> bo
 }
 
 #[test]
-fn a_listed_certificate_that_is_no_ca_is_trusted_by_exact_match_only() {
+fn a_non_ca_certificate_in_the_truststore_is_trusted_by_exact_match_only() {
     let ca = issue("ca", CA, None);
     let same_name_as_its_ca = v1("ca", Some(&ca));
     for listed in [
@@ -119,7 +119,7 @@ fn a_listed_certificate_that_is_no_ca_is_trusted_by_exact_match_only() {
 }
 
 #[test]
-fn authorities_sign_leaves_of_both_versions_and_are_accepted_themselves() {
+fn v1_and_v3_root_cas_are_trusted_directly_and_as_issuers_of_v1_certificates() {
     for root in [issue("root", CA, None), v1("root", None)] {
         let middle = issue("middle", CA, Some(&root));
         assert_eq!(as_client(&[&root], &[&root]), Ok(()));
@@ -133,7 +133,7 @@ fn authorities_sign_leaves_of_both_versions_and_are_accepted_themselves() {
 }
 
 #[test]
-fn dates_apply_to_v1_and_to_listed_certificates() {
+fn expired_v1_and_directly_trusted_certificates_are_rejected() {
     let ca = issue("ca", CA, None);
     let expired = || {
         issue_with("ann", Some(&ca), |params| {
@@ -154,7 +154,7 @@ fn dates_apply_to_v1_and_to_listed_certificates() {
 }
 
 #[test]
-fn the_common_name_counts_only_without_a_subject_alt_name() {
+fn the_common_name_is_used_as_the_host_name_only_without_a_subject_alt_name() {
     let ca = issue("ca", CA, None);
     let (java, broker) = (
         ServerCheck::Full(CommonNameFallback::Always),

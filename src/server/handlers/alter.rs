@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_resource_named_twice_is_found() {
+    fn a_duplicate_resource_is_detected() {
         let named = [
             (2, Text::from("a")),
             (4, Text::from("a")),
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_named_twice_or_without_its_value_is_refused() {
+    fn duplicate_config_keys_and_null_values_are_rejected() {
         assert_eq!(check_names(&["a", "b"], std::iter::empty()), Ok(()));
         assert!(check_names(&["a", "a"], std::iter::empty()).is_err());
         let (_, message) = check_names(&["a", "b"], ["a", "b"].into_iter()).unwrap_err();

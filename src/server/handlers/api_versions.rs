@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn software_names_are_those_that_kafka_accepts() {
+    fn client_software_names_are_validated_as_in_kafka() {
         for good in [
             "a",
             "1",
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_version_is_answered_with_the_versions_to_ask_in() {
+    fn the_unsupported_version_response_lists_the_supported_versions() {
         let response = unsupported();
         assert_eq!(response.error_code, ErrorCode::UNSUPPORTED_VERSION);
         assert_eq!(

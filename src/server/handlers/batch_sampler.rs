@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_are_looked_through_and_then_a_few_until_one_is_wrong() {
+    fn the_first_batches_are_validated_then_a_sample_and_all_after_a_mismatch() {
         let samples = BatchSampler::default();
         let taken = |codec, count: u32| (0..count).filter(|_| samples.take(codec)).count();
         assert_eq!(taken(Compression::Zstd, FIRST), 16);

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_of_members_are_base_64_of_their_uuid() {
+    fn a_member_id_is_the_base64_encoding_of_its_uuid() {
         let id = |uuid: u128| consumer_id(Uuid::from_u128(uuid)).to_string();
         assert_eq!(
             id(0x0010_8310_5187_2092_8b30_d38f_4114_9351),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn long_names_are_cut_between_characters() {
+    fn long_names_are_truncated_at_a_character_boundary() {
         assert_eq!(truncate_name("consumer-1"), "consumer-1");
         assert_eq!(truncate_name(&"x".repeat(40_000)).len(), NAME_BYTES_MAX);
         assert_eq!(truncate_name(&"ö".repeat(200)).len(), NAME_BYTES_MAX - 1);

@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn special_timestamps_exist_from_their_versions_on() {
+    fn special_timestamps_require_the_api_version_that_introduced_them() {
         assert_eq!(OffsetQuery::from_wire(-1, 1), Some(OffsetQuery::Latest));
         assert_eq!(OffsetQuery::from_wire(-2, 1), Some(OffsetQuery::Earliest));
         assert_eq!(

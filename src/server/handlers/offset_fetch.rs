@@ -418,7 +418,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_of_a_group_that_is_refused_for_now_are_named() {
+    fn a_retriable_group_error_lists_the_requested_partitions() {
         let topic = || OffsetFetchRequestTopics {
             name: "orders".into(),
             topic_id: TopicId::ZERO,

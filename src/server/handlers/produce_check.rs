@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn configs_bound_size_and_time() {
+    fn batch_size_timestamp_codec_and_keys_are_validated() {
         let plain = config(&[]);
         assert_eq!(
             code(&plain, 9, batch(Compression::None, NOW.0, None)),
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_names_so_many_records_at_most() {
+    fn the_number_of_record_errors_in_a_response_is_capped() {
         let compacted = config(&[("cleanup.policy", "compact")]);
         let mut builder = BatchBuilder::new(Compression::Gzip);
         for _ in 0..RECORD_ERRORS_MAX + 10 {
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_time_is_that_of_the_records_whatever_the_client_says() {
+    fn the_max_timestamp_is_recomputed_from_the_records() {
         let config = config(&[]);
         for codec in Compression::ALL {
             let cases = [
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn every_record_has_a_time_that_its_topic_takes() {
+    fn each_record_with_an_out_of_range_timestamp_is_reported() {
         let config = config(&[("message.timestamp.before.max.ms", "1000")]);
         let times = [NOW.0, NOW.0 - 1001, -1, NOW.0 - 1000, NOW.0 + 3_600_001];
         for codec in Compression::ALL {
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn what_consumers_cannot_read_is_refused() {
+    fn a_batch_with_a_wrong_record_count_or_malformed_records_is_rejected() {
         let plain = config(&[]);
         for codec in Compression::ALL {
             let good = timed(codec, &[NOW.0; 3], NOW.0);
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn later_batches_are_looked_through_where_something_is_asked_of_each_record() {
+    fn unsampled_batches_are_decompressed_only_when_their_records_are_needed() {
         let samples = BatchSampler::default();
         while samples.take(Compression::Zstd) {}
         let good = timed(Compression::Zstd, &[NOW.0; 3], NOW.0);
@@ -578,7 +578,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_whose_batch_was_wrong_has_all_looked_through() {
+    fn all_batches_are_validated_after_a_client_sends_a_wrong_max_timestamp() {
         let samples = BatchSampler::default();
         let lying = timed(Compression::Zstd, &[NOW.0 - 9; 3], NOW.0);
         for _ in 0..100 {
@@ -589,7 +589,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_their_client_has_not_counted_are_counted() {
+    fn records_with_all_zero_offset_deltas_are_renumbered() {
         for codec in Compression::ALL {
             let mut builder = BatchBuilder::new(Compression::None);
             for value in [&b"a"[..], &[b'b'; 200_000], b""] {
@@ -632,7 +632,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_grows_when_it_is_compressed_anew_is_measured_again() {
+    fn max_message_bytes_is_checked_again_after_recompression() {
         let mut builder = BatchBuilder::new(Compression::Zstd);
         builder.push(&NewRecord {
             timestamp: NOW.0,
@@ -651,7 +651,7 @@ mod tests {
     }
 
     #[test]
-    fn append_time_is_stamped_under_a_fresh_crc() {
+    fn log_append_time_is_set_and_the_crc_is_recomputed() {
         let config = config(&[("message.timestamp.type", "LogAppendTime")]);
         let checked = check(&config, 9, batch(Compression::Lz4, 5, None), NOW)
             .unwrap_or_else(|_| panic!("accepted"));
@@ -664,7 +664,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_codec_replaces_the_producers() {
+    fn a_batch_is_recompressed_with_the_topics_compression_type() {
         for (name, codec) in [
             ("uncompressed", Compression::None),
             ("gzip", Compression::Gzip),

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_text_is_cut_between_characters() {
+    fn a_long_text_is_split_at_character_boundaries() {
         let text = "€".repeat(20_000);
         let pieces: Vec<Text> = pieces(&"key".into(), &text)
             .into_iter()

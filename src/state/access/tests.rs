@@ -34,7 +34,7 @@ fn ann(address: &str) -> Client<'static> {
 }
 
 #[test]
-fn deny_wins_and_only_what_is_allowed_implies_more() {
+fn deny_overrides_allow_and_only_allow_acls_imply_other_operations() {
     let acls = set([
         acl(Allow, Read, Prefixed, "pay"),
         acl(Deny, Read, Literal, "payroll"),
@@ -52,7 +52,7 @@ fn deny_wins_and_only_what_is_allowed_implies_more() {
 }
 
 #[test]
-fn hosts_are_addresses_or_ranges_in_any_spelling() {
+fn acl_hosts_match_ip_addresses_and_cidr_ranges_in_any_notation() {
     for (host, inside, outside) in [
         ("10.0.0.0/8", "10.255.0.1", "11.0.0.0"),
         ("10.0.0.0/8", "::ffff:10.0.0.1", "::1"),
@@ -81,7 +81,7 @@ fn hosts_are_addresses_or_ranges_in_any_spelling() {
 }
 
 #[test]
-fn a_right_on_some_topic_is_one_that_no_denial_covers() {
+fn authorizing_by_resource_type_needs_an_allow_acl_that_no_deny_acl_covers() {
     let some =
         |all: &[Acl]| set(all.to_vec()).allows_some(ann("127.0.0.1"), Write, ResourceType::Topic);
     assert!(
@@ -117,7 +117,7 @@ fn any_acl() -> impl Strategy<Value = Acl> {
 
 proptest! {
     #[test]
-    fn the_index_decides_as_a_look_at_every_acl(all in prop::collection::vec(any_acl(), 0..12), name in "[abäö]{0,5}") {
+    fn the_acl_index_agrees_with_a_linear_scan(all in prop::collection::vec(any_acl(), 0..12), name in "[abäö]{0,5}") {
         let mut acls = set(all.clone());
         let has = |permission| all.iter().any(|acl| acl.permission == permission && acl.matches_resource(&name));
         prop_assert_eq!(acls.allows(ann("::1"), Read, ResourceType::Topic, &name), has(Allow) && !has(Deny));
@@ -127,7 +127,7 @@ proptest! {
 }
 
 #[test]
-fn the_most_specific_quota_applies_in_kafka_s_order() {
+fn the_most_specific_quota_applies_in_kafkas_precedence_order() {
     let (user, client) = (
         |name| Some((EntityType::User, name)),
         |name| Some((EntityType::ClientId, name)),
@@ -177,7 +177,7 @@ fn the_most_specific_quota_applies_in_kafka_s_order() {
 }
 
 #[test]
-fn the_bytes_of_the_state_do_not_change_and_cut_ones_are_refused() {
+fn the_state_encoding_is_stable_and_truncated_bytes_are_rejected() {
     let credential = Credential {
         salt: vec![7],
         iterations: 4096,

@@ -31,7 +31,7 @@ fn horizon(state: &CompactionState, now: i64) -> i64 {
 }
 
 #[test]
-fn tombstones_age_from_when_all_replicas_had_first_cleaned_them() {
+fn tombstone_retention_starts_when_all_replicas_have_first_compacted_them() {
     let state = cleaned(&[(10, 5000), (10, 5400), (7, 5450), (20, 5500)]);
     assert_eq!(
         [5999, 6000, 6499, 6500].map(|now| horizon(&state, now)),
@@ -41,7 +41,7 @@ fn tombstones_age_from_when_all_replicas_had_first_cleaned_them() {
 }
 
 #[test]
-fn without_retention_the_horizon_stays_below_what_is_not_cleaned_and_the_last_stable_record() {
+fn with_zero_delete_retention_the_horizon_spares_dirty_and_last_stable_records() {
     let (mut state, config) = (
         cleaned(&[(10, 5000)]),
         CompactionConfig {
@@ -57,7 +57,7 @@ fn without_retention_the_horizon_stays_below_what_is_not_cleaned_and_the_last_st
 }
 
 #[test]
-fn a_clock_that_jumps_neither_takes_the_horizon_back_nor_holds_it_up() {
+fn a_clock_jump_neither_rewinds_nor_stalls_the_tombstone_horizon() {
     let mut state = cleaned(&[(10, i64::MAX), (20, 5000)]);
     assert_eq!(
         [i64::MIN, 5999, 6000, i64::MAX].map(|now| horizon(&state, now)),
@@ -68,7 +68,7 @@ fn a_clock_that_jumps_neither_takes_the_horizon_back_nor_holds_it_up() {
 }
 
 #[test]
-fn a_cleaning_includes_those_before_it_and_forgets_the_times_that_it_has_passed() {
+fn a_scheduled_pass_subsumes_earlier_ones_and_prunes_old_completion_times() {
     let mut state = cleaned(&[(10, 1), (20, 2), (30, 3)]);
     state.schedule_pass(cleaning(25, 30));
     state.schedule_pass(cleaning(5, 40));
@@ -85,7 +85,7 @@ fn a_cleaning_includes_those_before_it_and_forgets_the_times_that_it_has_passed(
 }
 
 #[test]
-fn frequent_cleanings_put_tombstones_off_by_a_tenth_at_most() {
+fn frequent_passes_extend_tombstone_retention_by_at_most_ten_percent() {
     let mut state = CompactionState::default();
     for now in 1..5000 {
         let horizon = horizon(&state, now);
@@ -121,7 +121,7 @@ fn the_dirty_ratio_is_zero_only_without_cleanable_bytes() {
 }
 
 #[test]
-fn a_record_is_overdue_after_the_longest_lag() {
+fn a_record_is_overdue_after_the_max_compaction_lag() {
     let times = [Some(i64::MAX), Some(900), Some(899), Some(i64::MIN), None];
     let overdue = |config: CompactionConfig| {
         times.map(|since| config.is_overdue(since.map(Timestamp), Timestamp(1000)))
@@ -138,7 +138,7 @@ fn a_record_is_overdue_after_the_longest_lag() {
 
 proptest! {
     #[test]
-    fn forgotten_times_never_bring_the_horizon_forward(times in prop::collection::vec(any::<i64>(), 1..100), now: i64) {
+    fn dropping_completion_times_never_expires_tombstones_early(times in prop::collection::vec(any::<i64>(), 1..100), now: i64) {
         let all: Vec<_> = (1..).zip(times).collect();
         let state = cleaned(&all);
         let allowed = all.iter().filter(|(_, at)| i128::from(now) - i128::from(*at) >= 1000).map(|(upto, _)| *upto).max();

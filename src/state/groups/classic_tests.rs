@@ -309,7 +309,7 @@ fn of(joined: &JoinGroupResponse) -> MemberIdentity {
 }
 
 #[test]
-fn members_join_share_out_and_stay() {
+fn members_join_sync_and_stay_in_the_group_while_they_heartbeat() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new(), new()]);
     assert!(
@@ -336,7 +336,7 @@ fn members_join_share_out_and_stay() {
 }
 
 #[test]
-fn the_first_members_wait_for_others_but_not_for_ever() {
+fn new_members_extend_the_initial_rebalance_delay_up_to_the_rebalance_timeout() {
     let mut kit = Harness::new();
     let first = kit.join(new());
     let mut waited = 0;
@@ -354,7 +354,7 @@ fn the_first_members_wait_for_others_but_not_for_ever() {
 }
 
 #[test]
-fn a_new_client_is_given_its_id_first() {
+fn a_first_join_returns_member_id_required_with_the_id_to_use() {
     let mut kit = Harness::new();
     let how = JoinParams {
         old_client: false,
@@ -377,7 +377,7 @@ fn a_new_client_is_given_its_id_first() {
 }
 
 #[test]
-fn an_id_that_nobody_comes_back_with_holds_a_rebalance_up_for_its_session_only() {
+fn a_pending_member_id_delays_a_rebalance_only_until_its_session_expires() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new()]);
     let ticket = kit.join(JoinParams {
@@ -399,7 +399,7 @@ fn an_id_that_nobody_comes_back_with_holds_a_rebalance_up_for_its_session_only()
 }
 
 #[test]
-fn a_newcomer_makes_everybody_join_again() {
+fn a_new_member_forces_all_members_to_rejoin() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     let third = kit.join(new());
@@ -442,7 +442,7 @@ fn a_newcomer_makes_everybody_join_again() {
 }
 
 #[test]
-fn who_is_silent_or_slow_is_left_behind() {
+fn a_member_is_removed_after_its_session_timeout_or_rebalance_timeout() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     kit.pass(SESSION_MS / 2);
@@ -474,7 +474,7 @@ fn who_is_silent_or_slow_is_left_behind() {
 }
 
 #[test]
-fn who_joins_and_never_asks_for_a_share_is_removed() {
+fn a_member_that_joins_but_never_sends_sync_group_is_removed() {
     let mut kit = Harness::new();
     let tickets = [kit.join(new()), kit.join(new())];
     kit.pass(DELAY_MS);
@@ -503,7 +503,7 @@ fn who_joins_and_never_asks_for_a_share_is_removed() {
 }
 
 #[test]
-fn a_leave_is_seen_at_once_and_the_last_one_leaves_an_empty_group() {
+fn a_member_leaves_immediately_and_the_group_is_empty_after_the_last_one() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     assert_eq!(kit.leave(&joined[0].member_id, None), ErrorCode::NONE);
@@ -521,7 +521,7 @@ fn a_leave_is_seen_at_once_and_the_last_one_leaves_an_empty_group() {
 }
 
 #[test]
-fn many_who_leave_at_once_are_one_record() {
+fn members_that_leave_in_one_request_are_persisted_in_one_record() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new(), new()]);
     let leaving: Vec<_> = joined[..2]
@@ -544,7 +544,7 @@ fn many_who_leave_at_once_are_one_record() {
 }
 
 #[test]
-fn a_large_group_that_empties_is_written_once_a_turn() {
+fn a_large_group_is_written_once_per_round_as_its_members_leave() {
     const MEMBERS: usize = 3_000;
     const TURN: usize = 1_000;
     let mut kit = Harness::new();
@@ -606,7 +606,7 @@ fn a_large_group_that_empties_is_written_once_a_turn() {
 }
 
 #[test]
-fn a_static_member_comes_back_without_a_rebalance() {
+fn a_static_member_rejoins_without_a_rebalance() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[fixed("a"), fixed("b")]);
     for (number, instance) in ["a", "b"].into_iter().enumerate() {
@@ -638,7 +638,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
 }
 
 #[test]
-fn a_static_member_that_comes_back_in_a_rebalance_is_another_one_for_the_next_coordinator_too() {
+fn a_static_member_id_replaced_during_a_rebalance_stays_invalid_after_failover() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[fixed("one"), fixed("two")]);
     let former = of(&joined[0]);
@@ -651,7 +651,7 @@ fn a_static_member_that_comes_back_in_a_rebalance_is_another_one_for_the_next_co
 }
 
 #[test]
-fn a_silent_member_that_was_told_that_it_is_out_is_out_for_the_next_coordinator_too() {
+fn an_expired_member_stays_removed_after_coordinator_failover() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     let (silent, other) = (of(&joined[0]), of(&joined[1]));
@@ -665,7 +665,7 @@ fn a_silent_member_that_was_told_that_it_is_out_is_out_for_the_next_coordinator_
 }
 
 #[test]
-fn a_generation_outlives_the_coordinator_that_gave_it() {
+fn the_generation_survives_coordinator_failover_and_is_never_reused() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     kit.take_over();
@@ -717,7 +717,7 @@ fn a_generation_outlives_the_coordinator_that_gave_it() {
 }
 
 #[test]
-fn a_leave_outlives_the_coordinator_that_answered_it() {
+fn a_member_that_left_stays_removed_after_coordinator_failover() {
     let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     kit.leave(&joined[0].member_id, None);
@@ -732,7 +732,7 @@ fn a_leave_outlives_the_coordinator_that_answered_it() {
 }
 
 #[test]
-fn members_agree_on_a_protocol_that_all_know() {
+fn the_group_selects_a_protocol_that_all_members_support() {
     let mut kit = Harness::new();
     let both = |first, second| JoinParams {
         protocols: vec![(first, "x"), (second, "y")],
@@ -772,7 +772,7 @@ fn members_agree_on_a_protocol_that_all_know() {
 }
 
 #[test]
-fn who_is_no_member_commits_only_where_nobody_is() {
+fn a_non_member_can_commit_offsets_only_to_an_empty_group() {
     let mut kit = Harness::new();
     let non_member = MemberIdentity {
         generation: -1,

@@ -173,7 +173,7 @@ mod tests {
     };
 
     #[test]
-    fn groups_are_read_in_steps_that_do_not_grow_with_their_offsets() {
+    fn the_number_of_loading_steps_depends_on_groups_not_on_offsets() {
         let value = CommittedOffset {
             offset: Offset(1),
             leader_epoch: -1,

@@ -380,7 +380,7 @@ mod tests {
     };
 
     #[test]
-    fn a_topic_that_is_gone_costs_a_look_at_its_own_offsets() {
+    fn deleting_a_topic_scans_only_its_own_committed_offsets() {
         let mut values = LastValues::default();
         let committed = CommittedOffset {
             offset: Offset(1),

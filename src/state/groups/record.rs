@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_values_have_kafkas_bytes() {
+    fn keys_and_values_match_kafkas_encoding() {
         assert_eq!(&group_key(&text("g"))[..], b"\0\x02\0\x01g");
         let key = offset_key(&text("g"), &text("to"), PartitionIndex(7));
         assert_eq!(&key[..], b"\0\x01\0\x01g\0\x02to\0\0\0\x07");
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn offset_and_group_values_round_trip() {
         for (expires, topic, leader_epoch) in [
             (None, None, 3),
             (Some(Timestamp(12)), None, -1),
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_of_a_group_has_a_key_of_its_own() {
+    fn each_consumer_group_record_type_has_a_distinct_key() {
         let name = || text("m");
         let parts = [
             (GroupPart::Epoch, &b"\0\x03\0\x01g"[..]),
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_told_apart_and_damage_is_an_error() {
+    fn keys_are_decoded_by_type_and_corrupt_bytes_are_rejected() {
         let key = offset_key(&text("g"), &text("t"), PartitionIndex(1));
         let old = [&[0, 0], &key[2..]].concat();
         for bytes in [&key[..], &old] {

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_where_kafka_has_them() {
+    fn group_ids_hash_to_the_same_partitions_as_in_kafka() {
         // The expected values are Java's `Math.abs(group.hashCode()) % 50`. The last name hashes to
         // `i32::MIN`.
         for (group, of_50) in [

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_refounded_unless_an_operator_has_given_brokers_up() {
+    fn a_healthy_partition_is_not_force_recovered() {
         let controller = cluster();
         assert_eq!(controller.without_majority().count(), 0);
         assert!(
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_goes_on_alone_and_is_not_refounded_again() {
+    fn a_surviving_replica_is_force_recovered_as_the_sole_voter_only_once() {
         let mut controller = cluster();
         let records = controller.decide_lost(&[BrokerId(2), BrokerId(3)], replica(1, 9));
         apply(&mut controller, records);
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn the_other_of_two_goes_on_without_a_word_when_a_disk_is_lost() {
+    fn the_survivor_of_two_replicas_recovers_from_a_disk_loss_without_an_operator() {
         let mut controller = cluster();
         // Partition 0 keeps two of three replicas, which is a majority. Partition 1 keeps one of
         // two, which has all records but is not a majority.
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_three_may_lack_what_two_lost_disks_had() {
+    fn losing_two_of_three_disks_may_lose_data_so_recovery_needs_an_operator() {
         let mut controller = cluster();
         let records = controller.decide_replace_replicas(&[
             (partition(0), replica(2, 2)),
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_was_given_up_comes_back_with_an_empty_directory_only_as_a_new_one() {
+    fn a_broker_declared_lost_rejoins_with_an_empty_directory_and_new_replicas() {
         let mut controller = cluster();
         apply(
             &mut controller,
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn new_brokers_in_the_places_of_the_lost_ones_do_not_keep_what_is_left_from_going_on() {
+    fn replacing_lost_brokers_does_not_block_recovery_from_the_surviving_replica() {
         let mut controller = cluster();
         let records = controller.decide_lost(&[BrokerId(2), BrokerId(3)], replica(1, 9));
         apply(&mut controller, records);
@@ -530,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_broker_that_is_known_and_silent_is_given_up_and_only_once() {
+    fn only_a_registered_offline_broker_can_be_declared_lost_and_only_once() {
         let mut controller = cluster();
         let refused = |broker, is_alive| {
             cluster()
@@ -560,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_lost_itself_before_it_could_go_on_is_not_waited_for() {
+    fn a_survivor_that_loses_its_disk_before_recovery_is_no_longer_a_candidate() {
         let mut controller = cluster();
         apply(
             &mut controller,
@@ -586,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_were_replaced_and_not_filled_yet_are_no_majority() {
+    fn replacement_replicas_that_have_not_caught_up_do_not_count_toward_a_quorum() {
         let mut controller = cluster();
         join(&mut controller, 3);
         assert_eq!(
@@ -611,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_was_to_go_goes_on_until_those_that_are_to_stay_are_filled() {
+    fn a_replica_being_removed_can_be_force_recovered_and_the_reassignment_continues() {
         let mut controller = cluster();
         for id in 4..=6u8 {
             let directory = DirectoryId([id; 16]);

@@ -45,7 +45,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn replicas_are_on_distinct_brokers_and_leaders_are_even(brokers in 1..12i32, partitions in 1..60usize, rf in 1..12usize, start in any::<u32>()) {
+        fn replicas_are_on_distinct_brokers_and_leaders_are_balanced(brokers in 1..12i32, partitions in 1..60usize, rf in 1..12usize, start in any::<u32>()) {
             let brokers: Vec<_> = (1..=brokers).map(BrokerId).collect();
             let rf = rf.min(brokers.len());
             let placed = spread(&brokers, partitions, rf, start);
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn the_followers_of_one_broker_are_all_others() {
+    fn followers_of_one_brokers_partitions_are_spread_over_all_other_brokers() {
         let brokers: Vec<_> = (1..=4).map(BrokerId).collect();
         let placed = spread(&brokers, 12, 2, 0);
         let followers: BTreeSet<_> = placed

@@ -115,7 +115,7 @@ mod tests {
     /// At cluster version 1 the snapshot must match the first release byte for byte, because that
     /// release stops its controller replica on any other format.
     #[test]
-    fn a_cluster_without_a_level_writes_what_the_first_version_reads() {
+    fn snapshots_use_the_first_release_format_until_the_cluster_is_upgraded() {
         let mut controller = ClusterMetadata::default();
         assert!(apply(
             &mut controller,
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn no_broker_is_passed_over_and_none_that_is_too_old_is_taken_in() {
+    fn an_upgrade_requires_every_broker_to_be_ready_and_then_rejects_older_brokers() {
         let mut controller = ClusterMetadata::default();
         let joined = |broker| Record::BrokerJoined {
             broker: BrokerId(broker),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_of_a_newer_version_is_no_damage() {
+    fn an_unsupported_cluster_version_is_not_applied() {
         let mut controller = ClusterMetadata::default();
         assert!(!apply(
             &mut controller,

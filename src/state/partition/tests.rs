@@ -30,7 +30,7 @@ fn batch(producer: i64, base_sequence: i32) -> BatchHeader {
 }
 
 #[test]
-fn commands_keep_their_bytes() {
+fn command_encodings_match_the_golden_bytes() {
     let log_start = Command::LogStart(Offset(258));
     assert_eq!(log_start.encode().as_ref(), [1, 0, 0, 0, 0, 0, 0, 1, 2]);
     let expire = Command::ExpireProducers(vec![ExpiredProducer {
@@ -49,7 +49,7 @@ fn commands_keep_their_bytes() {
 }
 
 #[test]
-fn a_snapshot_keeps_its_bytes() {
+fn the_snapshot_encoding_matches_the_golden_bytes() {
     let mut machine = PartitionState::default();
     apply(
         &mut machine,
@@ -77,7 +77,7 @@ fn a_snapshot_keeps_its_bytes() {
 }
 
 #[test]
-fn compaction_keeps_its_bytes_in_commands_and_snapshots() {
+fn compaction_commands_and_snapshots_match_the_golden_bytes() {
     let clean = Command::Clean(CompactionTarget {
         horizon: Offset(5),
         upto: Offset(7),
@@ -115,7 +115,7 @@ fn compaction_keeps_its_bytes_in_commands_and_snapshots() {
 }
 
 #[test]
-fn a_cleaning_whose_offsets_are_out_of_order_is_refused() {
+fn a_compaction_command_with_negative_or_out_of_order_offsets_is_rejected() {
     for offsets in [[-1, 2, 3], [3, 2, 3], [1, 4, 3]] {
         let [horizon, upto, high_watermark] = offsets.map(Offset);
         let bytes = Command::Clean(CompactionTarget {
@@ -145,7 +145,7 @@ fn log_start_never_moves_back() {
 }
 
 #[test]
-fn what_a_newer_version_wrote_stops_and_changes_nothing() {
+fn data_from_a_newer_version_is_rejected_and_leaves_the_state_unchanged() {
     let mut machine = PartitionState::default();
     let newer = StateError::Newer {
         what: "partition command",
@@ -167,7 +167,7 @@ fn what_a_newer_version_wrote_stops_and_changes_nothing() {
 }
 
 #[test]
-fn producers_are_forgotten_by_command() {
+fn the_expire_producers_command_removes_producer_state() {
     let mut machine = PartitionState::default();
     apply(
         &mut machine,
@@ -188,7 +188,7 @@ fn producers_are_forgotten_by_command() {
 
 proptest! {
     #[test]
-    fn damaged_bytes_never_panic(junk in proptest::collection::vec(any::<u8>(), 0..100)) {
+    fn decoding_corrupt_commands_and_snapshots_never_panics(junk in proptest::collection::vec(any::<u8>(), 0..100)) {
         let _ = Command::decode(&junk);
         let _ = PartitionState::restore(&junk);
     }

@@ -57,7 +57,7 @@ fn rejected(verdict: BatchDecision) -> ProducerError {
 }
 
 #[test]
-fn batches_follow_one_another() {
+fn batches_must_have_consecutive_sequence_numbers() {
     let state = state(&[at(header(1, 0, 0, 10), 100)]);
     assert_eq!(decide(&state, &header(1, 0, 10, 3)), BatchDecision::Append);
     let gap = ProducerError::OutOfOrder {
@@ -85,7 +85,7 @@ fn a_batch_without_a_producer_is_always_appended() {
 }
 
 #[test]
-fn an_exact_duplicate_of_the_last_five_gets_its_first_offset() {
+fn an_exact_duplicate_of_one_of_the_last_five_batches_returns_its_original_offset() {
     let batches: Vec<_> = (0..6)
         .map(|i| at(header(1, 0, i * 10, 10), i64::from(i) * 1000))
         .collect();
@@ -110,7 +110,7 @@ fn an_exact_duplicate_of_the_last_five_gets_its_first_offset() {
 }
 
 #[test]
-fn epochs_fence() {
+fn an_older_epoch_is_fenced_and_a_newer_epoch_must_start_at_sequence_zero() {
     let state = state(&[header(1, 5, 0, 10)]);
     let old = ProducerError::OldEpoch {
         producer: ProducerId(1),
@@ -127,7 +127,7 @@ fn epochs_fence() {
 }
 
 #[test]
-fn a_new_epoch_starts_anew() {
+fn a_new_epoch_resets_sequence_tracking() {
     let state = state(&[at(header(1, 0, 0, 10), 0), at(header(1, 1, 0, 10), 10)]);
     let expected = BatchDecision::Duplicate {
         base_offset: Offset(10),
@@ -138,7 +138,7 @@ fn a_new_epoch_starts_anew() {
 }
 
 #[test]
-fn an_unknown_producer_may_start_anywhere() {
+fn an_unknown_producer_may_start_at_any_sequence_number() {
     assert_eq!(
         decide(&ProducerState::default(), &header(1, 3, 77, 1)),
         BatchDecision::Append
@@ -162,7 +162,7 @@ fn state_after(state: &ProducerState, header: BatchHeader) -> ProducerState {
 }
 
 #[test]
-fn undecided_batches_count_and_answers_name_the_entry_they_rest_on() {
+fn pending_batches_affect_sequence_checks_and_decisions_depend_on_their_log_entry() {
     let state = state(&[at(header(1, 0, 0, 10), 0)]);
     let mut overlay = PendingBatches::default();
     overlay.note(id(7), Offset(10), &header(1, 0, 10, 10));
@@ -197,7 +197,7 @@ fn undecided_batches_count_and_answers_name_the_entry_they_rest_on() {
 }
 
 #[test]
-fn an_undecided_epoch_fences_too() {
+fn a_pending_batch_with_a_newer_epoch_fences_the_older_epoch() {
     let state = state(&[header(1, 0, 0, 10)]);
     let mut overlay = PendingBatches::default();
     overlay.note(id(3), Offset(10), &header(1, 1, 0, 10));
@@ -213,7 +213,7 @@ fn an_undecided_epoch_fences_too() {
 }
 
 #[test]
-fn the_overlay_lets_go_of_what_is_applied() {
+fn pending_batches_are_removed_once_applied() {
     let mut overlay = PendingBatches::default();
     for index in 0..6 {
         overlay.note(
@@ -229,7 +229,7 @@ fn the_overlay_lets_go_of_what_is_applied() {
 }
 
 #[test]
-fn a_poisoned_overlay_forgets_everything() {
+fn a_cleared_pending_batch_can_be_appended_again() {
     let state = state(&[header(1, 0, 0, 10)]);
     let mut overlay = PendingBatches::default();
     overlay.note(id(3), Offset(10), &header(1, 0, 10, 10));
@@ -286,7 +286,7 @@ proptest! {
     /// If every batch is validated by `decide`, the log has no duplicate or missing sequence
     /// numbers, even when batches are applied late.
     #[test]
-    fn decided_sequences_have_no_gap_and_no_duplicate(batches in batches(), lag in 0..8usize) {
+    fn accepted_batches_have_no_sequence_gaps_or_duplicates(batches in batches(), lag in 0..8usize) {
         let (mut state, mut overlay) = (ProducerState::default(), PendingBatches::default());
         let mut undecided = VecDeque::new();
         let mut log: Vec<BatchHeader> = Vec::new();
@@ -321,7 +321,7 @@ proptest! {
     }
 
     #[test]
-    fn state_reads_back_what_it_writes(batches in batches()) {
+    fn producer_state_round_trips(batches in batches()) {
         let state = state(&batches);
         let mut out = Writer::default();
         state.write(&mut out);
@@ -332,7 +332,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_state_never_panics(junk in proptest::collection::vec(any::<u8>(), 0..100)) {
+    fn decoding_corrupt_producer_state_never_panics(junk in proptest::collection::vec(any::<u8>(), 0..100)) {
         let _ = ProducerState::read(&mut Reader::new(&junk));
     }
 }

@@ -14,7 +14,7 @@ fn error_for(name: &str, value: &str) -> String {
 }
 
 #[test]
-fn the_table_is_in_order_and_its_defaults_are_valid() {
+fn config_definitions_are_sorted_and_have_valid_defaults() {
     assert!(DEFINITIONS.is_sorted_by(|a, b| a.name < b.name));
     for definition in DEFINITIONS {
         assert_eq!(
@@ -30,7 +30,7 @@ fn the_table_is_in_order_and_its_defaults_are_valid() {
 
 /// The expected names and defaults are the output of Kafka 4.3.1's ConfigCommand for a new topic.
 #[test]
-fn names_and_defaults_are_kafkas() {
+fn config_names_and_defaults_match_kafka() {
     let kafka = "cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 \
          compression.type=producer compression.zstd.level=3 delete.retention.ms=86400000 \
          file.delete.delay.ms=60000 flush.messages=9223372036854775807 \
@@ -54,7 +54,7 @@ fn names_and_defaults_are_kafkas() {
 
 /// The expected messages are those that Kafka 4.3.1 returns.
 #[test]
-fn refusals_read_as_kafkas() {
+fn validation_error_messages_match_kafka() {
     let expected = [
         (
             "retention.ms",
@@ -128,7 +128,7 @@ fn refusals_read_as_kafkas() {
 }
 
 #[test]
-fn what_kafka_accepts_is_accepted() {
+fn edge_case_values_that_kafka_accepts_are_valid() {
     let accepted = [
         ("cleanup.policy", ""),
         ("cleanup.policy", "compact,delete"),
@@ -150,7 +150,7 @@ fn what_kafka_accepts_is_accepted() {
 }
 
 #[test]
-fn numbers_that_are_none_are_refused() {
+fn overflowing_empty_and_nan_numbers_are_rejected() {
     for (name, value) in [
         ("segment.bytes", "2147483648"),
         ("retention.ms", ""),
@@ -164,7 +164,7 @@ fn numbers_that_are_none_are_refused() {
 }
 
 #[test]
-fn the_least_compaction_lag_is_not_above_the_most() {
+fn min_compaction_lag_must_not_exceed_max_compaction_lag() {
     let both = values(&[
         ("min.compaction.lag.ms", "100"),
         ("max.compaction.lag.ms", "50"),
@@ -186,7 +186,7 @@ fn a_long_value_is_refused() {
 }
 
 #[test]
-fn the_nearest_value_holds() {
+fn the_most_specific_config_source_takes_precedence() {
     let topic = values(&[("retention.ms", "1")]);
     let dynamic = values(&[("log.retention.ms", "2"), ("log.segment.bytes", "2000000")]);
     let dynamic_default = values(&[("log.retention.ms", "3"), ("message.max.bytes", "3")]);
@@ -245,7 +245,7 @@ fn the_nearest_value_holds() {
 }
 
 #[test]
-fn a_stored_size_above_what_brokers_can_send_each_other_counts_as_that() {
+fn a_stored_max_message_bytes_is_capped_at_the_inter_broker_limit() {
     let (topic, none) = (
         values(&[("max.message.bytes", "2000000000")]),
         Values::new(),
@@ -262,7 +262,7 @@ fn a_stored_size_above_what_brokers_can_send_each_other_counts_as_that() {
 }
 
 #[test]
-fn a_config_that_is_not_set_has_kafkas_default_as_a_value() {
+fn resolved_configs_use_kafka_defaults_unless_the_topic_overrides_them() {
     let none = Values::new();
     let broker = BrokerValues {
         dynamic: &none,
@@ -329,7 +329,7 @@ fn every_config() -> impl Iterator<Item = (&'static Definition, &'static str)> {
 }
 
 #[test]
-fn every_config_is_read_with_blanks_around_it_or_refused_with_its_value() {
+fn config_values_are_trimmed_and_errors_show_the_invalid_value() {
     for (definition, clean) in every_config() {
         let (name, set) = (definition.name, |value: &str| {
             values(&[(definition.name, value)])
@@ -368,7 +368,7 @@ fn every_config_is_read_with_blanks_around_it_or_refused_with_its_value() {
 /// The expected limits are those of Kafka 4.3's LogConfig, taken from its topic config
 /// documentation.
 #[test]
-fn zero_and_minus_one_are_values_where_they_are_in_kafka() {
+fn numeric_configs_accept_zero_and_minus_one_only_where_kafka_does() {
     let expected = [
         ("compression.gzip.level", false, true),
         ("compression.lz4.level", false, false),

@@ -82,7 +82,7 @@ fn refusal(server: &Server, topic: &str, code: i32) -> String {
 }
 
 #[test]
-fn old_tombstones_age_from_the_cleaning_and_the_last_record_stays() {
+fn tombstone_retention_starts_at_compaction_and_the_last_record_is_kept() {
     let server = with_table(Server::start(), "");
     write(&server, "a=1 b=1 c=1 a b=2 c", 1);
     for _ in 0..2 {
@@ -97,7 +97,7 @@ fn old_tombstones_age_from_the_cleaning_and_the_last_record_stays() {
 }
 
 #[test]
-fn sealed_segments_wait_for_the_dirty_ratio_and_the_active_one_for_the_longest_lag() {
+fn sealed_segments_wait_for_the_dirty_ratio_and_the_active_one_for_max_compaction_lag() {
     let server = with_table(Server::start(), "segment.ms=10 min.cleanable.dirty.ratio=1");
     write(&server, "a=1 a=2", 1);
     write(&server, "a=3 a=4", 100);
@@ -111,7 +111,7 @@ fn sealed_segments_wait_for_the_dirty_ratio_and_the_active_one_for_the_longest_l
 }
 
 #[test]
-fn young_records_stay_whoever_asks() {
+fn manual_compaction_respects_min_compaction_lag() {
     let server = with_table(
         Server::start(),
         "segment.ms=3600000 min.compaction.lag.ms=3600000",
@@ -124,7 +124,7 @@ fn young_records_stay_whoever_asks() {
 }
 
 #[test]
-fn a_retry_is_known_after_its_batch_is_gone_and_the_broker_has_restarted() {
+fn a_retry_is_deduplicated_after_its_batch_is_compacted_and_the_broker_restarts() {
     let disk = MemDisk::inline();
     let server = with_table(Server::start_in_memory(&disk), "");
     let init = InitProducerIdRequest {
@@ -162,7 +162,7 @@ fn a_retry_is_known_after_its_batch_is_gone_and_the_broker_has_restarted() {
 }
 
 #[test]
-fn retention_deletes_cleaned_segments_after_the_policy_has_changed() {
+fn retention_deletes_compacted_segments_after_the_cleanup_policy_changes() {
     let server = with_table(Server::start(), "retention.ms=-1 retention.bytes=1");
     write(&server, "a=1 a=2", 1);
     run(&server, "topic compact table", "");
@@ -178,7 +178,7 @@ fn retention_deletes_cleaned_segments_after_the_policy_has_changed() {
 }
 
 #[test]
-fn a_cluster_of_the_first_release_cleans_after_its_upgrade() {
+fn a_first_release_cluster_compacts_only_after_its_upgrade() {
     let server = with_table(first_release(), "max.compaction.lag.ms=1");
     write(&server, "a=1 a=2", 1);
     waits_for(&server, "`ottla cluster upgrade`");

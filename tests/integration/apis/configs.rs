@@ -79,7 +79,7 @@ pub fn alter(
 }
 
 #[test]
-fn a_topics_configs_say_where_they_come_from() {
+fn describe_configs_reports_the_source_and_synonyms_of_topic_configs() {
     let server = Server::start_with(|config| config.topics.retention_ms = Some(5000));
     let mut client = server.connect();
     client.create_topic("t", 1);
@@ -129,7 +129,7 @@ fn a_topics_configs_say_where_they_come_from() {
 }
 
 #[test]
-fn single_configs_are_set_deleted_and_appended_to() {
+fn incremental_alter_configs_validates_changes_and_appends_and_deletes_values() {
     let server = Server::start_with(|_| {});
     let mut client = server.connect();
     client.create_topic("t", 1);
@@ -184,7 +184,7 @@ fn single_configs_are_set_deleted_and_appended_to() {
 }
 
 #[test]
-fn the_old_api_replaces_a_configuration_as_a_whole() {
+fn legacy_alter_configs_replaces_the_whole_configuration() {
     let server = Server::start_with(|_| {});
     let mut client = server.connect();
     client.create_topic("t", 1);
@@ -240,7 +240,7 @@ fn the_old_api_replaces_a_configuration_as_a_whole() {
 }
 
 #[test]
-fn a_broker_shows_its_configuration_and_takes_defaults_for_topics() {
+fn broker_configs_are_described_and_accept_dynamic_topic_defaults() {
     let server = Server::start_with(|_| {});
     let mut client = server.connect();
     client.create_topic("t", 1);

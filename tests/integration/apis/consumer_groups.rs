@@ -138,7 +138,7 @@ fn committed(response: &OffsetCommitResponse) -> ErrorCode {
 }
 
 #[test]
-fn members_keep_epoch_and_partitions_whatever_the_power_does() {
+fn member_epochs_assignments_and_committed_offsets_survive_power_cuts() {
     let mut cuts = 0;
     for seed in 0..6u64 {
         let mut disk = MemDisk::inline().seeded(seed);
@@ -202,7 +202,7 @@ fn members_keep_epoch_and_partitions_whatever_the_power_does() {
 }
 
 #[test]
-fn topics_that_match_are_read_when_they_come() {
+fn a_regex_subscription_picks_up_newly_created_topics() {
     let disk = MemDisk::inline();
     let server = Server::start_page_cache_with(&disk, "first", |_| {}).unwrap();
     let mut client = server.connect();
@@ -250,7 +250,7 @@ fn topics_that_match_are_read_when_they_come() {
 }
 
 #[test]
-fn the_coordinators_topic_is_read_by_who_means_it() {
+fn a_regex_that_targets_the_offsets_topic_is_assigned_its_partitions() {
     let disk = MemDisk::inline();
     let server = Server::start_page_cache_with(&disk, "first", |_| {}).unwrap();
     let mut client = server.connect();

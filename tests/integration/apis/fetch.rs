@@ -73,7 +73,7 @@ fn bytes(data: &PartitionData) -> usize {
 }
 
 #[test]
-fn records_come_back_with_the_ends_of_their_partition() {
+fn fetch_returns_records_with_the_high_watermark_and_last_stable_offset() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("t", 1);
@@ -121,7 +121,7 @@ fn records_come_back_with_the_ends_of_their_partition() {
 }
 
 #[test]
-fn a_poll_waits_for_records_and_no_longer() {
+fn a_long_poll_returns_when_min_bytes_or_max_wait_is_reached() {
     let server = Server::start();
     let (mut reader, mut writer) = (server.connect(), server.connect());
     let id = writer.create_topic("t", 2);
@@ -167,7 +167,7 @@ fn a_poll_waits_for_records_and_no_longer() {
 }
 
 #[test]
-fn a_poll_ends_when_its_topic_is_deleted() {
+fn a_long_poll_ends_when_its_topic_is_deleted() {
     let server = Server::start();
     let (mut reader, mut other) = (server.connect(), server.connect());
     let id = other.create_topic("t", 1);
@@ -203,7 +203,7 @@ fn a_poll_ends_when_its_topic_is_deleted() {
 }
 
 #[test]
-fn the_first_batch_is_whole_and_the_rest_keeps_to_the_limits() {
+fn fetch_respects_size_limits_but_always_returns_the_first_batch() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("t", 2);
@@ -250,7 +250,7 @@ fn the_first_batch_is_whole_and_the_rest_keeps_to_the_limits() {
 }
 
 #[test]
-fn unknown_topics_and_partitions_have_errors_of_their_own() {
+fn unknown_topics_and_partitions_return_partition_level_errors() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("t", 1);
@@ -278,7 +278,7 @@ fn unknown_topics_and_partitions_have_errors_of_their_own() {
 }
 
 #[test]
-fn epochs_are_compared_with_the_leaders() {
+fn fetch_validates_the_leader_epoch_and_reports_divergence() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("t", 1);
@@ -324,7 +324,7 @@ fn epochs_are_compared_with_the_leaders() {
 }
 
 #[test]
-fn a_session_carries_what_changed() {
+fn an_incremental_fetch_session_returns_only_changed_partitions() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("t", 2);

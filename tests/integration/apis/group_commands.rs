@@ -162,7 +162,7 @@ fn keys(value: &Value) -> BTreeSet<&String> {
 }
 
 #[test]
-fn groups_of_both_protocols_are_shown_alike() {
+fn classic_and_consumer_protocol_groups_have_the_same_output_format() {
     let server = server();
     let client = &mut server.connect();
     let classic = join_classic(client);
@@ -268,7 +268,7 @@ fn groups_of_both_protocols_are_shown_alike() {
 }
 
 #[test]
-fn partitions_on_their_way_are_shown_with_both_members() {
+fn members_show_current_and_target_assignments_during_reconciliation() {
     let server = server();
     let client = &mut server.connect();
     let mut a = join_modern(client, "a");
@@ -314,7 +314,7 @@ fn partitions_on_their_way_are_shown_with_both_members() {
 }
 
 #[test]
-fn members_of_both_protocols_in_one_group_are_told_apart() {
+fn members_of_a_mixed_group_are_listed_with_their_protocol_type() {
     let server = server();
     let client = &mut server.connect();
     let member = join_modern(client, "a");
@@ -440,7 +440,7 @@ fn operate(server: &Server, group: &str, leave: impl FnOnce()) {
 }
 
 #[test]
-fn offsets_are_set_when_the_members_have_left() {
+fn offsets_can_be_changed_or_deleted_only_after_the_members_leave() {
     let server = server();
     let client = &mut server.connect();
     let member = join_classic(client);

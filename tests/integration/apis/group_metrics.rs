@@ -156,7 +156,7 @@ fn find_coordinator(client: &mut Client) {
 }
 
 #[test]
-fn lag_is_shown_by_group_and_topic_under_every_name_that_a_group_may_have() {
+fn lag_is_reported_by_group_and_topic_even_for_group_names_that_need_escaping() {
     let server = start();
     assert_eq!(
         one(&scrape(&server), "ottla_groups", &[("state", "Stable")]),
@@ -236,7 +236,7 @@ fn lag_is_shown_by_group_and_topic_under_every_name_that_a_group_may_have() {
 }
 
 #[test]
-fn members_are_counted_and_a_group_without_commits_has_no_lag() {
+fn members_are_counted_and_a_group_without_commits_has_no_lag_series() {
     let server = start();
     let mut client = server.connect();
     client.create_topic("a", 1);
@@ -304,7 +304,7 @@ fn members_are_counted_and_a_group_without_commits_has_no_lag() {
 }
 
 #[test]
-fn no_more_than_a_thousand_pairs_are_shown_and_the_others_are_counted() {
+fn lag_series_are_capped_at_1000_and_omitted_series_are_counted() {
     let server = start();
     let mut client = server.connect();
     find_coordinator(&mut client);

@@ -143,7 +143,7 @@ fn start(disk: &MemDisk, boot_id: &str) -> Option<Server> {
 }
 
 #[test]
-fn no_acknowledged_offset_goes_back_and_members_stay_whatever_the_power_does() {
+fn acknowledged_offsets_and_group_membership_survive_power_cuts() {
     let mut cuts = 0;
     for seed in 0..8u64 {
         let mut disk = MemDisk::inline().seeded(seed);
@@ -194,7 +194,7 @@ fn no_acknowledged_offset_goes_back_and_members_stay_whatever_the_power_does() {
 }
 
 #[test]
-fn a_group_is_found_again_after_its_log_was_given_up() {
+fn a_group_recovers_from_power_cuts_after_the_offsets_log_start_advances() {
     let mut disk = MemDisk::inline();
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
@@ -257,7 +257,7 @@ fn a_group_is_found_again_after_its_log_was_given_up() {
 }
 
 #[test]
-fn a_topic_that_was_deleted_takes_its_offsets_along() {
+fn deleting_a_topic_deletes_its_committed_offsets() {
     let disk = MemDisk::inline();
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
@@ -286,7 +286,7 @@ fn a_topic_that_was_deleted_takes_its_offsets_along() {
 }
 
 #[test]
-fn offsets_that_do_not_say_of_which_topic_they_are_go_with_it_soon() {
+fn offsets_stored_without_a_topic_id_are_eventually_deleted_with_their_topic() {
     let disk = MemDisk::inline();
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
@@ -315,7 +315,7 @@ fn offsets_that_do_not_say_of_which_topic_they_are_go_with_it_soon() {
 }
 
 #[test]
-fn a_stop_does_not_wait_for_members_that_wait() {
+fn shutdown_completes_pending_join_group_and_fetch_requests() {
     let disk = MemDisk::inline();
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
@@ -379,7 +379,7 @@ impl CoordinatorFaultHook<GroupShard> for Bug {
 }
 
 #[test]
-fn a_bug_that_one_request_meets_ends_no_coordinator() {
+fn the_coordinator_recovers_from_a_panic_in_one_request() {
     let server = start_tampered(Arc::new(Bug::default()));
     let mut client = server.connect();
     client.create_topic(TOPIC, 1);
@@ -396,7 +396,7 @@ fn a_bug_that_one_request_meets_ends_no_coordinator() {
 }
 
 #[test]
-fn nobody_but_the_coordinators_writes_to_their_topic() {
+fn clients_cannot_produce_to_the_offsets_topic() {
     let disk = MemDisk::inline();
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
@@ -406,7 +406,7 @@ fn nobody_but_the_coordinators_writes_to_their_topic() {
 }
 
 #[test]
-fn names_of_any_length_and_many_protocols_harm_nobody() {
+fn join_group_rejects_oversized_instance_ids_and_protocol_lists_and_caps_member_ids() {
     let disk = MemDisk::inline();
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
@@ -441,7 +441,7 @@ fn names_of_any_length_and_many_protocols_harm_nobody() {
 }
 
 #[test]
-fn offsets_go_by_the_ids_of_topics() {
+fn offsets_are_committed_and_fetched_by_topic_id() {
     let server = start(&MemDisk::inline(), "boot").unwrap();
     let mut client = server.connect();
     let id = client.create_topic(TOPIC, 1);
@@ -554,7 +554,7 @@ impl CoordinatorFaultHook<GroupShard> for CannotCommit {
 /// Java consumers up to 3.8 fail on `COORDINATOR_NOT_AVAILABLE` here, while Java admin clients
 /// retry ListGroups only on that code.
 #[test]
-fn clients_ask_again_while_a_coordinator_cannot_answer() {
+fn a_coordinator_that_cannot_commit_returns_retriable_errors() {
     let tamper = Arc::new(CannotCommit::default());
     let server = start_tampered(tamper.clone());
     let mut client = server.connect();

@@ -37,7 +37,7 @@ pub fn update(client: &mut Client, feature: &str, to: i16, validate_only: bool) 
 }
 
 #[test]
-fn the_level_goes_up_when_it_is_asked_for_and_never_down() {
+fn update_features_raises_the_cluster_version_and_rejects_downgrades() {
     let server = first_release();
     let mut client = server.connect();
     let newest = i16::try_from(ClusterVersion::NEWEST.0).unwrap();

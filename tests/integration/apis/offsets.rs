@@ -83,7 +83,7 @@ fn without_largest_time(codec: Compression, times: &[i64]) -> bytes::Bytes {
 }
 
 #[test]
-fn records_are_found_by_their_times_though_the_batch_leaves_out_the_largest() {
+fn timestamp_lookups_work_for_batches_without_a_max_timestamp() {
     let server = Server::start();
     let mut client = server.connect();
     client.create_topic("t", 1);
@@ -173,7 +173,7 @@ fn offsets_are_found_by_time_and_by_special_timestamps() {
 }
 
 #[test]
-fn deleted_records_are_gone_from_every_answer() {
+fn delete_records_advances_the_log_start_offset_for_list_offsets() {
     let server = Server::start();
     let mut client = server.connect();
     client.create_topic("t", 1);
@@ -215,7 +215,7 @@ fn deleted_records_are_gone_from_every_answer() {
 }
 
 #[test]
-fn an_epoch_ends_where_the_next_begins_or_the_log_does() {
+fn offset_for_leader_epoch_returns_the_next_epoch_start_or_the_log_end() {
     let server = Server::start();
     let mut client = server.connect();
     client.create_topic("t", 1);

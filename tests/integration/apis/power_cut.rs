@@ -82,7 +82,7 @@ fn written(seed: u64) -> (MemDisk, Server, [TopicId; 2]) {
 }
 
 #[test]
-fn a_page_cache_replica_is_another_one_after_a_power_cut_and_keeps_what_survived() {
+fn a_page_cache_replica_is_replaced_after_a_power_cut_and_keeps_surviving_records() {
     let mut lost = 0;
     for seed in 0..6 {
         let (disk, server, [cached, durable]) = written(seed);
@@ -120,7 +120,7 @@ fn a_page_cache_replica_is_another_one_after_a_power_cut_and_keeps_what_survived
 }
 
 #[test]
-fn a_replica_is_another_one_after_a_power_cut_although_its_topic_is_synced_by_then() {
+fn a_page_cache_replica_is_replaced_after_a_power_cut_even_if_restarted_with_fsync() {
     let (disk, server, [cached, durable]) = written(1);
     let before = [cached, durable].map(|id| server.incarnation(id));
     disk.cut_power_now();
@@ -156,8 +156,7 @@ fn a_replica_is_another_one_after_a_power_cut_although_its_topic_is_synced_by_th
 }
 
 #[test]
-fn a_page_cache_replica_is_another_one_after_a_failed_sync_whether_the_disk_takes_a_note_of_it_or_not()
- {
+fn a_page_cache_replica_is_replaced_after_a_failed_sync_even_if_the_disk_died() {
     for is_dead in [false, true] {
         let (disk, server, [cached, durable]) = written(2);
         let before = [cached, durable].map(|id| server.incarnation(id));
@@ -186,7 +185,7 @@ fn a_page_cache_replica_is_another_one_after_a_failed_sync_whether_the_disk_take
 }
 
 #[test]
-fn what_a_replica_had_unsynced_when_it_was_opened_anew_is_synced_by_a_clean_stop() {
+fn a_clean_shutdown_syncs_records_written_before_a_replica_was_replaced() {
     let disk = MemDisk::inline();
     let server = Server::start_page_cache(&disk, "first").unwrap();
     let id = crate::apis::full_disk::create(&mut server.connect(), "t");
@@ -212,7 +211,7 @@ fn what_a_replica_had_unsynced_when_it_was_opened_anew_is_synced_by_a_clean_stop
 }
 
 #[test]
-fn a_replica_is_replaced_although_the_power_goes_again_while_the_broker_starts() {
+fn a_replica_is_replaced_despite_a_second_power_cut_during_startup() {
     let (written_to, server, [cached, durable]) = written(3);
     let before = server.incarnation(cached);
     written_to.cut_power_now();
@@ -243,7 +242,7 @@ fn a_replica_is_replaced_although_the_power_goes_again_while_the_broker_starts()
 }
 
 #[test]
-fn a_power_cut_is_noticed_although_the_record_of_the_last_life_had_to_be_repaired() {
+fn a_page_cache_replica_is_replaced_after_a_power_cut_and_a_repair_of_life_toml() {
     let (disk, server, [cached, durable]) = written(3);
     let before = [cached, durable].map(|id| server.incarnation(id));
     disk.cut_power_now();
@@ -283,7 +282,7 @@ fn last_life(disk: &MemDisk) -> String {
 }
 
 #[test]
-fn a_life_that_never_opened_a_partition_does_not_vouch_for_what_the_killed_one_before_left_of_it() {
+fn shutdown_after_a_kill_is_not_marked_clean_if_a_partition_failed_to_open() {
     let (disk, server, [cached, durable]) = written(5);
     server.kill();
 

@@ -23,7 +23,7 @@ fn records(server: &Server, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_key_separator_is_typed_with_escapes() {
+fn the_key_separator_supports_escape_sequences() {
     let server = Server::start();
     for (topic, separator, line) in [
         ("tab", r"\t", "k\tv:w\n"),
@@ -40,7 +40,7 @@ fn a_key_separator_is_typed_with_escapes() {
 }
 
 #[test]
-fn a_key_separator_that_no_line_has_is_an_error() {
+fn a_key_separator_missing_from_every_line_is_an_error() {
     let server = Server::start();
     let missed = ottla(
         server.address(),
@@ -79,7 +79,7 @@ fn a_key_separator_that_no_line_has_is_an_error() {
 }
 
 #[test]
-fn lines_are_read_as_editors_save_them() {
+fn produce_strips_bom_and_crlf_unless_raw_and_rejects_utf_16() {
     let server = Server::start();
     output_text(
         server.address(),
@@ -166,7 +166,7 @@ fn server() -> Server {
 }
 
 #[test]
-fn a_member_commits_what_it_printed_and_leaves_when_its_reader_has_seen_enough() {
+fn consume_commits_printed_records_and_leaves_the_group_when_stdout_closes() {
     let server = server();
     output_text(server.address(), &["produce", "orders"], b"1\n2\n3\n");
     let mut reading = ConsumeProcess::start(&server, "orders");
@@ -179,7 +179,7 @@ fn a_member_commits_what_it_printed_and_leaves_when_its_reader_has_seen_enough()
 }
 
 #[test]
-fn a_member_commits_what_it_printed_and_leaves_when_it_is_told_to_stop() {
+fn consume_commits_printed_records_and_leaves_the_group_on_sigterm_or_sigint() {
     let server = server();
     output_text(server.address(), &["produce", "orders"], b"1\n2\n3\n");
     for (signal, expected) in [
@@ -196,7 +196,7 @@ fn a_member_commits_what_it_printed_and_leaves_when_it_is_told_to_stop() {
 }
 
 #[test]
-fn a_member_whose_reader_takes_nothing_commits_what_the_pipe_has_taken() {
+fn consume_with_a_blocked_stdout_commits_only_the_records_written_to_the_pipe() {
     let server = server();
     let all: String = (0..1_000)
         .map(|number| format!("{number:01000}\n"))
@@ -212,7 +212,7 @@ fn a_member_whose_reader_takes_nothing_commits_what_the_pipe_has_taken() {
 }
 
 #[test]
-fn a_member_lives_through_a_restart_of_its_broker() {
+fn a_group_consumer_survives_a_broker_restart() {
     let disk = MemDisk::inline();
     let start = |port: u16| {
         let server = Server::start_page_cache_with(&disk, "boot", |config| {

@@ -48,7 +48,7 @@ fn send(client: &mut Client, id: i64, base_sequence: i32) -> Result<i64, ErrorCo
 }
 
 #[test]
-fn a_producer_that_was_idle_too_long_is_forgotten_and_may_go_on_anywhere() {
+fn an_idle_producer_expires_and_may_resume_at_any_sequence_number() {
     let server = Server::start_with(|config| {
         config.limits.producer_idle_seconds = 2;
         config.topics.retention_ms = None;

@@ -47,7 +47,7 @@ fn comparisons(server: &Server) -> u64 {
 }
 
 #[test]
-fn a_topic_that_comes_costs_the_same_however_many_partitions_there_are() {
+fn creating_or_deleting_a_topic_reconciles_only_its_own_partitions() {
     let compared = comparisons(&Server::start_in_memory(&MemDisk::inline()));
     // Each topic's partition is compared at its creation and its deletion.
     assert!(
@@ -57,7 +57,7 @@ fn a_topic_that_comes_costs_the_same_however_many_partitions_there_are() {
 }
 
 #[test]
-fn nor_does_the_steward_of_a_cluster_look_at_all_partitions_for_it() {
+fn creating_or_deleting_a_topic_does_not_scan_all_partitions_in_cluster_mode() {
     let compared = comparisons(&Server::start_for_others(&MemDisk::inline()));
     assert!(
         compared < u64::from(MANY.unsigned_abs()),

@@ -161,7 +161,7 @@ pub fn first_release() -> Server {
 }
 
 #[test]
-fn what_released_versions_have_written_is_opened_whole() {
+fn data_directories_from_released_versions_are_fully_readable() {
     for released in RELEASED {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests/golden")
@@ -172,7 +172,7 @@ fn what_released_versions_have_written_is_opened_whole() {
 }
 
 #[test]
-fn what_they_left_when_they_were_killed_is_read_back_whole() {
+fn data_directories_from_released_versions_are_fully_readable_when_marked_unclean() {
     for released in RELEASED {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests/golden")

@@ -69,7 +69,7 @@ fn fetch(client: &mut Client, id: TopicId, offset: i64) -> Result<Option<i64>, E
 }
 
 #[test]
-fn damage_is_found_and_taken_out_and_consumers_pass_over_it() {
+fn repair_finds_and_removes_a_corrupt_batch_and_consumers_skip_the_gap() {
     let (disk, id) = stored();
     let whole = run(&disk, &apply()).unwrap();
     assert!(
@@ -149,7 +149,7 @@ fn damage_is_found_and_taken_out_and_consumers_pass_over_it() {
 }
 
 #[test]
-fn a_log_that_lost_its_first_file_serves_the_rest_and_can_be_repaired() {
+fn a_log_missing_its_first_segment_serves_the_rest_and_can_be_repaired() {
     const LARGE: usize = 100_000;
     let disk = MemDisk::inline();
     let server = Server::start_in_memory(&disk);
@@ -216,7 +216,7 @@ fn a_log_that_lost_its_first_file_serves_the_rest_and_can_be_repaired() {
 }
 
 #[test]
-fn a_log_that_lost_its_end_is_offline_until_it_is_repaired_and_then_goes_on_behind_what_is_lost() {
+fn a_truncated_log_is_offline_until_repaired_and_does_not_reuse_lost_offsets() {
     let (disk, id) = stored();
     let path = log_of(&disk, id);
     let file = disk.open(&path, Open::Existing).unwrap();
@@ -256,7 +256,7 @@ fn a_log_that_lost_its_end_is_offline_until_it_is_repaired_and_then_goes_on_behi
 }
 
 #[test]
-fn the_controllers_log_is_not_cut_open_behind_its_checkpoint() {
+fn repair_refuses_to_modify_a_controller_log_that_is_corrupt_after_its_checkpoint() {
     let disk = MemDisk::inline();
     let server = Server::start_in_memory(&disk);
     let mut client = server.connect();
@@ -289,7 +289,7 @@ fn the_controllers_log_is_not_cut_open_behind_its_checkpoint() {
 }
 
 #[test]
-fn a_damaged_record_of_the_last_life_is_put_aside() {
+fn repair_resolves_a_corrupt_life_toml_and_the_broker_starts() {
     let (disk, id) = stored();
     disk.flip_bit("life.toml", 0, 7).unwrap();
     assert_eq!(
@@ -306,7 +306,7 @@ fn a_damaged_record_of_the_last_life_is_put_aside() {
 }
 
 #[test]
-fn what_cannot_be_rebuilt_is_said_with_what_to_do() {
+fn repair_reports_a_corrupt_identity_file_and_advises_restoring_a_missing_journal() {
     let (disk, _) = stored();
     disk.flip_bit("identity.toml", 0, 7).unwrap();
     let report = run(&disk, &apply()).unwrap();

@@ -118,7 +118,7 @@ impl Desk {
 }
 
 #[test]
-fn certificates_are_renewed_and_the_authority_and_the_password_stay() {
+fn renewing_certificates_keeps_the_ca_and_the_admin_password() {
     let desk = Desk::new();
     let kept =
         || ["ca.key", "ca.crt", "admin.password", "admin.properties"].map(|file| desk.read(file));
@@ -168,7 +168,7 @@ fn certificates_are_renewed_and_the_authority_and_the_password_stay() {
 }
 
 #[test]
-fn a_user_signs_in_by_every_mechanism_and_each_mistake_is_named() {
+fn a_user_authenticates_with_scram_or_plain_and_each_failure_has_a_specific_error() {
     let desk = Desk::new().with_broker("SASL_SSL", &[]);
     desk.write("ann.password", &desk.said("user set ann"));
     assert_eq!(
@@ -230,7 +230,7 @@ fn a_user_signs_in_by_every_mechanism_and_each_mistake_is_named() {
 }
 
 #[test]
-fn acls_decide_and_why_names_the_one_that_does() {
+fn acls_are_enforced_and_acl_why_reports_the_deciding_acl() {
     let desk = Desk::new().with_broker("SASL_SSL", &[]);
     desk.write("ann.password", &desk.said("user set ann"));
     desk.said("topic create orders");
@@ -364,7 +364,7 @@ fn quotas_are_set_listed_and_deleted_by_a_client_with_a_certificate() {
 }
 
 #[test]
-fn a_consumer_with_a_token_outlasts_its_sessions() {
+fn a_consumer_with_an_oauth_token_keeps_running_across_session_expiry() {
     let (desk, random, encode) = (Desk::new(), SystemRandom::new(), |bytes: &[u8]| {
         URL_SAFE_NO_PAD.encode(bytes)
     });
@@ -435,7 +435,7 @@ fn a_consumer_with_a_token_outlasts_its_sessions() {
 }
 
 #[test]
-fn loads_run_through_tls() {
+fn bench_workloads_run_over_tls() {
     let desk = Desk::new().with_broker("SASL_SSL", &[]);
     for load in [
         "produce",

@@ -8,7 +8,7 @@ use crate::apis::kit::topic;
 use crate::support::process::Process;
 
 #[test]
-fn a_broker_ends_when_its_data_directory_is_removed_and_says_why() {
+fn a_broker_logs_an_error_and_exits_when_its_data_directory_is_removed() {
     let mut broker = Process::start(&[]);
     let mut client = broker.connect();
     client.create_topic("t", 1);
@@ -19,7 +19,7 @@ fn a_broker_ends_when_its_data_directory_is_removed_and_says_why() {
 }
 
 #[test]
-fn the_log_says_which_topic_lost_records_by_which_rule() {
+fn retention_deletions_are_logged_with_the_topic_and_the_triggering_config() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let config = |name: &str| CreatableTopicConfig {

@@ -11,7 +11,7 @@ use ottla_protocol::messages::*;
 use crate::apis::kit::{Client, Server, topic};
 
 #[test]
-fn clients_are_told_the_brokers_rack() {
+fn metadata_and_describe_cluster_report_the_broker_rack() {
     for rack in [None, Some("zone-a")] {
         let server = Server::start_with(|config| config.broker.rack = rack.map(str::to_owned));
         let mut client = server.connect();
@@ -29,7 +29,7 @@ fn clients_are_told_the_brokers_rack() {
 }
 
 #[test]
-fn the_configured_number_of_replicas_is_what_a_topic_gets_that_does_not_say() {
+fn the_default_replication_factor_applies_to_topics_that_do_not_specify_one() {
     let usual = Server::start();
     let unsaid = |name: &str| CreateTopicsRequest {
         topics: vec![create_topics::CreatableTopic {
@@ -132,7 +132,7 @@ const STATIC_BROKER: i8 = 4;
 const DEFAULT: i8 = 5;
 
 #[test]
-fn the_number_of_replicas_is_told_as_topics_get_it() {
+fn describe_configs_reports_the_effective_default_replication_factor() {
     let told = |server: &Server| {
         described(
             &mut server.connect(),
@@ -154,7 +154,7 @@ fn the_number_of_replicas_is_told_as_topics_get_it() {
 }
 
 #[test]
-fn a_topic_with_fewer_replicas_than_must_be_in_sync_takes_writes() {
+fn a_topic_with_fewer_replicas_than_min_insync_replicas_accepts_writes() {
     let server = Server::start();
     let mut client = server.connect();
     client.create_topic("t", 1);
@@ -172,7 +172,7 @@ fn a_topic_with_fewer_replicas_than_must_be_in_sync_takes_writes() {
 /// MirrorMaker 2 copies a topic's configs unless they are read-only, and Kafka rejects the whole
 /// set if one config is unknown.
 #[test]
-fn configs_that_kafka_does_not_have_are_not_copied_and_can_be_set() {
+fn ottla_specific_configs_are_reported_as_read_only_but_can_be_set() {
     let server = Server::start();
     let mut client = server.connect();
     client.create_topic("t", 1);
@@ -202,7 +202,7 @@ fn configs_that_kafka_does_not_have_are_not_copied_and_can_be_set() {
 
 /// Mirrors `kafka-reassign-partitions`: `--throttle` before a reassignment and `--verify` after it.
 #[test]
-fn a_broker_takes_the_rates_of_a_throttled_move() {
+fn a_broker_accepts_replication_throttle_rate_configs() {
     let server = Server::start();
     let mut client = server.connect();
     let (leader, follower) = (
@@ -243,7 +243,7 @@ fn a_broker_takes_the_rates_of_a_throttled_move() {
 
 /// Burrow requests the offsets topic at startup and fails if it is missing.
 #[test]
-fn the_coordinators_topic_is_made_for_who_asks_for_it_by_name() {
+fn a_metadata_request_creates_the_offsets_topic_even_with_broker_auto_create_off() {
     let server = Server::start_with(|config| config.topics.auto_create = false);
     let mut client = server.connect();
     let asked = MetadataRequestTopic {

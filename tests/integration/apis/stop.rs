@@ -35,11 +35,11 @@ fn stop(server: Server) {
 }
 
 #[test]
-fn a_stopped_broker_holds_no_log() {
+fn a_stopped_broker_releases_its_logs() {
     stop(Server::start_in_memory(&MemDisk::inline()));
 }
 
 #[test]
-fn nor_does_one_that_others_could_join() {
+fn a_stopped_broker_in_cluster_mode_releases_its_logs() {
     stop(Server::start_for_others(&MemDisk::inline()));
 }

@@ -41,7 +41,7 @@ fn look_up(
 }
 
 #[test]
-fn asking_for_a_topic_creates_it_if_both_sides_agree() {
+fn metadata_auto_creates_a_topic_only_if_both_client_and_broker_allow_it() {
     let server = Server::start();
     let mut client = server.connect();
     let answer = look_up(
@@ -86,7 +86,7 @@ fn asking_for_a_topic_creates_it_if_both_sides_agree() {
 }
 
 #[test]
-fn a_topic_is_found_by_name_by_id_and_among_all() {
+fn metadata_looks_up_topics_by_id_and_lists_all_topics() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("t", 3);
@@ -152,7 +152,7 @@ fn a_topic_is_found_by_name_by_id_and_among_all() {
 }
 
 #[test]
-fn creating_topics_says_what_was_made_and_what_was_not() {
+fn create_topics_returns_a_result_for_each_topic() {
     let server = Server::start();
     let mut client = server.connect();
     let only_checked = CreateTopicsRequest {
@@ -212,7 +212,7 @@ fn creating_topics_says_what_was_made_and_what_was_not() {
 }
 
 #[test]
-fn a_topic_gets_more_partitions_never_fewer() {
+fn create_partitions_only_increases_the_partition_count() {
     let server = Server::start();
     let mut client = server.connect();
     client.create_topic("t", 2);
@@ -239,7 +239,7 @@ fn a_topic_gets_more_partitions_never_fewer() {
 }
 
 #[test]
-fn a_deleted_topic_comes_back_as_another_one() {
+fn a_deleted_and_recreated_topic_has_a_new_id_and_is_empty() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("t", 1);
@@ -280,7 +280,7 @@ fn a_deleted_topic_comes_back_as_another_one() {
 }
 
 #[test]
-fn a_topic_is_deleted_while_it_is_flushed_and_the_broker_goes_on() {
+fn the_broker_keeps_serving_when_a_topic_is_deleted_during_a_flush() {
     let disk = MemDisk::with_defer(Arc::new(|_, job| drop(thread::spawn(job))));
     let server = Server::start_in_memory(&disk);
     let mut client = server.connect();
@@ -325,7 +325,7 @@ fn a_topic_is_deleted_while_it_is_flushed_and_the_broker_goes_on() {
 }
 
 #[test]
-fn topics_are_described_page_by_page() {
+fn describe_topic_partitions_paginates_with_a_cursor() {
     let server = Server::start();
     let mut client = server.connect();
     for (name, partitions) in [("c", 2), ("a", 3), ("b", 1)] {
@@ -391,7 +391,7 @@ fn topics_are_described_page_by_page() {
 }
 
 #[test]
-fn the_log_directory_lists_its_partitions() {
+fn describe_log_dirs_reports_partition_sizes_and_disk_space() {
     let server = Server::start();
     let mut client = server.connect();
     client.create_topic("t", 2);
@@ -424,7 +424,7 @@ fn the_log_directory_lists_its_partitions() {
 }
 
 #[test]
-fn every_producer_gets_another_id() {
+fn init_producer_id_assigns_distinct_producer_ids() {
     let server = Server::start();
     let mut client = server.connect();
     let mut new = || {
@@ -446,7 +446,7 @@ fn every_producer_gets_another_id() {
 }
 
 #[test]
-fn the_cluster_is_described_to_those_who_ask_for_brokers() {
+fn describe_cluster_supports_only_the_broker_endpoint_type() {
     let server = Server::start();
     let mut client = server.connect();
     let ask = |endpoint_type| DescribeClusterRequest {
@@ -466,7 +466,7 @@ fn the_cluster_is_described_to_those_who_ask_for_brokers() {
 }
 
 #[test]
-fn a_list_of_all_topics_names_no_partition_without_a_leader() {
+fn metadata_for_all_topics_has_no_leaderless_partitions_during_creation_and_deletion() {
     let server = Server::start();
     let mut client = server.connect();
     let mut maker = server.connect();
@@ -510,7 +510,7 @@ fn a_list_of_all_topics_names_no_partition_without_a_leader() {
 }
 
 #[test]
-fn a_stop_while_topics_are_being_deleted_is_a_clean_one() {
+fn shutdown_during_topic_deletion_is_clean() {
     for _ in 0..5 {
         // Dropping the server asserts that it stops cleanly.
         let server = Server::start();
@@ -533,7 +533,7 @@ fn a_stop_while_topics_are_being_deleted_is_a_clean_one() {
 }
 
 #[test]
-fn a_topic_is_written_to_by_its_id_as_long_as_it_is_there() {
+fn produce_by_topic_id_succeeds_only_while_the_topic_exists() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("t", 1);

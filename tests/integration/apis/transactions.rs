@@ -30,7 +30,7 @@ fn delete_topic(client: &mut Client, name: &str) {
 }
 
 #[test]
-fn a_transaction_over_two_thousand_partitions_ends_in_each() {
+fn a_transaction_over_2000_partitions_writes_a_marker_to_each() {
     // Use real files, because the in-memory disk is slow with thousands of files.
     let server = Server::start();
     let client = &mut server.connect();
@@ -101,7 +101,7 @@ fn a_transaction_over_two_thousand_partitions_ends_in_each() {
 }
 
 #[test]
-fn a_topic_that_was_made_again_gets_neither_marker_nor_offset_of_the_old_one() {
+fn a_recreated_topic_gets_no_marker_or_offset_meant_for_the_deleted_topic() {
     in_both_protocols(|server, client, protocol| {
         let mut producer = Producer::start(server, "p", protocol);
         producer.send("t", "kept").unwrap();
@@ -131,7 +131,7 @@ fn a_topic_that_was_made_again_gets_neither_marker_nor_offset_of_the_old_one() {
 }
 
 #[test]
-fn a_transaction_that_has_a_topic_and_its_namesake_marks_the_namesake_once() {
+fn a_topic_recreated_and_added_again_within_a_transaction_gets_one_marker() {
     in_both_protocols(|server, client, protocol| {
         let mut producer = Producer::start(server, "p", protocol);
         producer.add("t", &[0]).unwrap();
@@ -145,7 +145,7 @@ fn a_transaction_that_has_a_topic_and_its_namesake_marks_the_namesake_once() {
 }
 
 #[test]
-fn the_coordinators_topic_is_neither_deleted_nor_given_more_partitions() {
+fn the_transaction_state_topic_cannot_be_deleted_or_given_more_partitions() {
     in_both_protocols(|server, client, protocol| {
         let mut producer = Producer::start(server, "p", protocol);
         producer.send("t", "kept").unwrap();
@@ -185,7 +185,7 @@ fn the_coordinators_topic_is_neither_deleted_nor_given_more_partitions() {
 }
 
 #[test]
-fn abandoned_transactions_are_aborted_and_the_one_beside_them_is_not() {
+fn abandoned_transactions_are_aborted_without_affecting_a_concurrent_one() {
     in_both_protocols(|server, client, protocol| {
         let mut stays = Producer::start(server, "stays", protocol);
         stays.send("t", "before").unwrap();
@@ -219,7 +219,7 @@ fn abandoned_transactions_are_aborted_and_the_one_beside_them_is_not() {
 }
 
 #[test]
-fn an_idle_producer_is_forgotten_only_without_an_open_transaction() {
+fn an_idle_producer_expires_only_if_it_has_no_open_transaction() {
     let server = Server::start_with(|config| {
         config.topics.retention_ms = None;
         config.limits.producer_idle_seconds = 1;
@@ -290,7 +290,7 @@ fn a_transaction_whose_first_records_are_deleted_stays_open_and_keeps_its_outcom
 }
 
 #[test]
-fn a_transaction_that_has_filled_the_disk_ends_although_there_is_no_room() {
+fn a_transaction_can_commit_or_abort_on_a_full_disk() {
     for (protocol, commits) in [(V1, ABORT), (V2, COMMIT)] {
         let disk = MemDisk::inline();
         let server = Server::start_in_memory(&disk);
@@ -329,7 +329,7 @@ fn transaction_version(client: &mut Client) -> Option<i16> {
 }
 
 #[test]
-fn the_configuration_can_tell_clients_to_use_the_old_protocol() {
+fn the_broker_config_can_pin_the_advertised_transaction_version_to_1() {
     let server = Server::start_with(|config| config.cluster.transaction_version = 1);
     let client = &mut server.connect();
     assert_eq!(
@@ -373,7 +373,7 @@ fn assert_no_transactions(server: &Server) {
 }
 
 #[test]
-fn a_cluster_of_the_first_release_has_transactions_after_its_upgrade() {
+fn a_first_release_cluster_supports_transactions_only_after_its_upgrade() {
     let server = first_release();
     let client = &mut server.connect();
     let mut wanted = read(client, "codecs", 0);
@@ -394,7 +394,7 @@ fn a_cluster_of_the_first_release_has_transactions_after_its_upgrade() {
 }
 
 #[test]
-fn a_users_topic_with_the_coordinators_name_blocks_the_upgrade_until_it_is_deleted() {
+fn a_user_topic_named_transaction_state_blocks_the_upgrade_until_it_is_deleted() {
     let server = first_release();
     let client = &mut server.connect();
     client.create_topic("__transaction_state", 1);

@@ -76,7 +76,7 @@ fn send_to_both(producer: &mut Producer, value: &str) {
 }
 
 #[test]
-fn open_transactions_stay_open_aborted_ones_hidden_and_zombies_fenced() {
+fn open_transactions_aborts_and_producer_fencing_survive_restarts() {
     for protocol in [V1, V2] {
         let (mut host, mut seen) = (Host::new(), Vec::new());
         for outage in OUTAGES {
@@ -102,7 +102,7 @@ fn open_transactions_stay_open_aborted_ones_hidden_and_zombies_fenced() {
 }
 
 #[test]
-fn an_offset_pends_over_a_restart_and_an_abort_leaves_the_one_before() {
+fn a_pending_offset_survives_a_restart_and_an_abort_keeps_the_previous_offset() {
     for protocol in [V1, V2] {
         let mut host = Host::new();
         let mut producer = Producer::start(&host.server, "p", protocol);
@@ -128,7 +128,7 @@ fn an_offset_pends_over_a_restart_and_an_abort_leaves_the_one_before() {
 }
 
 #[test]
-fn a_commit_is_whole_wherever_the_power_goes_in_it() {
+fn a_commit_is_atomic_across_a_power_cut_at_any_point() {
     let (mut host, mut seen, mut stable) = (Host::new(), Vec::new(), -1);
     // Cut the power later in each iteration, until the transaction completes first.
     for op in 1..200_u8 {
@@ -199,7 +199,7 @@ fn a_transaction_times_out_after_a_restart() {
 
 /// There are more aborts than a partition keeps in memory, and one transaction spans all segments.
 #[test]
-fn old_aborts_are_hidden_from_any_offset_on_after_restarts_and_deletions() {
+fn aborted_records_stay_hidden_at_any_fetch_offset_after_restarts_and_deletions() {
     let mut host = Host::new();
     let (mut long, mut short) = (
         Producer::start(&host.server, "long", V2),

@@ -22,7 +22,7 @@ fn assert_refused(zombie: &mut Producer, by_coordinator: ErrorCode, by_partition
 }
 
 #[test]
-fn a_fenced_producer_can_do_nothing_before_during_or_after_its_successors_transaction() {
+fn a_fenced_producer_is_rejected_before_during_and_after_its_successors_transaction() {
     in_both_protocols(|server, client, protocol| {
         client.create_topic("untouched", 1);
         let mut zombie = Producer::start(server, "p", protocol);
@@ -55,7 +55,7 @@ fn a_fenced_producer_can_do_nothing_before_during_or_after_its_successors_transa
 }
 
 #[test]
-fn another_producer_id_or_an_epoch_to_come_does_not_touch_a_transaction() {
+fn a_wrong_producer_id_or_future_epoch_is_rejected_without_affecting_the_transaction() {
     in_both_protocols(|server, client, protocol| {
         client.create_topic("untouched", 1);
         let mut producer = Producer::start(server, "p", protocol);
@@ -79,7 +79,7 @@ fn another_producer_id_or_an_epoch_to_come_does_not_touch_a_transaction() {
 }
 
 #[test]
-fn a_batch_or_an_offset_that_comes_after_its_marker_opens_nothing() {
+fn a_batch_or_offset_commit_after_the_abort_marker_does_not_open_a_transaction() {
     in_both_protocols(|server, client, protocol| {
         let mut producer = Producer::start(server, "p", protocol);
         producer.send("t", "aborted").unwrap();
@@ -103,7 +103,7 @@ fn a_batch_or_an_offset_that_comes_after_its_marker_opens_nothing() {
 }
 
 #[test]
-fn a_commit_after_the_timeout_fails_and_the_producer_goes_on_with_a_new_epoch() {
+fn a_commit_after_the_timeout_fails_and_the_producer_recovers_by_reinitializing() {
     in_both_protocols(|server, client, protocol| {
         let mut producer = about_to_time_out(server, "p", protocol, "t");
         producer.await_outcome(ABORT);
@@ -129,7 +129,7 @@ fn a_commit_after_the_timeout_fails_and_the_producer_goes_on_with_a_new_epoch() 
 /// V2 detects the late request by its epoch. V1 can detect it only by its connection, which the
 /// producer has abandoned.
 #[test]
-fn a_late_end_does_not_end_the_next_transaction() {
+fn a_delayed_end_txn_does_not_end_the_next_transaction() {
     in_both_protocols(|server, client, protocol| {
         let mut producer = Producer::start(server, "p", protocol);
         for (commits, first, second) in
@@ -161,7 +161,7 @@ fn write_marker(client: &mut Client, request: &WriteTxnMarkersRequest) -> ErrorC
 }
 
 #[test]
-fn a_strangers_markers_neither_end_a_transaction_nor_fence_its_producer() {
+fn markers_sent_by_a_client_neither_end_a_live_transaction_nor_fence_its_producer() {
     in_both_protocols(|server, client, protocol| {
         let mut producer = Producer::start(server, "p", protocol);
         producer.send("t", "kept").unwrap();
@@ -198,7 +198,7 @@ fn a_strangers_markers_neither_end_a_transaction_nor_fence_its_producer() {
 }
 
 #[test]
-fn a_hanging_transaction_is_aborted_once_and_its_coordinator_is_not_fenced_by_that() {
+fn aborting_a_hanging_transaction_is_idempotent_and_does_not_fence_the_coordinator() {
     let server = Server::start_with(|config| {
         config.topics.retention_ms = None;
         config.transactions.verify_partitions = false;

@@ -134,7 +134,7 @@ fn leave_hanging(server: &Server, producer_id: &Value) {
 }
 
 #[test]
-fn a_committed_reader_sees_what_produce_commits_and_not_what_a_signal_aborts() {
+fn read_committed_sees_committed_records_but_not_a_transaction_aborted_by_sigint() {
     for version in [1, 2] {
         let server = server(version, true);
         run(
@@ -186,7 +186,7 @@ fn a_committed_reader_sees_what_produce_commits_and_not_what_a_signal_aborts() {
 }
 
 #[test]
-fn an_ongoing_transaction_is_shown_and_its_abort_fences_the_producer() {
+fn an_ongoing_transaction_is_listed_and_aborting_it_fences_the_producer() {
     let server = server(2, true);
     assert_eq!(run_json(&server, "txn list"), json!({"transactions": []}));
     run(&server, "produce orders --transactional-id idle", "");
@@ -228,7 +228,7 @@ fn an_ongoing_transaction_is_shown_and_its_abort_fences_the_producer() {
 }
 
 #[test]
-fn hanging_transactions_are_found_with_their_reasons_and_only_they_are_aborted() {
+fn hanging_transactions_are_listed_with_reasons_and_aborted_without_affecting_others() {
     let server = server(1, false);
     run(
         &server,
@@ -287,7 +287,7 @@ fn hanging_transactions_are_found_with_their_reasons_and_only_they_are_aborted()
 }
 
 #[test]
-fn mistakes_have_their_exit_codes_and_leave_nothing_behind() {
+fn invalid_commands_return_specific_exit_codes_and_commit_nothing() {
     let server = server(2, true);
     for (line, input, code, said) in [
         ("txn describe typo", "", 4, "no such transactional id"),

@@ -14,7 +14,7 @@ use crate::apis::kit::{Client, Server, api_versions, topic, versions};
 use crate::support::connection::Reply;
 
 #[test]
-fn the_versions_listed_are_those_of_the_table() {
+fn api_versions_lists_the_version_ranges_from_the_api_table() {
     let server = Server::start();
     let response = server.connect().ask(&api_versions("test", "1.0"));
     let listed: Vec<_> = response
@@ -29,7 +29,7 @@ fn the_versions_listed_are_those_of_the_table() {
 }
 
 #[test]
-fn features_are_told_as_the_version_can_tell_them() {
+fn reported_features_depend_on_the_api_versions_request_version() {
     let server = Server::start();
     let mut client = server.connect();
     let request = api_versions("test", "1.0");
@@ -84,7 +84,7 @@ fn features_are_told_as_the_version_can_tell_them() {
 }
 
 #[test]
-fn a_version_from_the_future_is_answered_in_version_0() {
+fn an_unsupported_api_versions_request_gets_a_version_0_error_response() {
     let server = Server::start();
     let mut client = server.connect();
     // Key 18, version 9, correlation id 5, and a meaningless body.
@@ -102,7 +102,7 @@ fn a_version_from_the_future_is_answered_in_version_0() {
 }
 
 #[test]
-fn a_client_with_an_odd_name_is_refused() {
+fn an_invalid_client_software_name_is_rejected() {
     let server = Server::start();
     let mut client = server.connect();
     let odd = api_versions("a b", "1");
@@ -115,7 +115,7 @@ fn a_client_with_an_odd_name_is_refused() {
 }
 
 #[test]
-fn what_is_no_request_closes_the_connection() {
+fn a_malformed_or_unsupported_request_closes_the_connection() {
     let server = Server::start();
     for junk in [
         &b"\0\0\0\x08\0\x04\0\0\0\0\0\x01"[..],
@@ -140,7 +140,7 @@ fn every<R: Request>(client: &mut Client, request: impl Fn(i16) -> R) {
 }
 
 #[test]
-fn every_version_of_the_apis_for_security_is_answered() {
+fn every_version_of_the_security_apis_gets_a_response() {
     let server = Server::start();
     let mut client = server.connect();
     every(&mut client, |_| SaslHandshakeRequest::default());
@@ -157,7 +157,7 @@ fn every_version_of_the_apis_for_security_is_answered() {
 }
 
 #[test]
-fn every_version_of_every_api_is_answered() {
+fn every_version_of_the_main_admin_group_and_fetch_apis_gets_a_response() {
     let server = Server::start();
     let mut client = server.connect();
     let id = client.create_topic("all", 2);

@@ -825,7 +825,7 @@ fn matches(pattern: &str, text: &str) -> bool {
 }
 
 #[test]
-fn patterns_fit_whole_texts() {
+fn wildcard_patterns_must_match_the_whole_text() {
     for (pattern, text) in [
         ("a", "a"),
         ("*", ""),
@@ -842,7 +842,7 @@ fn patterns_fit_whole_texts() {
 }
 
 #[test]
-fn rows_of_a_table_are_reasons() {
+fn documented_reasons_are_parsed_from_markdown_table_rows() {
     let text = "| reason | what |\n|---|---|\n| `a-b` | words `c` |\n- `d` | no row |";
     assert_eq!(documented(text), BTreeSet::from(["a-b"]));
 }

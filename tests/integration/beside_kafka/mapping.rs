@@ -210,7 +210,7 @@ pub fn without_version(text: &str, version: i16) -> String {
 }
 
 #[test]
-fn what_differs_from_run_to_run_is_made_out() {
+fn values_that_vary_between_runs_are_normalized() {
     let mut mapping = Mapping::new(9092);
     let id = "0186b2c4-0000-4000-8000-000000000001";
     mapping.learn_topic(id, "a");

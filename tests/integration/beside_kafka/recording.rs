@@ -180,7 +180,7 @@ fn parse_versions(text: &str) -> impl Iterator<Item = i16> {
 }
 
 #[test]
-fn a_recording_reads_back() {
+fn a_recording_round_trips() {
     let fields = |value: &str| {
         Fields::from([
             ("a[b].c".to_owned(), value.to_owned()),

@@ -8,7 +8,7 @@ use crate::data::kit::{Broker, alone, assert_told, send, stdout, utf_16, varied}
 const VERSION_1: &str = include_str!("version-1.jsonl");
 
 #[test]
-fn an_export_of_version_1_is_imported_with_any_line_ends_and_marks() {
+fn a_version_1_export_is_imported_with_any_line_ending_or_byte_order_mark() {
     let broker = Broker::start();
     let windows = format!("\u{feff}{}", VERSION_1.replace('\n', "\r\n"));
     let forms = [
@@ -35,7 +35,7 @@ fn an_export_of_version_1_is_imported_with_any_line_ends_and_marks() {
 }
 
 #[test]
-fn no_byte_can_be_changed_and_no_end_cut_off_unnoticed() {
+fn import_check_detects_modified_bytes_and_truncation() {
     let export = VERSION_1.trim_end().as_bytes();
     // Test every seventh byte, and every byte of the last line's checksum.
     for at in (0..export.len()).filter(|at| at % 7 == 0 || at + 20 > export.len()) {
@@ -71,7 +71,7 @@ fn no_byte_can_be_changed_and_no_end_cut_off_unnoticed() {
 }
 
 #[test]
-fn damage_is_found_and_placed_before_anything_is_written() {
+fn import_reports_the_location_of_corruption_before_writing_anything() {
     let broker = Broker::start();
     broker.run("topic create t --partitions 1", b"");
     send(&broker.producer(&[]), "t", &varied(&[0], 2500));
@@ -115,7 +115,7 @@ fn damage_is_found_and_placed_before_anything_is_written() {
 }
 
 #[test]
-fn a_file_is_compressed_by_its_name_and_replaced_only_by_a_whole_export() {
+fn export_compresses_by_file_extension_and_keeps_the_old_file_on_failure() {
     let broker = Broker::start();
     broker.run("produce t", b"one\ntwo\n");
     let directory = tempfile::tempdir().unwrap();

@@ -10,7 +10,7 @@ use crate::data::kit::{
 use crate::support::{cli, process};
 
 #[test]
-fn what_consume_prints_is_produced_again_as_lines_and_as_an_array_with_each_codec() {
+fn consume_json_output_round_trips_as_lines_or_an_array_with_each_codec() {
     let broker = Broker::start();
     broker.run(
         &format!("topic create source {} --partitions 3", CODECS.join(" ")),
@@ -50,7 +50,7 @@ fn what_consume_prints_is_produced_again_as_lines_and_as_an_array_with_each_code
 }
 
 #[test]
-fn partitions_and_times_are_kept_only_as_asked_and_header_names_may_be_any_bytes() {
+fn flags_control_partitions_and_timestamps_and_header_names_may_be_binary() {
     let broker = Broker::with_retention("86400000");
     broker.run("topic create t old --partitions 3", b"");
     let header = json!({"name": "\u{fffd}", "name_base64": "/w==", "value": null});
@@ -85,7 +85,7 @@ fn partitions_and_times_are_kept_only_as_asked_and_header_names_may_be_any_bytes
 }
 
 #[test]
-fn a_mistake_in_a_file_writes_nothing_and_one_in_a_pipe_all_before_it() {
+fn invalid_json_writes_nothing_from_a_file_and_only_earlier_records_from_a_pipe() {
     let broker = Broker::start();
     let input = b"{\"value\":\"a\"}\n{\"value\":\"b\"}\n{\"value\":3}\n{\"value\":\"d\"}\n";
     assert_told(
@@ -115,7 +115,7 @@ fn a_mistake_in_a_file_writes_nothing_and_one_in_a_pipe_all_before_it() {
 }
 
 #[test]
-fn after_a_refusal_all_that_other_partitions_have_taken_is_told() {
+fn the_reported_record_count_matches_the_stored_records_after_a_partition_error() {
     let broker = Broker::start();
     broker.run(
         "topic create t --partitions 3 --config cleanup.policy=compact",
@@ -134,7 +134,7 @@ fn after_a_refusal_all_that_other_partitions_have_taken_is_told() {
 }
 
 #[test]
-fn the_elements_of_an_array_are_written_before_it_has_ended() {
+fn array_elements_are_produced_before_the_array_is_closed() {
     let broker = Broker::start();
     broker.run("topic create t", b"");
     let mut producer = cli::command(broker.0.address(), &["produce", "t", "--json-values"])
@@ -161,7 +161,7 @@ fn the_elements_of_an_array_are_written_before_it_has_ended() {
 }
 
 #[test]
-fn a_large_record_does_not_join_a_batch_that_it_would_make_too_large() {
+fn a_large_record_starts_a_new_batch_rather_than_exceed_the_size_limit() {
     let broker = Broker::start();
     broker.run("topic create t --partitions 1", b"");
     let input = format!(
@@ -177,7 +177,7 @@ fn a_large_record_does_not_join_a_batch_that_it_would_make_too_large() {
 }
 
 #[test]
-fn values_keep_their_digits_escapes_and_order() {
+fn json_values_preserve_digits_escapes_and_field_order() {
     let input = r#"[ {"z": 1.10, "id": 18446744073709551615, "a": [1e400, " \" \u00fc\\"]},
                      {"id": "007", "in": {"id": 2}}, {"id": null} ]"#;
     let expected = [
@@ -223,7 +223,7 @@ fn values_keep_their_digits_escapes_and_order() {
 }
 
 #[test]
-fn json_that_could_be_misread_is_refused_with_its_line() {
+fn invalid_or_ambiguous_json_is_rejected_with_its_line_number() {
     let key = "--json-values --key-field id";
     let cases: [(&str, &[u8], &str); 20] = [
         (

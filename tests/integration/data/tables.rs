@@ -37,7 +37,7 @@ fn saved(separator: &str, end: &str) -> String {
 }
 
 #[test]
-fn a_table_is_the_same_however_it_was_saved() {
+fn csv_parses_identically_across_encodings_separators_and_line_endings() {
     let marked = |text: String| format!("\u{feff}{text}");
     let samples: [(&str, &str, Vec<u8>); 17] = [
         ("plain", "", TABLE.into()),
@@ -104,7 +104,7 @@ fn a_table_is_the_same_however_it_was_saved() {
 }
 
 #[test]
-fn rows_reach_the_topic_with_their_keys() {
+fn csv_rows_are_produced_with_their_keys() {
     let broker = Broker::start();
     broker.run("topic create t --partitions 1", b"");
     broker.run(
@@ -123,7 +123,7 @@ fn rows_reach_the_topic_with_their_keys() {
 
 /// The input is longer than one read, so characters and line ends lie across reads.
 #[test]
-fn what_another_library_writes_is_read_back() {
+fn output_of_the_csv_crate_is_parsed_correctly() {
     let pieces = [
         "", " ", "\"", ",", ";", "\t", "\r\n", "\n", "\r", "007", "ü", "😀", "\\",
     ];
@@ -168,7 +168,7 @@ fn what_another_library_writes_is_read_back() {
 }
 
 #[test]
-fn a_table_that_could_be_misread_is_refused_with_its_line() {
+fn invalid_or_ambiguous_csv_is_rejected_with_its_line_number() {
     let cases: [(&str, &[u8], &str); 24] = [
         (
             "",
@@ -281,7 +281,7 @@ fn a_table_that_could_be_misread_is_refused_with_its_line() {
 }
 
 #[test]
-fn what_is_valid_but_perhaps_not_meant_is_told() {
+fn valid_but_suspicious_csv_input_is_reported_on_stderr() {
     let cases: [(&str, &[u8], &str); 5] = [
         ("", b"4711,Smith\n4712,Jones\n", "has `4711` as a name"),
         ("", b"a b\n1 2\n", "names one column"),

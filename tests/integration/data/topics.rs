@@ -16,7 +16,7 @@ fn first_partition(records: impl IntoIterator<Item = Record>) -> Records {
 }
 
 #[test]
-fn topics_of_all_codecs_are_equal_record_by_record() {
+fn export_and_import_preserve_every_record_for_all_codecs() {
     let (source, target) = (Broker::start(), Broker::start());
     source.run(
         &format!(
@@ -57,7 +57,7 @@ fn topics_of_all_codecs_are_equal_record_by_record() {
 }
 
 #[test]
-fn groups_go_on_at_the_same_record_though_offsets_were_trimmed_aborted_and_compacted() {
+fn imported_groups_resume_at_the_same_record_despite_trims_aborts_and_compaction() {
     let (source, target) = (Broker::start(), Broker::start());
     source.run("topic create t --partitions 1", b"");
     let records =
@@ -108,7 +108,7 @@ fn groups_go_on_at_the_same_record_though_offsets_were_trimmed_aborted_and_compa
 }
 
 #[test]
-fn records_come_back_that_the_topics_own_configs_would_change_or_refuse() {
+fn import_restores_records_that_the_topic_configs_would_modify_or_reject() {
     let (source, target) = (Broker::start(), Broker::start());
     let wide =
         "--config max.message.bytes=5000000 --config message.timestamp.after.max.ms=9000000000000";
@@ -154,7 +154,7 @@ fn records_come_back_that_the_topics_own_configs_would_change_or_refuse() {
 }
 
 #[test]
-fn retention_does_not_undo_an_import_unasked() {
+fn import_does_not_let_retention_expire_records_without_allow_expiry() {
     let (source, target) = (Broker::start(), Broker::with_retention("3600000"));
     source.run("topic create t --partitions 1", b"");
     send(&source.producer(&[]), "t", &varied(&[0], 3));
@@ -225,7 +225,7 @@ fn an_import_that_cannot_succeed_changes_nothing() {
 
 /// Each record must be imported exactly once, regardless of when signals interrupt the import.
 #[test]
-fn an_import_outlasts_a_killed_broker_and_is_resumed_when_it_is_killed_itself() {
+fn an_import_survives_a_broker_kill_and_can_be_resumed_after_sigterm_or_sigkill() {
     let mut broker = Broker::start();
     broker.run("topic create t --partitions 2", b"");
     let records = varied(&[0, 1], 1000);
@@ -273,7 +273,7 @@ fn an_import_outlasts_a_killed_broker_and_is_resumed_when_it_is_killed_itself() 
 }
 
 #[test]
-fn resuming_writes_what_is_missing_and_sets_no_group_back() {
+fn a_resumed_import_writes_only_missing_records_and_keeps_later_group_progress() {
     let broker = Broker::start();
     broker.run("topic create t copy --partitions 2", b"");
     let (producer, records) = (broker.producer(&[]), varied(&[0, 1], 30));
@@ -304,7 +304,7 @@ fn resuming_writes_what_is_missing_and_sets_no_group_back() {
 }
 
 #[test]
-fn progress_with_the_time_left_is_shown_on_a_terminal_only() {
+fn progress_and_remaining_time_are_shown_only_on_a_terminal() {
     let broker = Broker::start();
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("in.csv"), "a,b\n1,2\n").unwrap();

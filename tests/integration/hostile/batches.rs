@@ -36,7 +36,7 @@ fn code(client: &mut Client, topic: &str, bytes: Bytes) -> ErrorCode {
 }
 
 #[test]
-fn a_batch_that_lies_is_refused_with_kafkas_code_and_not_stored() {
+fn a_malformed_batch_is_rejected_with_kafkas_error_code_and_not_stored() {
     let broker = Broker::start(&[]);
     let mut client = broker.connect();
     client.create_topic("t", 1);
@@ -152,7 +152,7 @@ fn a_batch_that_lies_is_refused_with_kafkas_code_and_not_stored() {
 }
 
 #[test]
-fn a_batch_that_lies_to_one_who_wants_no_answer_closes_the_connection() {
+fn a_corrupt_batch_with_acks_0_closes_the_connection() {
     let broker = Broker::start(&[]);
     broker.connect().create_topic("t", 1);
     let beside = broker.start_honest_client();
@@ -199,7 +199,7 @@ fn compressed(codec: Compression, records: &[u8]) -> Bytes {
 }
 
 #[test]
-fn what_unpacks_to_more_than_it_may_is_refused_and_does_not_stay_in_memory() {
+fn decompression_bombs_are_rejected_and_do_not_stay_in_memory() {
     let broker = Broker::start(&[]);
     let mut client = broker.connect();
     client.create_topic("plain", 1);

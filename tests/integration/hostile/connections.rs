@@ -47,7 +47,7 @@ fn overrun(broker: &Broker, beside: &HonestClient, attempts: usize, limit: usize
 }
 
 #[test]
-fn one_connection_too_many_is_closed_at_once() {
+fn connections_over_the_limit_are_closed_immediately() {
     let broker = Broker::start(&[("LIMITS_CONNECTIONS", "20")]);
     let beside = broker.start_honest_client();
     overrun(&broker, &beside, 50, 20);
@@ -55,7 +55,7 @@ fn one_connection_too_many_is_closed_at_once() {
 }
 
 #[test]
-fn connections_past_what_the_system_gives_descriptors_for_are_closed_at_once() {
+fn connections_over_the_file_descriptor_limit_are_closed_immediately() {
     let broker = Broker::start_with_descriptors(400, &[]);
     let beside = broker.start_honest_client();
     broker.wait_for_line(&[
@@ -79,7 +79,7 @@ fn connections_past_what_the_system_gives_descriptors_for_are_closed_at_once() {
 }
 
 #[test]
-fn thousands_of_connections_that_come_and_go_are_survived() {
+fn the_broker_survives_thousands_of_short_lived_connections() {
     let broker = Broker::start(&[("LIMITS_CONNECTIONS", "200")]);
     let beside = broker.start_honest_client();
     for _ in 0..20 {

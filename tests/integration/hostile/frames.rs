@@ -19,7 +19,7 @@ const METADATA: i16 = 3;
 const BILLIONS: [u8; 4] = [0x7f, 0xff, 0xff, 0xff];
 
 #[test]
-fn what_is_no_request_closes_its_connection_and_the_log_says_who_and_why() {
+fn a_malformed_request_closes_the_connection_and_logs_the_peer_and_reason() {
     let broker = Broker::start(&[]);
     let beside = broker.start_honest_client();
     let junk = |why, bytes: &[u8]| (why, bytes.to_vec());
@@ -105,7 +105,7 @@ fn what_is_no_request_closes_its_connection_and_the_log_says_who_and_why() {
 }
 
 #[test]
-fn versions_that_an_api_does_not_have_close_the_connection() {
+fn unsupported_api_versions_close_the_connection_except_for_api_versions_requests() {
     let broker = Broker::start(&[]);
     let beside = broker.start_honest_client();
     for api in ApiKey::ALL
@@ -146,7 +146,7 @@ fn versions_that_an_api_does_not_have_close_the_connection() {
 
 /// Old clients, health checks and clients that expect TLS retry for ever.
 #[test]
-fn the_log_says_once_what_a_client_speaks_that_this_broker_does_not() {
+fn an_unsupported_protocol_or_version_is_logged_only_once() {
     let broker = Broker::start(&[]);
     let cases = [
         (
@@ -181,7 +181,7 @@ fn the_log_says_once_what_a_client_speaks_that_this_broker_does_not() {
 }
 
 #[test]
-fn unknown_tagged_fields_are_passed_over_at_every_level() {
+fn unknown_tagged_fields_are_skipped_at_every_nesting_level() {
     let broker = Broker::start(&[]);
     let mut tags = vec![0x80, 0x02];
     for tag in 0..256u16 {
@@ -206,7 +206,7 @@ fn unknown_tagged_fields_are_passed_over_at_every_level() {
 }
 
 #[test]
-fn random_bytes_are_survived() {
+fn the_broker_survives_random_bytes() {
     let broker = Broker::start(&[]);
     let beside = broker.start_honest_client();
     let mut random = StdRng::seed_from_u64(7);
@@ -244,7 +244,7 @@ fn random_bytes_are_survived() {
 }
 
 #[test]
-fn a_frame_that_is_cut_short_does_nothing() {
+fn a_truncated_produce_frame_gets_no_response_and_appends_nothing() {
     let broker = Broker::start(&[]);
     let mut client = broker.connect();
     client.create_topic("t", 1);
@@ -275,7 +275,7 @@ fn a_frame_that_is_cut_short_does_nothing() {
 }
 
 #[test]
-fn a_frame_of_a_byte_at_a_time_is_given_up_after_its_time() {
+fn a_frame_sent_one_byte_at_a_time_times_out() {
     let broker = Broker::start(&[("LIMITS_FRAME_SECONDS", "1")]);
     let beside = broker.start_honest_client();
     let whole = produce_frame("t", -1);
@@ -317,7 +317,7 @@ fn a_frame_of_a_byte_at_a_time_is_given_up_after_its_time() {
 }
 
 #[test]
-fn who_stops_sending_still_gets_what_it_asked_for() {
+fn a_client_that_half_closes_its_connection_still_receives_its_responses() {
     let broker = Broker::start(&[]);
     let mut client = broker.connect();
     let topic_id = client.create_topic("t", 1);

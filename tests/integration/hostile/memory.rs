@@ -64,7 +64,7 @@ fn assert_taken(broker: &Broker, before: usize, max: usize) {
 }
 
 #[test]
-fn frames_that_are_announced_and_not_sent_take_nothing_from_others() {
+fn announced_but_unsent_frames_use_little_memory_and_do_not_block_other_clients() {
     raise_descriptor_limit();
     let (broker, beside, before) = start(100 * MIB, 100 * MIB);
     let hundred = i32::try_from(100 * MIB).unwrap();
@@ -88,7 +88,7 @@ fn frames_that_are_announced_and_not_sent_take_nothing_from_others() {
 }
 
 #[test]
-fn frames_that_stop_half_way_take_what_the_limits_say_and_are_given_up_for_others() {
+fn partial_frames_stay_within_the_memory_limit_and_are_evicted_for_other_clients() {
     let (broker, beside, before) = start(16 * MIB, 8 * MIB);
     let mut peers: Vec<Connection> = (0..40).map(|_| broker.peer()).collect();
     let part = [
@@ -130,7 +130,7 @@ fn large(bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn honest_frames_that_compete_for_the_memory_all_get_through() {
+fn large_requests_that_compete_for_the_memory_budget_all_get_a_response() {
     let (broker, beside, before) = start(8 * MIB, 8 * MIB);
     let frame = large(8 * MIB - 1000);
     std::thread::scope(|scope| {
@@ -152,7 +152,7 @@ fn honest_frames_that_compete_for_the_memory_all_get_through() {
 }
 
 #[test]
-fn a_connection_that_was_busy_costs_little_when_it_is_idle() {
+fn a_previously_busy_connection_uses_little_memory_when_idle() {
     let (broker, beside, before) = start(32 * MIB, 8 * MIB);
     let frame = large(250 << 10);
     let mut peers: Vec<Connection> = (0..600).map(|_| broker.peer()).collect();
@@ -223,7 +223,7 @@ fn offsets(topic_id: TopicId) -> OffsetFetchRequest {
 }
 
 #[test]
-fn requests_that_unfold_stay_within_the_limits() {
+fn requests_that_expand_when_processed_use_bounded_memory() {
     let (broker, beside, before) = start(32 * MIB, 16 * MIB);
     let mut client = broker.connect();
     client.create_topic("t", 1);
@@ -352,7 +352,7 @@ fn requests_that_unfold_stay_within_the_limits() {
 }
 
 #[test]
-fn replies_that_nobody_reads_wait_in_bounds_and_not_for_ever() {
+fn unread_responses_use_bounded_memory_and_time_out() {
     let keys = [("LIMITS_IDLE_SECONDS", "2"), ("LIMITS_CONNECTIONS", "60")];
     let broker = Broker::start(&keys);
     let beside = broker.start_honest_client();

@@ -59,7 +59,7 @@ fn error_codes(client: &mut Client) -> [ErrorCode; 5] {
 }
 
 #[test]
-fn only_ottlas_own_client_is_offered_the_admin_api() {
+fn the_admin_api_is_advertised_only_to_ottlas_own_client() {
     let server = Server::start();
     let extensions = |name| {
         let keys = server.connect().ask(&api_versions(name, "1")).api_keys;
@@ -96,7 +96,7 @@ fn every_operation_needs_a_permission() {
 }
 
 #[test]
-fn the_pseudo_configs_of_the_first_releases_still_respond() {
+fn the_legacy_pseudo_configs_still_work() {
     let server = Server::start();
     let mut client = server.connect();
     create_compacted_topic(&mut client);

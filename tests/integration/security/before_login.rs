@@ -22,7 +22,7 @@ fn client_hello(site: &Site) -> Vec<u8> {
 }
 
 #[test]
-fn clients_that_stop_half_way_hold_up_no_other_and_are_closed_after_ten_seconds() {
+fn stalled_handshakes_do_not_block_other_clients_and_time_out_after_ten_seconds() {
     let site = Site::new();
     let broker = site.process(&[SASL_SSL]);
     let secured = || site.connect(broker.address(), None);
@@ -54,7 +54,7 @@ fn clients_that_stop_half_way_hold_up_no_other_and_are_closed_after_ten_seconds(
 }
 
 #[test]
-fn plain_bytes_on_a_tls_port_are_named_in_the_log() {
+fn plaintext_on_a_tls_listener_is_logged() {
     let site = Site::new();
     let broker = site.process(&[SASL_SSL]);
     let mut client = broker.connect();
@@ -67,7 +67,7 @@ fn plain_bytes_on_a_tls_port_are_named_in_the_log() {
 }
 
 #[test]
-fn tls_on_a_plain_port_is_named_in_the_log() {
+fn a_tls_handshake_on_a_plaintext_listener_is_logged() {
     let site = Site::new();
     for protocol in ["PLAINTEXT", "SASL_PLAINTEXT"] {
         let broker = site.process(&[("KAFKA_PROTOCOL", protocol)]);
@@ -80,7 +80,7 @@ fn tls_on_a_plain_port_is_named_in_the_log() {
 }
 
 #[test]
-fn no_request_is_carried_out_before_a_login_or_behind_a_refused_one() {
+fn no_request_is_executed_before_authentication_or_after_it_fails() {
     let site = Site::new();
     // ACLs are not enforced here, so only authentication blocks the client.
     let broker = site.process(&[SASL]);
@@ -118,7 +118,7 @@ fn no_request_is_carried_out_before_a_login_or_behind_a_refused_one() {
 }
 
 #[test]
-fn frames_and_requests_before_a_login_are_limited() {
+fn frame_size_and_request_count_are_limited_before_authentication() {
     let site = Site::new();
     let broker = site.process(&[SASL]);
     for size in [512 << 10, i32::MAX, -1] {
@@ -149,7 +149,7 @@ fn frames_and_requests_before_a_login_are_limited() {
 }
 
 #[test]
-fn a_mechanism_that_is_not_offered_is_refused_with_those_that_are() {
+fn an_unsupported_sasl_mechanism_is_rejected_with_the_list_of_enabled_mechanisms() {
     let site = Site::new();
     let broker = site.server(&[SASL, ("SECURITY_MECHANISMS", "SCRAM-SHA-512")]);
     for mechanism in ["PLAIN", "GSSAPI", ""] {

@@ -37,7 +37,7 @@ fn self_signed(name: &str) -> IssuedCertificate {
 }
 
 #[test]
-fn a_client_s_certificate_must_be_current_and_of_the_authority_whether_wanted_or_required() {
+fn expired_or_untrusted_client_certificates_are_rejected_whether_wanted_or_required() {
     let site = Site::new();
     for asked in ["wanted", "required"] {
         let broker = site.process(&[SSL, ("KAFKA_CLIENT_CERTIFICATES", asked), ROOT_IS_SUPER]);
@@ -80,7 +80,7 @@ fn a_client_s_certificate_must_be_current_and_of_the_authority_whether_wanted_or
 }
 
 #[test]
-fn rules_name_a_certificate_s_user_and_a_subject_that_none_fits_is_refused() {
+fn principal_rules_map_certificate_subjects_and_reject_unmatched_subjects() {
     let site = Site::new();
     let rules = ("TLS_PRINCIPAL_RULES", r"RULE:^CN=([^,]+)\.staff$/$1/L");
     let broker = site.process(&[SSL, REQUIRED, rules, ("SECURITY_SUPER_USERS", "User:root")]);
@@ -105,7 +105,7 @@ fn rules_name_a_certificate_s_user_and_a_subject_that_none_fits_is_refused() {
 }
 
 #[test]
-fn on_a_sasl_listener_a_certificate_is_no_login() {
+fn a_client_certificate_does_not_authenticate_on_a_sasl_listener() {
     let site = Site::new();
     let broker = site.server(&[SASL_SSL, REQUIRED, ROOT_IS_SUPER]);
     let connect = || site.connect(broker.address(), Some(&site.client_certificate("root")));
@@ -116,7 +116,7 @@ fn on_a_sasl_listener_a_certificate_is_no_login() {
 }
 
 #[test]
-fn a_client_refuses_a_broker_of_another_name_or_authority_or_with_an_expired_certificate() {
+fn a_client_rejects_a_broker_certificate_that_is_expired_untrusted_or_for_another_host() {
     let site = Site::new();
     let refusal = |broker, trusted: &Site, host| {
         through_tls(broker, trusted.trusting(None), host)
@@ -152,7 +152,7 @@ fn among_others(site: &Site) -> Result<Security, String> {
 }
 
 #[test]
-fn a_broker_does_not_start_with_files_that_the_others_would_refuse_and_no_error_quotes_a_key() {
+fn invalid_inter_broker_tls_files_fail_to_load_and_errors_do_not_leak_the_key() {
     let site = Site::new();
     let good = site.broker_certificate(days(-1..1));
     for (files, told) in [
@@ -200,7 +200,7 @@ fn a_broker_does_not_start_with_files_that_the_others_would_refuse_and_no_error_
 }
 
 #[test]
-fn only_a_broker_s_certificate_opens_the_brokers_port() {
+fn the_inter_broker_listener_accepts_only_broker_certificates() {
     let site = Site::new();
     let security = among_others(&site).unwrap();
     let port = RUNTIME
@@ -238,7 +238,7 @@ fn only_a_broker_s_certificate_opens_the_brokers_port() {
 }
 
 #[test]
-fn a_broker_that_goes_away_is_no_failed_handshake_and_one_without_tls_is() {
+fn a_peer_without_tls_counts_as_a_failed_handshake_but_a_disconnect_does_not() {
     const HTTP2_SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
     let site = Site::new();
     let security = among_others(&site).unwrap();
@@ -261,7 +261,7 @@ fn a_broker_that_goes_away_is_no_failed_handshake_and_one_without_tls_is() {
 }
 
 #[test]
-fn new_files_are_used_without_a_lost_connection_and_broken_ones_leave_the_last_good_ones() {
+fn rotated_credentials_are_reloaded_without_disconnects_and_invalid_ones_are_ignored() {
     let (site, next) = (Site::new(), Site::new());
     let broker = site.server(&[SASL_SSL]);
     let connect = |trusted: &Site| through_tls(broker.address(), trusted.trusting(None), HOST).ok();
@@ -291,7 +291,7 @@ fn new_files_are_used_without_a_lost_connection_and_broken_ones_leave_the_last_g
 }
 
 #[test]
-fn what_is_fetched_through_tls_is_what_was_produced_byte_for_byte() {
+fn records_fetched_over_tls_match_the_produced_records_byte_for_byte() {
     let site = Site::new();
     let broker = site.server(&[SASL_SSL]);
     let mut client = as_admin(site.connect(broker.address(), None));

@@ -39,7 +39,7 @@ fn loopback(broker: &Server, listener: usize) -> SocketAddr {
 }
 
 #[test]
-fn a_client_is_told_only_of_the_listener_that_it_has_asked() {
+fn responses_advertise_only_the_listener_that_the_client_connected_to() {
     let site = Site::new();
     let broker = builder_of(site.config(THREE, &[])).start();
     let mut inside = admin(loopback(&broker, 1));
@@ -86,7 +86,7 @@ fn a_client_is_told_only_of_the_listener_that_it_has_asked() {
 }
 
 #[test]
-fn strangers_at_one_listener_leave_room_for_the_clients_of_another() {
+fn unauthenticated_clients_on_one_listener_cannot_exhaust_the_connection_limit() {
     let site = Site::new();
     let broker = builder_of(site.config(THREE, &[("LIMITS_CONNECTIONS", "8")])).start();
     let refused = || broker.context().metrics.connections_refused.get();
@@ -108,7 +108,7 @@ fn public(site: &Site, settings: Settings<'_>) -> Builder {
 }
 
 #[test]
-fn no_cluster_is_founded_with_an_open_port_and_the_refusal_says_how_to_close_it() {
+fn a_new_cluster_refuses_an_unauthenticated_public_listener_and_explains_the_fix() {
     let (site, data) = (Site::new(), tempfile::tempdir().unwrap());
     let refusal = |settings| {
         let builder = public(&site, settings)
@@ -140,7 +140,7 @@ fn no_cluster_is_founded_with_an_open_port_and_the_refusal_says_how_to_close_it(
 }
 
 #[test]
-fn a_public_port_starts_if_it_is_closed_or_meant() {
+fn a_public_listener_starts_if_it_is_secured_or_explicitly_open() {
     let site = Site::new();
     let is_open = |builder: Builder| {
         let broker = builder.start();
@@ -164,7 +164,7 @@ fn a_public_port_starts_if_it_is_closed_or_meant() {
 }
 
 #[test]
-fn a_broker_of_a_cluster_that_exists_starts_with_an_open_port_and_warns() {
+fn an_existing_cluster_starts_with_an_unauthenticated_public_listener_and_warns() {
     let data = tempfile::tempdir().unwrap();
     copy(&first_release(), data.path());
     let arguments = [

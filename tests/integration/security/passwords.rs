@@ -19,7 +19,7 @@ use crate::support::client::{Client, topic};
 use crate::support::connection::Reply;
 
 #[test]
-fn only_the_present_password_signs_in_and_a_refusal_does_not_tell_whether_the_user_exists() {
+fn only_the_current_password_authenticates_and_errors_do_not_reveal_which_users_exist() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     let (mut admin, name) = (admin(broker.address()), "ann,=ü");
@@ -48,7 +48,7 @@ fn only_the_present_password_signs_in_and_a_refusal_does_not_tell_whether_the_us
 }
 
 #[test]
-fn a_user_cannot_act_as_another_and_malformed_messages_are_refused() {
+fn impersonation_and_malformed_sasl_messages_are_rejected() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     add_user(&mut admin(broker.address()), "ann");
@@ -80,7 +80,7 @@ fn a_user_cannot_act_as_another_and_malformed_messages_are_refused() {
 }
 
 #[test]
-fn scram_messages_out_of_order_or_repeated_end_the_connection() {
+fn out_of_order_or_replayed_scram_messages_are_rejected() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     let mut admin = admin(broker.address());
@@ -156,7 +156,7 @@ fn scram_messages_out_of_order_or_repeated_end_the_connection() {
 }
 
 #[test]
-fn after_the_oldest_handshake_bare_messages_are_checked_alike() {
+fn raw_sasl_messages_after_a_v0_handshake_are_verified() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     let sign_in = |password: &str| {
@@ -183,7 +183,7 @@ fn after_the_oldest_handshake_bare_messages_are_checked_alike() {
 }
 
 #[test]
-fn guesses_from_many_connections_are_checked_ten_a_second_and_another_user_signs_in_meanwhile() {
+fn password_guesses_are_limited_to_ten_per_second_without_blocking_other_users() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     let mut admin = admin(broker.address());
@@ -213,7 +213,7 @@ fn guesses_from_many_connections_are_checked_ten_a_second_and_another_user_signs
 }
 
 #[test]
-fn a_client_signs_in_again_only_as_the_same_user() {
+fn a_client_can_reauthenticate_only_as_the_same_user() {
     let site = Site::new();
     let broker = site.server(&[SASL, ("SECURITY_SESSION_SECONDS", "3600")]);
     let mut administrator = admin(broker.address());

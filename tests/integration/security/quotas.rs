@@ -49,7 +49,7 @@ impl Tenants {
 }
 
 #[test]
-fn a_producer_over_its_quota_is_told_so_and_not_read_from() {
+fn a_producer_over_its_quota_gets_a_throttle_time_and_its_connection_is_muted() {
     let mut tenants = Tenants::with(Quota::ProducedBytes, 1000.0);
     let request = produce("shared", 0, -1, batch(1000, 1, 200_000));
     let send = |client: &mut Client| {
@@ -81,7 +81,7 @@ fn a_producer_over_its_quota_is_told_so_and_not_read_from() {
 }
 
 #[test]
-fn a_producer_does_not_pass_its_quota_by_connecting_anew() {
+fn a_producer_cannot_bypass_its_quota_by_reconnecting() {
     let tenants = Tenants::with(Quota::ProducedBytes, 1000.0);
     tenants.connect("ann").produce("shared", 0, 1, 200_000);
     let throttled_seconds = || tenants.broker.context().security.metrics.throttled.get();
@@ -135,7 +135,7 @@ fn a_consumer_over_its_quota_gets_no_records_on_any_connection() {
 }
 
 #[test]
-fn a_client_over_its_share_of_time_is_told_so() {
+fn a_client_over_its_request_time_quota_gets_a_throttle_time() {
     let tenants = Tenants::with(Quota::RequestTime, 0.000_01);
     let is_throttled = |name| {
         let mut client = tenants.connect(name);
@@ -146,7 +146,7 @@ fn a_client_over_its_share_of_time_is_told_so() {
 }
 
 #[test]
-fn a_client_over_its_quota_of_mutations_creates_no_topic() {
+fn a_client_over_its_mutation_quota_cannot_create_topics() {
     let tenants = Tenants::with(Quota::Mutations, 0.005);
     let create = |user, name| {
         let request = CreateTopicsRequest {
@@ -165,7 +165,7 @@ fn a_client_over_its_quota_of_mutations_creates_no_topic() {
 }
 
 #[test]
-fn an_address_that_connects_too_often_is_refused_and_another_is_not() {
+fn the_connection_rate_quota_applies_only_to_the_configured_ip_address() {
     let broker = Server::start();
     assert_eq!(
         set_quota(

@@ -32,7 +32,7 @@ use crate::support::client::Client;
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 #[test]
-fn among_ten_thousand_acls_the_right_one_decides() {
+fn authorization_is_correct_with_ten_thousand_acls() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     let mut admin = admin(broker.address());
@@ -102,7 +102,7 @@ fn among_ten_thousand_acls_the_right_one_decides() {
 }
 
 #[test]
-fn names_with_control_characters_or_beyond_the_limit_are_not_stored() {
+fn overlong_names_and_names_with_control_characters_are_rejected() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     let mut admin = admin(broker.address());
@@ -145,7 +145,7 @@ fn names_with_control_characters_or_beyond_the_limit_are_not_stored() {
 }
 
 #[test]
-fn the_switch_refuses_until_a_user_who_can_sign_in_may_change_acls() {
+fn acl_enforcement_cannot_be_enabled_until_a_user_with_credentials_may_alter_acls() {
     let site = Site::new();
     let file = "[kafka]\nlisten = \"127.0.0.1:0\"\n[[kafka.listener]]\nlisten = \
                 \"127.0.0.1:0\"\nprotocol = \"SASL_PLAINTEXT\"";
@@ -190,7 +190,7 @@ fn the_switch_refuses_until_a_user_who_can_sign_in_may_change_acls() {
 }
 
 #[test]
-fn users_acls_quotas_and_the_switch_outlast_a_kill_and_a_stop() {
+fn users_acls_quotas_and_acl_enforcement_survive_a_kill_and_a_clean_shutdown() {
     let site = Site::new();
     let mut broker = site.process(&[SASL]);
     let address = broker.address();
@@ -264,7 +264,7 @@ fn topics_assigned(
 }
 
 #[test]
-fn an_expression_is_assigned_a_topic_only_once_its_member_may_know_of_it() {
+fn a_regex_subscription_is_assigned_only_topics_that_the_member_is_authorized_for() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     let mut admin = admin(broker.address());
@@ -310,7 +310,7 @@ fn an_expression_is_assigned_a_topic_only_once_its_member_may_know_of_it() {
 }
 
 #[test]
-fn the_right_to_change_configs_neither_drains_a_broker_nor_gives_it_up() {
+fn alter_configs_permission_does_not_allow_draining_a_broker_or_declaring_it_lost() {
     let site = Site::new();
     let broker = site.server(&[SASL]);
     let mut admin = admin(broker.address());
@@ -330,7 +330,7 @@ fn the_right_to_change_configs_neither_drains_a_broker_nor_gives_it_up() {
 }
 
 #[test]
-fn long_names_of_a_client_without_rights_are_not_kept_and_do_not_spoil_its_answer() {
+fn overlong_names_from_an_unauthorized_client_get_error_codes_and_no_fetch_session() {
     let site = Site::new();
     let broker = site.server(&[]);
     let (mut stranger, long) = (broker.connect(), "n".repeat(32_767));
@@ -355,7 +355,7 @@ fn long_names_of_a_client_without_rights_are_not_kept_and_do_not_spoil_its_answe
 }
 
 #[test]
-fn a_cluster_of_the_first_release_has_no_users_before_its_upgrade_and_stays_open_after_it() {
+fn a_first_release_cluster_supports_users_only_after_an_upgrade_that_leaves_acls_off() {
     let site = Site::new();
     let broker = site.builder(&[SASL]).copy_of(&first_release()).start();
     let mut admin = admin(broker.address());

@@ -50,7 +50,7 @@ fn sign_in_in_each_way(broker: std::net::SocketAddr) -> (Vec<String>, String) {
 }
 
 #[test]
-fn the_audit_file_tells_who_did_what_and_no_output_has_a_secret() {
+fn the_audit_log_records_who_did_what_and_no_output_contains_a_secret() {
     let site = Site::new();
     let file = site.path("audit.log");
     let audit = ("AUDIT_FILE", file.to_str().unwrap());
@@ -176,7 +176,7 @@ fn get(mut client: Client, path: &str, authorization: &str) -> String {
 }
 
 #[test]
-fn metrics_need_tls_and_the_token_and_probes_need_no_token() {
+fn metrics_require_tls_and_the_admin_token_but_health_probes_need_no_token() {
     let (site, admin_token) = (Site::new(), "the-admin-port's-token");
     let place = format!("file:{}", site.write("admin.token", admin_token).display());
     let broker = site.server(&[
@@ -224,7 +224,7 @@ fn metrics_need_tls_and_the_token_and_probes_need_no_token() {
 }
 
 #[test]
-fn a_secret_that_is_written_into_the_configuration_is_refused_and_not_repeated() {
+fn an_inline_secret_in_the_configuration_is_rejected_and_not_echoed_in_the_error() {
     for (file, variable) in [
         ("[security]\nadmin_password = \"hunter2\"", None),
         ("[security]\nadmin_password = hunter2", None),

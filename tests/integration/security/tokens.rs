@@ -24,7 +24,7 @@ fn changed(name: &str, value: Value) -> Value {
 }
 
 #[test]
-fn a_forged_token_is_refused_and_only_the_log_says_why() {
+fn an_invalid_token_is_rejected_and_the_reason_appears_only_in_the_log() {
     let site = Site::new();
     let broker = site.process(&[SASL, ("SECURITY_SUPER_USERS", "User:root")]);
     let (root, of_ann) = (claims("root"), token("ann"));
@@ -126,7 +126,7 @@ impl Issuer {
 }
 
 #[test]
-fn an_issuer_s_new_key_is_fetched_and_unknown_keys_do_not_flood_the_issuer() {
+fn a_rotated_issuer_key_is_fetched_and_jwks_requests_are_rate_limited() {
     let (site, issuer, began) = (Site::new(), Issuer::start(), Instant::now());
     let broker = site.server(&[SASL, ("OAUTH_JWKS", &issuer.url)]);
     let sign_in = |key| {
@@ -149,7 +149,7 @@ fn an_issuer_s_new_key_is_fetched_and_unknown_keys_do_not_flood_the_issuer() {
 }
 
 #[test]
-fn a_session_ends_with_its_token_unless_the_client_brings_a_new_one() {
+fn a_session_expires_with_its_token_unless_the_client_reauthenticates() {
     let site = Site::new();
     let broker = site.server(&[SASL, ("OAUTH_CLOCK_SKEW_SECONDS", "0")]);
     // On a slow machine a token may expire before the login. The next one then lasts longer.

@@ -136,13 +136,13 @@ fn disks_caught(what: &str, fault_steps: fn(u64) -> Vec<Step>) {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn two_disks_that_lie_are_caught() {
+fn two_disks_that_ignore_syncs_are_caught() {
     disks_caught("two disks lie", all_dark);
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn one_disk_that_lies_is_caught_when_another_broker_was_away() {
+fn one_disk_that_ignores_syncs_is_caught_when_another_broker_was_unreachable() {
     disks_caught("one disk lies", one_dark_then_another_gone);
 }
 
@@ -165,7 +165,7 @@ fn acknowledging_before_the_sync_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn acknowledging_before_a_majority_has_it_is_caught() {
+fn acknowledging_before_replication_to_a_majority_is_caught() {
     flaw_caught(Flaw::AckBeforeMajority, LOST, |seed| {
         Plan::new(seed, vec![leader_cut_off(seed)])
     });
@@ -188,7 +188,7 @@ fn leader_cut_off(seed: u64) -> Step {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn a_replica_that_has_forgotten_and_votes_is_caught() {
+fn voting_after_losing_acknowledged_entries_is_caught() {
     flaw_caught(Flaw::ForgottenVotes, LOST, |seed| {
         // One follower is isolated while the leader loses its page cache. Both then recover, and
         // the other follower, the only replica with the records acknowledged in the meantime, is
@@ -222,7 +222,7 @@ fn serving_past_the_high_watermark_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn giving_offsets_again_after_a_restart_is_caught() {
+fn reusing_offsets_after_a_restart_is_caught() {
     flaw_caught(Flaw::OffsetsReused, LOST, |seed| {
         let kill = (ms(1_700 + seed * 97), Fault::Kill(vec![0, 1, 2]));
         Plan::new(seed, vec![Step::new(vec![kill], ms(2_000), ms(1_000))])
@@ -231,7 +231,7 @@ fn giving_offsets_again_after_a_restart_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn a_leader_that_goes_on_in_its_old_term_is_caught() {
+fn a_restarted_leader_that_resumes_its_old_term_is_caught() {
     flaw_caught(Flaw::LeaderRestored, LOST, |seed| {
         let fault_step = |nth: u64| {
             let acts = vec![
@@ -250,7 +250,7 @@ fn a_leader_that_goes_on_in_its_old_term_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn an_overlay_that_survives_a_refused_proposal_is_caught() {
+fn keeping_state_that_depends_on_a_rejected_proposal_is_caught() {
     flaw_caught(Flaw::OverlaySurvives, LOST, |seed| {
         // While a replica is being replaced, Raft-internal entries are appended between in-flight
         // batches, which causes those batches to be rejected.
@@ -267,7 +267,7 @@ fn an_overlay_that_survives_a_refused_proposal_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn taking_a_dead_leader_on_record_for_one_is_caught() {
+fn treating_a_dead_last_known_leader_as_the_current_leader_is_caught() {
     flaw_caught(Flaw::LeaderOnRecord, &["availability-gap"], |seed| {
         let fault_step =
             Step::new(vec![at_once(Fault::Kill(vec![LEADER]))], ms(6_000), ms(500)).serves();
@@ -334,7 +334,7 @@ fn reading_without_a_lease_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn a_log_start_that_only_its_leader_knows_is_caught() {
+fn an_unreplicated_log_start_offset_is_caught() {
     flaw_caught(
         Flaw::LogStartNotReplicated,
         &["log-start-regress"],
@@ -350,7 +350,7 @@ fn a_log_start_that_only_its_leader_knows_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn a_vote_in_spite_of_a_promise_is_caught() {
+fn granting_a_vote_during_the_leaders_lease_is_caught() {
     flaw_caught(
         Flaw::VoteDespitePromise,
         &["stale-read", "offset-vs-realtime"],
@@ -379,7 +379,7 @@ fn a_vote_in_spite_of_a_promise_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn votes_that_are_not_stored_are_caught() {
+fn votes_that_are_not_persisted_are_caught() {
     flaw_caught(Flaw::VoteNotStored, LOST, |seed| {
         // The old leader is isolated, and one follower votes for the other. The voter then restarts
         // and can reach only the old leader, which is unaware of the new leader.
@@ -426,12 +426,12 @@ fn compaction_flaw_caught(flaw: Flaw) {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn a_snapshot_without_cleaned_segments_is_caught() {
+fn a_snapshot_without_compacted_segments_is_caught() {
     compaction_flaw_caught(Flaw::SnapshotWithoutCleaned);
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
-fn telling_of_aborts_in_cleaned_segments_is_caught() {
+fn reporting_aborted_transactions_in_compacted_segments_is_caught() {
     compaction_flaw_caught(Flaw::AbortsToldOfCleaned);
 }

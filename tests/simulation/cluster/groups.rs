@@ -236,11 +236,11 @@ fn check(seed: u64, cast: GroupSet) {
 }
 
 #[test]
-fn groups_go_on_with_the_next_coordinator() {
+fn classic_groups_survive_coordinator_failover() {
     crate::seeds(2).for_each(|seed| check(seed, GroupSet::Classic));
 }
 
 #[test]
-fn groups_of_the_consumer_protocol_go_on_with_the_next_coordinator() {
+fn consumer_protocol_groups_survive_coordinator_failover() {
     crate::seeds(1).for_each(|seed| check(seed, GroupSet::Consumer));
 }

@@ -41,7 +41,7 @@ fn each(default_seeds: u64, plan: impl Fn(u64) -> Plan, also: impl Fn(u64, &Outc
 /// In an idle group, the followers' Raft cores keep reporting the dead leader because no message
 /// updates them. Another replica must still take over long before the dead leader restarts.
 #[test]
-fn a_dead_leader_whose_id_stays_set_is_replaced() {
+fn a_dead_leader_is_replaced_even_if_followers_still_report_it_as_leader() {
     let plan = |seed| {
         let kill = at_once(Fault::Kill(vec![LEADER]));
         Plan {
@@ -67,7 +67,7 @@ fn a_dead_leader_whose_id_stays_set_is_replaced() {
 /// The leader restarts before its followers suspect a failure, but it has lost unsynced entries
 /// that the followers have. It must not continue to lead in its old term.
 #[test]
-fn a_leader_that_is_back_before_it_is_suspected_with_a_shorter_log_leads_a_new_term() {
+fn a_leader_that_restarts_quickly_with_a_shorter_log_does_not_resume_its_old_term() {
     let plan = |seed| {
         let acts = vec![
             at_once(Fault::SlowDisk(LEADER, 250)),
@@ -94,7 +94,7 @@ fn a_leader_that_is_back_before_it_is_suspected_with_a_shorter_log_leads_a_new_t
 /// must not claim leadership of those partitions, and other brokers must take over. All three
 /// brokers must report the new leaders.
 #[test]
-fn a_dead_core_in_a_live_process_is_replaced() {
+fn a_leader_whose_raft_core_stopped_is_replaced_while_its_broker_keeps_running() {
     let plan = |seed| {
         let fault_step = Step::new(
             vec![at_once(Fault::StopRaftCores(LEADER))],
@@ -114,7 +114,7 @@ fn a_dead_core_in_a_live_process_is_replaced() {
 /// Two of the three brokers cannot reach each other, but both can reach the third. This must not
 /// cause a leader change.
 #[test]
-fn a_cut_between_two_of_three_changes_no_leader() {
+fn a_broken_link_between_two_of_three_brokers_causes_no_leader_change() {
     let plan = |seed| {
         let acts = between(
             LEADER,
@@ -143,7 +143,7 @@ fn a_cut_between_two_of_three_changes_no_leader() {
 /// When two of the three brokers cannot reach each other, all three must still report the leader to
 /// clients, including the broker that cannot reach the leader.
 #[test]
-fn a_cut_between_two_of_three_hides_no_leader() {
+fn all_brokers_report_the_leader_despite_a_broken_link_between_two_of_them() {
     let plan = |seed| {
         let acts = between(
             LEADER,

@@ -84,7 +84,7 @@ async fn damage(stage: ClientContext, mut turn: u64) {
 }
 
 #[test]
-fn a_leader_outlives_damage_that_no_replica_can_mend_and_fills_a_follower_once_it_is_mended() {
+fn a_leader_with_a_corrupt_log_stays_online_and_a_follower_catches_up_after_repair() {
     for seed in crate::seeds(1) {
         let alone = between(FOLLOWER_1, LEADER, LinkFault::Lost)
             .into_iter()
@@ -119,7 +119,7 @@ async fn ended(stage: ClientContext, mut turn: u64) {
 }
 
 #[test]
-fn a_replica_whose_core_has_ended_is_opened_again() {
+fn a_replica_whose_raft_core_has_stopped_is_reopened() {
     for seed in crate::seeds(1) {
         play(seed, drawn(seed), &[], ended);
     }

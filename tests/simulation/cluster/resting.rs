@@ -76,7 +76,7 @@ async fn rest_and_wake(stage: ClientContext, mut turn: u64) {
 }
 
 #[test]
-fn resting_and_waking_keeps_leader_and_epoch_and_appends_nothing() {
+fn hibernating_and_waking_keep_the_leader_and_epoch_and_append_no_extra_entries() {
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], rest_and_wake));
 }
 
@@ -116,7 +116,7 @@ async fn poll(stage: ClientContext, mut turn: u64) {
 }
 
 #[test]
-fn polling_wakes_nothing() {
+fn polling_does_not_wake_a_hibernating_partition() {
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], poll));
 }
 
@@ -158,7 +158,7 @@ fn failover(seed: u64, fault: &Fault, rests: bool) -> Duration {
 }
 
 #[test]
-fn a_killed_or_stopped_leader_that_rests_is_replaced_as_fast_as_one_that_is_awake() {
+fn a_killed_or_stopped_leader_fails_over_as_fast_when_hibernating_as_when_awake() {
     for seed in crate::seeds(1) {
         for fault in [Fault::Kill(vec![LEADER]), Fault::Stop(LEADER)] {
             let (awake, at_rest) = (failover(seed, &fault, false), failover(seed, &fault, true));
@@ -193,7 +193,7 @@ async fn move_at_rest(stage: ClientContext, mut turn: u64) {
 }
 
 #[test]
-fn a_resting_partition_is_moved_and_rests_again() {
+fn a_hibernating_partition_is_reassigned_and_hibernates_again() {
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], move_at_rest));
 }
 
@@ -237,6 +237,6 @@ async fn purge_and_wake(stage: ClientContext, mut turn: u64) {
 }
 
 #[test]
-fn a_partition_whose_whole_log_is_purged_wakes_and_takes_writes() {
+fn a_hibernating_partition_with_a_fully_purged_log_wakes_and_accepts_writes() {
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], purge_and_wake));
 }

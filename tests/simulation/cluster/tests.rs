@@ -92,7 +92,7 @@ fn stories(kind: FaultKind, default_seeds: u64, scenes: usize, adjust: fn(&mut P
 }
 
 #[test]
-fn three_brokers_found_one_cluster_and_keep_every_record_on_each() {
+fn three_brokers_bootstrap_one_cluster_and_replicate_every_record() {
     let outcome = check(&calm(1));
     assert!(outcome.acked >= 6 * 20, "only {} records", outcome.acked);
     assert_eq!(outcome.resent, 0, "nothing went wrong");
@@ -104,7 +104,7 @@ fn three_brokers_found_one_cluster_and_keep_every_record_on_each() {
 }
 
 #[test]
-fn a_cluster_does_the_same_for_the_same_seed() {
+fn a_cluster_run_is_deterministic_for_the_same_seed() {
     let plan = plan(3, FaultKind::All, 2);
     let (one, two) = (check(&plan), check(&plan));
     assert_eq!(one.hash, two.hash);
@@ -136,7 +136,7 @@ fn hashes() -> String {
 }
 
 #[test]
-fn another_process_does_the_same_for_the_same_seed() {
+fn a_cluster_run_is_deterministic_across_processes() {
     let said = |text: &str| {
         text.lines()
             .find_map(|line| line.split_once("hashes: "))
@@ -148,7 +148,7 @@ fn another_process_does_the_same_for_the_same_seed() {
         return;
     }
     let me = std::env::current_exe().expect("a test knows its own program");
-    let name = "cluster::tests::another_process_does_the_same_for_the_same_seed";
+    let name = "cluster::tests::a_cluster_run_is_deterministic_across_processes";
     let mut other = std::process::Command::new(me);
     let other = other
         .args(["--exact", name, "--nocapture"])
@@ -165,17 +165,17 @@ fn another_process_does_the_same_for_the_same_seed() {
 }
 
 #[test]
-fn killed_and_stopped_brokers_lose_and_repeat_nothing() {
+fn broker_kills_and_shutdowns_neither_lose_nor_duplicate_records() {
     stories(FaultKind::Kills, 1, 2, |_| {});
 }
 
 #[test]
-fn brokers_that_cannot_talk_tell_no_client_old_news() {
+fn network_partitions_cause_no_stale_reads() {
     stories(FaultKind::Cuts, 1, 2, |_| {});
 }
 
 #[test]
-fn brokers_whose_names_lead_to_other_brokers_find_each_other_again() {
+fn brokers_reconnect_after_their_host_names_resolve_to_the_wrong_brokers() {
     for seed in crate::seeds(1) {
         let outcome = check(&plan(seed, FaultKind::StaleNames, 3));
         assert!(
@@ -186,7 +186,7 @@ fn brokers_whose_names_lead_to_other_brokers_find_each_other_again() {
 }
 
 #[test]
-fn a_seed_whose_name_leads_to_another_broker_does_not_split_a_new_cluster() {
+fn a_seed_address_that_resolves_to_the_wrong_broker_does_not_split_a_new_cluster() {
     // The second broker sees itself as the lowest seed.
     let faults = vec![(Duration::ZERO, Fault::StaleName(0, 2))];
     let outcome = check(&Plan {
@@ -200,39 +200,39 @@ fn a_seed_whose_name_leads_to_another_broker_does_not_split_a_new_cluster() {
 }
 
 #[test]
-fn brokers_without_power_lose_nothing_acknowledged() {
+fn acknowledged_writes_survive_broker_power_loss() {
     stories(FaultKind::Power, 1, 2, |_| {});
 }
 
 #[test]
-fn a_broker_that_lost_its_disk_is_filled_by_the_others() {
+fn a_broker_that_lost_its_disk_is_rebuilt_from_the_other_replicas() {
     stories(FaultKind::Wipe, 1, 1, |_| {});
 }
 
 #[test]
-fn full_disks_lose_nothing_acknowledged() {
+fn acknowledged_writes_survive_full_disks() {
     stories(FaultKind::Full, 1, 2, |_| {});
 }
 
 #[test]
-fn one_cluster_is_founded_whatever_happens_meanwhile() {
+fn exactly_one_cluster_forms_despite_faults_during_bootstrap() {
     stories(FaultKind::Founding, 1, 2, |plan| plan.is_early = true);
 }
 
 #[test]
-fn all_faults_together_lose_nothing_acknowledged() {
+fn acknowledged_writes_survive_combined_kills_link_faults_power_cuts_and_disk_loss() {
     stories(FaultKind::All, 1, 3, |_| {});
 }
 
 #[test]
-fn failed_syncs_torn_writes_and_flipped_bits_lose_nothing_acknowledged() {
+fn acknowledged_writes_survive_failed_syncs_torn_writes_and_bit_flips() {
     stories(FaultKind::Disk, 2, 2, |_| {});
 }
 
 /// A step must outlast the start of its last fault, or that fault would be reported as having had
 /// no effect.
 #[test]
-fn no_fault_is_over_before_it_can_strike() {
+fn every_scheduled_step_lasts_long_enough_for_its_last_fault_to_take_effect() {
     for kind in [
         FaultKind::SlowDisk,
         FaultKind::Disk,
@@ -263,52 +263,52 @@ fn no_fault_is_over_before_it_can_strike() {
 }
 
 #[test]
-fn slow_disks_lose_nothing_acknowledged() {
+fn acknowledged_writes_survive_slow_disks() {
     stories(FaultKind::SlowDisk, 1, 2, |_| {});
 }
 
 #[test]
-fn a_broker_that_comes_and_goes_loses_nothing_acknowledged() {
+fn acknowledged_writes_survive_a_flapping_broker() {
     stories(FaultKind::Flaps, 1, 2, |_| {});
 }
 
 #[test]
-fn leaders_that_are_transferred_and_stopped_lose_nothing_acknowledged() {
+fn acknowledged_writes_survive_leadership_transfers_and_leader_failures() {
     stories(FaultKind::Leaders, 2, 3, |_| {});
 }
 
 #[test]
-fn replicas_that_move_meanwhile_lose_nothing_acknowledged() {
+fn acknowledged_writes_survive_faults_during_reassignments() {
     stories(FaultKind::Moves, 1, 3, |plan| plan.moves = true);
 }
 
 #[test]
-fn everything_together_loses_nothing_acknowledged() {
+fn acknowledged_writes_survive_a_random_mix_of_faults() {
     stories(FaultKind::Any, 1, 3, |plan| plan.trims = plan.seed % 2 == 0);
 }
 
 const PAGE_CACHE: &[(&str, &str)] = &[("ottla.durability", "page-cache")];
 
 #[test]
-fn power_lost_everywhere_loses_nothing_acknowledged() {
+fn acknowledged_writes_survive_power_loss_on_all_brokers() {
     stories(FaultKind::AllDark, 1, 1, |_| {});
 }
 
 #[test]
-fn power_lost_by_one_while_another_is_killed_loses_nothing_acknowledged() {
+fn acknowledged_writes_survive_power_loss_on_one_broker_while_another_is_killed() {
     stories(FaultKind::DarkAndKill, 1, 1, |_| {});
 }
 
 /// Entries that no broker had synced may be lost. All other invariants must hold.
 #[test]
-fn power_lost_everywhere_leaves_page_cache_replicas_equal() {
+fn page_cache_replicas_converge_after_power_loss_on_all_brokers() {
     stories(FaultKind::AllDark, 1, 1, |plan| {
         (plan.configs, plan.may_lose) = (PAGE_CACHE, true)
     });
 }
 
 #[test]
-fn power_lost_by_one_while_another_is_killed_loses_nothing_of_page_cache_topics() {
+fn page_cache_topics_survive_power_loss_on_one_broker_while_another_is_killed() {
     stories(FaultKind::DarkAndKill, 1, 1, |plan| {
         plan.configs = PAGE_CACHE
     });
@@ -326,13 +326,13 @@ fn seed(kind: FaultKind, seed: u64) {
 /// Regression test: the controller's only voter stopped serving its learner after the learner lost
 /// power.
 #[test]
-fn founding_5_a_learner_loses_its_power() {
+fn bootstrap_seed_5_a_controller_learner_recovers_from_power_loss() {
     seed(FaultKind::Founding, 5);
 }
 
 /// Regression test: a producer's first batch was rejected, but its second batch was accepted.
 #[test]
-fn founding_10_17_and_37_a_new_producers_first_batch_is_refused() {
+fn bootstrap_seeds_10_17_and_37_a_rejected_first_batch_breaks_no_invariant() {
     [10, 17, 37]
         .into_iter()
         .for_each(|nth| seed(FaultKind::Founding, nth));
@@ -340,26 +340,26 @@ fn founding_10_17_and_37_a_new_producers_first_batch_is_refused() {
 
 /// Regression test: the broker kept running after a failed journal sync that no caller waited for.
 #[test]
-fn any_1795332505_a_sync_of_the_journal_fails() {
+fn any_fault_seed_1795332505_a_failed_journal_sync_breaks_no_invariant() {
     seed(FaultKind::Any, 1_795_332_505);
 }
 
 /// Regression test: a sync failed while a partition was being opened, and the broker marked only
 /// that partition as failed and kept running.
 #[test]
-fn any_233_a_sync_fails_while_a_partition_is_opened() {
+fn any_fault_seed_233_a_failed_sync_while_opening_a_partition_breaks_no_invariant() {
     seed(FaultKind::Any, 233);
 }
 
 /// Regression test: the controller leader did not respond to a broker that restarted after a power
 /// loss.
 #[test]
-fn all_faults_40_a_broker_comes_back_from_a_power_cut() {
+fn all_faults_seed_40_a_broker_rejoins_after_power_loss() {
     seed(FaultKind::All, 40);
 }
 
 /// Regression test: a rebuilt broker was mistaken for a broker that had been replaced.
 #[test]
-fn all_faults_44_a_rebuilt_broker_comes_back() {
+fn all_faults_seed_44_a_rebuilt_broker_rejoins() {
     seed(FaultKind::All, 44);
 }

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_whose_last_members_vanished_begins_anew() {
+    fn an_epoch_restart_is_detected_when_the_last_members_of_a_group_have_vanished() {
         let joined = |member: &str, generation, sent| {
             let (member, told) = (member.to_owned(), sent + 1);
             Joined {

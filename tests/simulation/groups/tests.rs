@@ -75,14 +75,14 @@ fn check(seed: u64, cast: GroupSet) -> Outcome {
 }
 
 #[test]
-fn groups_survive_what_befalls_their_members_and_their_broker() {
+fn classic_groups_survive_member_and_broker_faults() {
     for seed in seeds(SEEDS) {
         check(seed, GroupSet::Classic);
     }
 }
 
 #[test]
-fn groups_of_the_consumer_protocol_survive_it_too() {
+fn consumer_protocol_groups_survive_member_and_broker_faults() {
     let outcomes: Vec<Outcome> = seeds(CONSUMER_SEEDS)
         .map(|seed| check(seed, GroupSet::Consumer))
         .collect();
@@ -100,7 +100,7 @@ fn groups_of_the_consumer_protocol_survive_it_too() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_bytes_with_groups_too() {
+fn a_run_with_groups_is_deterministic_for_the_same_seed() {
     for cast in [GroupSet::Classic, GroupSet::Consumer] {
         let (one, two) = (check(4, cast), check(4, cast));
         assert_eq!((one.hash, one.events), (two.hash, two.events));
@@ -132,12 +132,12 @@ fn caught_in(cast: GroupSet, bug: Bug, id: &str) {
 }
 
 #[test]
-fn answering_before_the_commit_is_caught() {
+fn responding_before_the_records_are_committed_is_caught() {
     caught(Bug::AnsweredFirst, "group-offset-regress");
 }
 
 #[test]
-fn leaving_out_the_last_record_of_a_turn_is_caught() {
+fn dropping_the_last_record_of_a_coordinator_batch_is_caught() {
     caught(Bug::LastRecordLeftOut, "group-offset-regress");
 }
 
@@ -152,17 +152,17 @@ fn not_storing_that_a_member_has_left_is_caught() {
 }
 
 #[test]
-fn storing_a_generation_only_with_its_shares_is_caught() {
+fn storing_a_generation_only_with_its_assignments_is_caught() {
     caught(Bug::GenerationStoredLate, "dual-owner");
 }
 
 #[test]
-fn taking_a_stored_generation_without_shares_for_a_stable_one_is_caught() {
+fn loading_a_generation_without_assignments_as_stable_is_caught() {
     caught(Bug::PhaseForgotten, "dual-owner");
 }
 
 #[test]
-fn telling_a_member_the_share_of_another_is_caught() {
+fn sending_a_member_another_members_assignment_is_caught() {
     caught(Bug::ShareOfAnother, "dual-owner");
 }
 
@@ -182,22 +182,22 @@ fn loading_groups_from_an_old_checkpoint_is_caught() {
 }
 
 #[test]
-fn not_waiting_for_the_members_that_there_are_is_caught() {
+fn a_rebalance_that_does_not_wait_for_members_to_rejoin_is_caught() {
     caught(Bug::RebalanceNotWaited, "stuck-group");
 }
 
 #[test]
-fn sessions_that_hardly_end_are_caught() {
+fn session_timeouts_read_as_seconds_instead_of_milliseconds_are_caught() {
     caught(Bug::SessionInSeconds, "stuck-group");
 }
 
 #[test]
-fn giving_a_partition_away_before_it_is_given_up_is_caught() {
+fn assigning_a_partition_before_its_owner_has_revoked_it_is_caught() {
     caught_in(GroupSet::Consumer, Bug::RevocationNotAwaited, "dual-owner");
 }
 
 #[test]
-fn forgetting_what_a_member_has_to_give_up_is_caught() {
+fn losing_pending_revocations_on_restart_is_caught() {
     caught_in(GroupSet::Consumer, Bug::RevocationForgotten, "dual-owner");
 }
 
@@ -212,17 +212,17 @@ fn not_checking_the_member_epoch_of_a_commit_is_caught() {
 }
 
 #[test]
-fn not_storing_what_members_shall_have_is_caught() {
+fn not_storing_target_assignments_is_caught() {
     caught_in(GroupSet::Consumer, Bug::TargetNotStored, "stuck-group");
 }
 
 #[test]
-fn taking_out_a_static_member_that_leaves_for_a_while_is_caught() {
+fn removing_a_static_member_that_leaves_temporarily_is_caught() {
     caught_in(GroupSet::Consumer, Bug::AwayForGood, "needless-rebalance");
 }
 
 #[test]
-fn loading_static_members_of_the_consumer_protocol_without_their_instance_ids_is_caught() {
+fn loading_consumer_protocol_static_members_without_their_instance_ids_is_caught() {
     caught_in(
         GroupSet::Consumer,
         Bug::InstancesForgotten,

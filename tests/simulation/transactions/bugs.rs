@@ -125,7 +125,7 @@ async fn commit_by_half(context: &Context, producer: &mut Producer) -> Result<i3
 }
 
 #[test]
-fn a_commit_that_is_answered_before_it_is_stored_is_caught() {
+fn acknowledging_a_commit_before_it_is_stored_is_caught() {
     let schedule = [cut_coordinator_off(), step([])];
     caught(
         &[(Flaw::EndBeforePrepare, "lost-txn")],
@@ -143,7 +143,7 @@ fn a_commit_that_is_answered_before_it_is_stored_is_caught() {
 }
 
 #[test]
-fn markers_that_a_failover_forgets_are_caught() {
+fn markers_lost_in_a_coordinator_failover_are_caught() {
     let schedule = [
         hold_markers(LinkFault::Lost),
         step([Fault::Kill(vec![COORDINATOR])]),
@@ -184,7 +184,7 @@ fn an_old_coordinators_marker_that_ends_the_next_transaction_is_caught() {
 }
 
 #[test]
-fn records_and_offsets_that_count_before_their_commit_are_caught() {
+fn exposing_records_or_offsets_before_the_transaction_commits_is_caught() {
     let bugs = [
         (Flaw::StableOffsetEarly, "precommitted-read"),
         (Flaw::OffsetsBeforeCommit, "tx-offset-atomicity"),
@@ -198,7 +198,7 @@ fn records_and_offsets_that_count_before_their_commit_are_caught() {
 }
 
 #[test]
-fn an_old_offset_that_is_told_as_stable_is_caught() {
+fn returning_a_stale_offset_as_stable_is_caught() {
     let schedule = [hold_markers(LinkFault::Stalled), step([])];
     caught(
         &[(Flaw::UnstableOffsetsFetched, "tx-offset-atomicity")],
@@ -216,7 +216,7 @@ fn an_old_offset_that_is_told_as_stable_is_caught() {
 }
 
 #[test]
-fn a_zombie_that_commits_is_caught() {
+fn a_commit_by_a_zombie_producer_is_caught() {
     caught(
         &[(Flaw::EpochNotFenced, "zombie-producer-not-fenced")],
         BOTH,
@@ -235,7 +235,7 @@ fn a_zombie_that_commits_is_caught() {
 }
 
 #[test]
-fn a_marker_in_a_topic_that_was_made_again_is_caught() {
+fn a_marker_written_to_a_recreated_topic_is_caught() {
     caught(
         &[(Flaw::MarkerByName, "stray-marker")],
         BOTH,
@@ -252,7 +252,7 @@ fn a_marker_in_a_topic_that_was_made_again_is_caught() {
 }
 
 #[test]
-fn aborts_that_a_restart_forgets_are_caught() {
+fn losing_track_of_aborted_transactions_on_restart_is_caught() {
     let schedule = [step((0..BROKERS).map(Fault::Stop))];
     caught(
         &[(Flaw::AbortsLostInCheckpoint, "aborted-read")],
@@ -279,7 +279,7 @@ async fn commit_late(_: &Context, mut producer: Producer) -> Done {
 }
 
 #[test]
-fn a_late_end_of_v1_that_ends_the_next_transaction_is_caught() {
+fn a_delayed_v1_end_txn_that_ends_the_next_transaction_is_caught() {
     caught(
         &[(Flaw::LateEndTaken, "aborted-read")],
         &[Protocol::V1],
@@ -289,7 +289,7 @@ fn a_late_end_of_v1_that_ends_the_next_transaction_is_caught() {
 }
 
 #[test]
-fn a_late_end_of_v2_that_ends_the_next_transaction_is_caught() {
+fn a_delayed_v2_end_txn_that_ends_the_next_transaction_is_caught() {
     caught(
         &[(Flaw::RetryEndsNext, "aborted-read")],
         &[Protocol::V2],
@@ -299,7 +299,7 @@ fn a_late_end_of_v2_that_ends_the_next_transaction_is_caught() {
 }
 
 #[test]
-fn a_batch_that_is_taken_after_its_marker_is_caught() {
+fn accepting_a_batch_after_its_transaction_marker_is_caught() {
     caught(
         &[(Flaw::NotVerified, "cross-txn-contamination")],
         &[Protocol::V1],
@@ -332,7 +332,7 @@ fn a_transaction_that_never_times_out_is_caught() {
 
 /// Plants no bug: with only the topic's page-cache durability, the records would be lost.
 #[test]
-fn a_commit_to_a_page_cache_topic_outlasts_a_power_cut_everywhere() {
+fn a_transaction_committed_to_a_page_cache_topic_survives_power_loss_on_all_brokers() {
     for seed in crate::seeds(1) {
         let plan = Plan::new(seed, vec![step((0..BROKERS).map(Fault::PowerCycle))]);
         let script = with_producer(seed, BOTH, async |context, mut producer| {

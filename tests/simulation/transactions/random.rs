@@ -236,7 +236,7 @@ fn plan(seed: u64) -> Plan {
 }
 
 #[test]
-fn transactions_stay_whole_under_faults() {
+fn transactions_stay_atomic_under_faults() {
     for seed in crate::seeds(3) {
         let outcome = check(&plan(seed), all_producers);
         let coverage = outcome.coverage;
@@ -254,7 +254,7 @@ fn transactions_stay_whole_under_faults() {
 }
 
 #[test]
-fn transactions_do_the_same_for_the_same_seed() {
+fn a_run_with_transactions_is_deterministic_for_the_same_seed() {
     let (one, two) = (
         check(&plan(4), all_producers),
         check(&plan(4), all_producers),

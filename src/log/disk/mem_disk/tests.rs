@@ -41,7 +41,7 @@ fn outcomes<T: Ord>(run: impl Fn(u64) -> T) -> BTreeSet<T> {
 }
 
 #[test]
-fn synced_bytes_and_names_survive_every_power_cut() {
+fn synced_data_and_directory_entries_survive_every_power_failure() {
     for seed in 0..SEEDS {
         let (disk, _file) = with_synced_file(seed);
         new(&disk, "noise");
@@ -50,7 +50,7 @@ fn synced_bytes_and_names_survive_every_power_cut() {
 }
 
 #[test]
-fn any_subset_of_unsynced_sectors_survives_and_no_sector_is_mixed() {
+fn any_subset_of_unsynced_sectors_may_survive_and_no_sector_is_torn() {
     let seen = outcomes(|seed| {
         let (disk, file) = with_synced_file(seed);
         put(&*file, 512, &[2; 1536]);
@@ -74,7 +74,7 @@ fn any_subset_of_unsynced_sectors_survives_and_no_sector_is_mixed() {
 }
 
 #[test]
-fn an_older_unsynced_version_of_a_sector_may_be_what_survives() {
+fn an_older_unsynced_version_of_a_sector_may_survive() {
     let seen = outcomes(|seed| {
         let (disk, file) = with_synced_file(seed);
         put(&*file, 0, &[2; 512]);
@@ -85,7 +85,7 @@ fn an_older_unsynced_version_of_a_sector_may_be_what_survives() {
 }
 
 #[test]
-fn an_unsynced_length_survives_or_not_and_missing_sectors_are_zeros() {
+fn an_unsynced_file_extension_may_be_lost_and_missing_sectors_read_as_zeros() {
     let seen = outcomes(|seed| {
         let (disk, file) = with_synced_file(seed);
         put(&*file, 4096, &[2; 1000]);
@@ -109,7 +109,7 @@ fn an_unsynced_length_survives_or_not_and_missing_sectors_are_zeros() {
 }
 
 #[test]
-fn an_unsynced_cut_may_come_back() {
+fn an_unsynced_truncation_may_be_undone_by_a_power_failure() {
     let seen = outcomes(|seed| {
         let (disk, file) = with_synced_file(seed);
         file.set_len(100).unwrap();
@@ -121,7 +121,7 @@ fn an_unsynced_cut_may_come_back() {
 }
 
 #[test]
-fn an_unsynced_name_may_vanish_or_stay() {
+fn an_unsynced_directory_entry_may_be_lost_in_a_power_failure() {
     let seen = outcomes(|seed| {
         let (disk, _) = with_synced_file(seed);
         let file = new(&disk, "b");
@@ -133,7 +133,7 @@ fn an_unsynced_name_may_vanish_or_stay() {
 }
 
 #[test]
-fn an_unsynced_removal_may_come_back() {
+fn an_unsynced_removal_may_be_undone_by_a_power_failure() {
     let seen = outcomes(|seed| {
         let (disk, _file) = with_synced_file(seed);
         disk.remove_file("a").unwrap();
@@ -143,7 +143,7 @@ fn an_unsynced_removal_may_come_back() {
 }
 
 #[test]
-fn a_directory_without_a_durable_name_takes_its_files_along() {
+fn files_are_lost_with_a_directory_whose_own_entry_was_not_synced() {
     let seen = outcomes(|seed| {
         let disk = MemDisk::inline().seeded(seed);
         disk.create_dir_all("d").unwrap();
@@ -156,7 +156,7 @@ fn a_directory_without_a_durable_name_takes_its_files_along() {
 }
 
 #[test]
-fn a_renamed_file_is_at_its_old_or_its_new_name() {
+fn a_power_failure_leaves_a_renamed_file_at_either_its_old_or_its_new_path() {
     let seen = outcomes(|seed| {
         let (disk, _) = with_synced_file(seed);
         disk.create_dir_all("d").unwrap();
@@ -175,7 +175,7 @@ fn a_renamed_file_is_at_its_old_or_its_new_name() {
 }
 
 #[test]
-fn a_replacing_rename_leaves_the_old_or_the_new_file_and_both_syncs_settle_it() {
+fn a_replacing_rename_is_atomic_and_is_durable_after_a_directory_sync() {
     let run = |seed, settle: bool| {
         let (disk, _) = with_synced_file(seed);
         let file = new(&disk, "a.new");
@@ -202,7 +202,7 @@ fn a_replacing_rename_leaves_the_old_or_the_new_file_and_both_syncs_settle_it() 
 }
 
 #[test]
-fn unsynced_names_survive_in_any_order() {
+fn any_subset_of_unsynced_directory_entries_may_survive() {
     let seen = outcomes(|seed| {
         let disk = MemDisk::inline().seeded(seed);
         for name in ["a", "b", "c"] {
@@ -219,7 +219,7 @@ fn unsynced_names_survive_in_any_order() {
 }
 
 #[test]
-fn a_kill_keeps_everything_and_makes_nothing_durable() {
+fn a_process_kill_keeps_unsynced_writes_but_does_not_make_them_durable() {
     let seen = outcomes(|seed| {
         let (disk, file) = with_synced_file(seed);
         put(&*file, 0, &[2; 512]);
@@ -245,7 +245,7 @@ fn a_kill_keeps_everything_and_makes_nothing_durable() {
 }
 
 #[test]
-fn syncing_after_a_kill_makes_the_old_process_bytes_durable() {
+fn a_sync_after_a_restart_makes_writes_of_the_killed_process_durable() {
     for seed in 0..SEEDS {
         let (disk, file) = with_synced_file(seed);
         put(&*file, 0, &[2; 512]);
@@ -256,7 +256,7 @@ fn syncing_after_a_kill_makes_the_old_process_bytes_durable() {
 }
 
 #[test]
-fn a_noop_sync_loses_bytes_and_a_noop_directory_sync_loses_names() {
+fn a_noop_sync_can_lose_data_and_a_noop_directory_sync_can_lose_entries() {
     let seen = outcomes(|seed| {
         let disk = MemDisk::inline().seeded(seed);
         disk.set_sync_is_noop(true);
@@ -278,7 +278,7 @@ fn a_noop_sync_loses_bytes_and_a_noop_directory_sync_loses_names() {
 }
 
 #[test]
-fn a_failed_sync_is_forgotten_and_the_bytes_go_with_the_cache() {
+fn a_restart_clears_a_sync_error_and_the_data_may_be_lost_on_cache_eviction() {
     let seen = outcomes(|seed| {
         let (disk, file) = with_synced_file(seed);
         disk.fail_sync_at(disk.counters().syncs);
@@ -310,7 +310,7 @@ fn a_failed_sync_is_forgotten_and_the_bytes_go_with_the_cache() {
 }
 
 #[test]
-fn a_failed_directory_sync_is_forgotten() {
+fn a_restart_clears_a_directory_sync_error_and_the_entry_may_still_be_lost() {
     let seen = outcomes(|seed| {
         let (disk, _) = with_synced_file(seed);
         new(&disk, "b");
@@ -326,7 +326,7 @@ fn a_failed_directory_sync_is_forgotten() {
 }
 
 #[test]
-fn power_fails_at_the_named_operation_and_stays_off() {
+fn power_fails_at_the_configured_operation_and_stays_off() {
     let script = |disk: &MemDisk| {
         let file = disk.open("a", Open::New)?;
         file.write_at(0, &[IoSlice::new(&[1; 2000])])?;
@@ -362,7 +362,7 @@ fn power_fails_at_the_named_operation_and_stays_off() {
 }
 
 #[test]
-fn the_write_at_the_cut_is_torn_anywhere() {
+fn a_write_interrupted_by_a_power_failure_can_be_torn_at_any_sector() {
     let seen = outcomes(|seed| {
         let (disk, file) = with_synced_file(seed);
         disk.cut_power_at(disk.ops());
@@ -379,7 +379,7 @@ fn the_write_at_the_cut_is_torn_anywhere() {
 }
 
 #[test]
-fn a_cut_disk_can_be_examined_more_than_once() {
+fn one_power_failure_can_be_sampled_repeatedly_with_different_outcomes() {
     let (disk, file) = with_synced_file(1);
     put(&*file, 0, &[2; 512]);
     let seen = outcomes(|_| content(&disk.after_power_cut(), "a").unwrap()[0]);
@@ -387,7 +387,7 @@ fn a_cut_disk_can_be_examined_more_than_once() {
 }
 
 #[test]
-fn a_full_disk_says_so_and_allocated_space_is_kept() {
+fn a_full_disk_returns_storage_full_but_preallocated_space_stays_writable() {
     let disk = MemDisk::inline();
     disk.set_capacity(Some(64 << 10));
     let (a, b) = (new(&disk, "a"), new(&disk, "b"));
@@ -436,7 +436,7 @@ fn a_flipped_bit_is_durable() {
 }
 
 #[test]
-fn cold_pages_get_warm_when_they_are_read() {
+fn reading_a_cold_page_loads_it_into_the_page_cache() {
     let (disk, file) = with_synced_file(0);
     put(&*file, 4096, &[2; 4096]);
     assert!(file.resident(0, 8192).unwrap());
@@ -463,7 +463,7 @@ fn cold_pages_get_warm_when_they_are_read() {
 }
 
 #[test]
-fn queued_jobs_wait_and_die_with_the_process() {
+fn queued_jobs_run_on_demand_and_are_dropped_when_the_process_crashes() {
     let disk = MemDisk::queued();
     let ran = Arc::new(AtomicUsize::new(0));
     for _ in 0..3 {
@@ -512,7 +512,7 @@ fn deferred_jobs_of_a_killed_process_do_nothing() {
 }
 
 #[test]
-fn locks_end_with_their_process() {
+fn file_locks_are_released_when_the_process_crashes() {
     let disk = MemDisk::inline();
     let _guard = disk.lock("LOCK").unwrap();
     let next = disk.crash_process();
@@ -521,7 +521,7 @@ fn locks_end_with_their_process() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_hash_and_anything_else_another() {
+fn the_trace_hash_is_deterministic_and_depends_on_the_seed_and_the_data() {
     let run = |seed: u64, bytes: &[u8]| {
         let (disk, file) = with_synced_file(seed);
         put(&*file, 100, bytes);
@@ -543,7 +543,7 @@ fn the_same_seed_gives_the_same_hash_and_anything_else_another() {
 }
 
 #[test]
-fn views_past_the_end_are_a_bug_of_the_caller() {
+fn a_view_past_the_end_of_the_file_panics() {
     let (_disk, file) = with_synced_file(0);
     let view = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| file.view(4000, 97)));
     assert!(view.is_err());

@@ -68,7 +68,7 @@ fn files(disk: &MmapDisk, n: usize) -> Vec<Arc<dyn DiskFile>> {
 }
 
 #[test]
-fn idle_descriptors_are_closed_if_their_files_allow_it_and_are_synced() {
+fn idle_descriptors_are_closed_only_for_synced_files_marked_close_when_idle() {
     let (dir, disk) = disk(MmapOptions::default());
     let [active, idle, read, unsynced] = &files(&disk, 4)[..] else {
         panic!("four files")
@@ -92,7 +92,7 @@ fn idle_descriptors_are_closed_if_their_files_allow_it_and_are_synced() {
 }
 
 #[test]
-fn descriptors_of_clean_files_are_closed_and_opened_again_on_use() {
+fn descriptors_of_synced_files_are_closed_and_reopened_on_use() {
     let (dir, disk) = disk(MmapOptions {
         open_files: 4,
         ..MmapOptions::default()
@@ -119,7 +119,7 @@ fn descriptors_of_clean_files_are_closed_and_opened_again_on_use() {
 }
 
 #[test]
-fn files_that_wait_for_their_first_sync_do_not_use_up_all_descriptors() {
+fn unsynced_new_files_do_not_exhaust_file_descriptors() {
     let (dir, disk) = disk(MmapOptions {
         open_files: 4,
         ..MmapOptions::default()
@@ -135,7 +135,7 @@ fn files_that_wait_for_their_first_sync_do_not_use_up_all_descriptors() {
 }
 
 #[test]
-fn a_file_that_is_kept_open_stays_open() {
+fn a_file_marked_keep_open_keeps_its_descriptor() {
     let (dir, disk) = disk(MmapOptions {
         open_files: 0,
         ..MmapOptions::default()
@@ -153,10 +153,11 @@ fn a_file_that_is_kept_open_stays_open() {
 /// The descriptor limit applies to the whole process, so this test reruns itself in a child
 /// process.
 #[test]
-fn files_that_rest_make_room_when_there_is_no_descriptor_left() {
+fn idle_files_are_closed_when_the_process_runs_out_of_descriptors() {
     const CHILD: &str = "OTTLA_TEST_FEW_DESCRIPTORS";
     if std::env::var_os(CHILD).is_none() {
-        let name = "disk::mmap::tests::files_that_rest_make_room_when_there_is_no_descriptor_left";
+        let name =
+            "disk::mmap::tests::idle_files_are_closed_when_the_process_runs_out_of_descriptors";
         let mut child = std::process::Command::new(std::env::current_exe().unwrap());
         let output = child
             .args(["--exact", name])
@@ -236,7 +237,7 @@ fn append_and_flush(log: &Log, index: u64) {
 }
 
 #[test]
-fn logs_that_rest_hold_no_descriptors() {
+fn many_idle_logs_share_a_bounded_number_of_descriptors() {
     const LOGS: i32 = 60;
     let dir = tempfile::tempdir().unwrap();
     let open = || -> Arc<dyn Disk> {
@@ -279,7 +280,7 @@ fn logs_that_rest_hold_no_descriptors() {
 }
 
 #[test]
-fn a_flush_needs_no_file_that_was_truncated_since_it_was_planned() {
+fn a_flush_succeeds_if_a_truncation_deleted_a_file_after_it_was_planned() {
     let dir = tempfile::tempdir().unwrap();
     let options = MmapOptions {
         open_files: 0,
@@ -308,7 +309,7 @@ fn a_flush_needs_no_file_that_was_truncated_since_it_was_planned() {
 }
 
 #[test]
-fn maps_are_dropped_when_too_many_and_their_views_live_on() {
+fn memory_maps_over_the_limit_are_evicted_and_their_views_stay_valid() {
     let (dir, disk) = disk(MmapOptions {
         maps: 3,
         map_step_bytes: 4096,
@@ -349,7 +350,7 @@ fn views_are_slices_of_one_map() {
 }
 
 #[test]
-fn a_file_closed_behind_its_handle_is_found_at_its_new_name_and_never_confused() {
+fn a_reopened_handle_follows_renames_and_never_opens_a_replacement_file() {
     let (dir, disk) = disk(MmapOptions {
         open_files: 0,
         ..MmapOptions::default()
@@ -379,7 +380,7 @@ fn a_file_closed_behind_its_handle_is_found_at_its_new_name_and_never_confused()
 }
 
 #[test]
-fn allocated_space_is_taken_at_once_and_given_back_by_set_len() {
+fn allocate_reserves_space_immediately_and_set_len_frees_it() {
     let (dir, disk) = disk(MmapOptions::default());
     let file = files(&disk, 1).remove(0);
     let occupied = || fs::metadata(dir.path().join("f0")).unwrap().blocks() * 512;
@@ -408,7 +409,7 @@ fn evicted_pages_are_cold_until_they_are_read() {
 }
 
 #[test]
-fn a_second_broker_is_kept_out_of_the_directory() {
+fn the_directory_lock_excludes_a_second_broker() {
     let (dir, disk) = disk(MmapOptions::default());
     let other = MmapDisk::open(dir.path().to_owned(), MmapOptions::default()).unwrap();
     let guard = disk.lock("LOCK").unwrap();
@@ -431,7 +432,7 @@ fn a_missing_data_directory_is_created_with_its_parents() {
 }
 
 #[test]
-fn names_that_are_not_unicode_are_not_listed() {
+fn non_utf_8_file_names_are_not_listed() {
     use std::os::unix::ffi::OsStrExt;
     let (dir, disk) = disk(MmapOptions::default());
     fs::write(
@@ -464,7 +465,7 @@ fn after_a_failed_sync_every_sync_fails() {
 /// When two threads sync the same descriptor, the kernel reports a writeback error to only one of
 /// them.
 #[test]
-fn of_two_threads_that_sync_one_file_neither_is_told_that_a_failed_sync_was_none() {
+fn a_sync_failure_is_reported_to_both_threads_that_sync_the_same_file() {
     let (_dir, disk) = disk(MmapOptions::default());
     let file = files(&disk, 1).remove(0);
     let entry = disk.shared.names.lock().get("f0").unwrap();
@@ -494,7 +495,7 @@ fn of_two_threads_that_sync_one_file_neither_is_told_that_a_failed_sync_was_none
 }
 
 #[test]
-fn a_data_directory_is_gone_although_another_one_has_its_name() {
+fn a_moved_data_directory_is_not_found_even_if_its_path_is_recreated() {
     let (dir, disk) = disk(MmapOptions::default());
     files(&disk, 1);
     let aside = tempfile::tempdir().unwrap();
@@ -505,7 +506,7 @@ fn a_data_directory_is_gone_although_another_one_has_its_name() {
 }
 
 #[test]
-fn a_full_quota_is_a_full_disk() {
+fn an_exceeded_disk_quota_maps_to_storage_full() {
     const EDQUOT: i32 = 122;
     assert_eq!(
         map_quota_error(std::io::Error::from_raw_os_error(EDQUOT)).kind(),
@@ -554,7 +555,7 @@ fn jobs_of_a_lane_run_in_parallel_on_named_threads_up_to_the_limit() {
 }
 
 #[test]
-fn a_job_that_panics_costs_its_lane_nothing() {
+fn a_lane_keeps_running_jobs_after_one_panics() {
     let (_dir, disk) = disk(MmapOptions {
         background_threads: 1,
         ..MmapOptions::default()
@@ -588,7 +589,7 @@ fn dropping_the_disk_waits_for_its_jobs() {
 }
 
 #[test]
-fn a_job_may_be_the_last_owner_of_its_disk() {
+fn a_job_can_drop_the_last_reference_to_its_disk_without_deadlock() {
     let (_dir, disk) = disk(MmapOptions::default());
     let disk = Arc::new(disk);
     let (done, all) = mpsc::channel();
@@ -606,7 +607,7 @@ fn a_job_may_be_the_last_owner_of_its_disk() {
 }
 
 #[test]
-fn writers_readers_syncs_and_tiny_caches_do_not_disturb_each_other() {
+fn concurrent_writes_reads_and_syncs_are_correct_with_one_entry_caches() {
     let (_dir, disk) = disk(MmapOptions {
         open_files: 1,
         maps: 1,
@@ -643,7 +644,7 @@ fn writers_readers_syncs_and_tiny_caches_do_not_disturb_each_other() {
 }
 
 #[test]
-fn a_file_says_when_it_was_written_to() {
+fn modified_returns_the_file_modification_time() {
     let (dir, disk) = disk(MmapOptions::default());
     disk.open("f", Open::New).unwrap();
     let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(1_700_000_000_123);

@@ -90,7 +90,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn a_reader_of_any_range_gets_just_the_committed_records(
+    fn a_read_committed_consumer_sees_exactly_the_committed_records_of_any_range(
         mut steps in prop::collection::vec((0..5i64, prop::option::weighted(0.2, any::<bool>())), 120),
         ranges in prop::collection::vec((0..120usize, 1..60usize), 12),
     ) {
@@ -105,7 +105,7 @@ proptest! {
 }
 
 #[test]
-fn a_file_saves_reading_its_segment_and_a_damaged_one_is_not_believed() {
+fn an_aborted_transaction_index_replaces_a_segment_scan_unless_it_is_corrupt() {
     let steps: Vec<Step> = (0..90)
         .map(|at| (1, (at % 3 == 2).then_some(at % 2 == 0)))
         .collect();
@@ -141,7 +141,7 @@ fn a_file_saves_reading_its_segment_and_a_damaged_one_is_not_believed() {
 }
 
 #[test]
-fn records_whose_marker_is_lost_are_not_shown() {
+fn a_transaction_whose_marker_is_lost_is_treated_as_aborted() {
     let steps = [(1, None), (2, None), (2, Some(true))];
     check(&write(&steps), &steps, 0..3);
 }

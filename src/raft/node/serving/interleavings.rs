@@ -92,7 +92,7 @@ impl ReplicaHandle for Elected {
 }
 
 #[test]
-fn interleaved_leaderships_are_told_in_the_order_in_which_they_are() {
+fn interleaved_leadership_changes_notify_the_hook_of_the_current_state_last() {
     explore(|| {
         let node = Node::new(
             ME.broker,

@@ -86,7 +86,7 @@ fn open(sessions: &FetchSessionCache, partitions: &[i32], now: Instant) -> i32 {
 }
 
 #[test]
-fn an_incremental_answer_carries_only_what_changed() {
+fn an_incremental_response_contains_only_changed_partitions() {
     let (sessions, now) = (FetchSessionCache::new(10, 1), Instant::now());
     let id = open(&sessions, &[0, 1, 2], now);
     assert!(id > 0);
@@ -111,7 +111,7 @@ fn an_incremental_answer_carries_only_what_changed() {
 }
 
 #[test]
-fn partitions_that_gave_records_go_to_the_end() {
+fn partitions_that_returned_records_move_to_the_end_of_the_fetch_order() {
     let (sessions, now) = (FetchSessionCache::new(10, 1), Instant::now());
     let id = open(&sessions, &[0, 1, 2], now);
     let _ = run(
@@ -133,7 +133,7 @@ fn partitions_that_gave_records_go_to_the_end() {
 }
 
 #[test]
-fn after_an_error_a_partition_is_told_again_although_nothing_moved() {
+fn an_unchanged_partition_is_included_in_the_next_response_after_an_error() {
     let (sessions, now) = (FetchSessionCache::new(10, 1), Instant::now());
     let id = open(&sessions, &[0], now);
     let error = || PartitionData {
@@ -166,7 +166,7 @@ fn after_an_error_a_partition_is_told_again_although_nothing_moved() {
 }
 
 #[test]
-fn added_updated_and_forgotten_partitions_stay_in_the_session() {
+fn an_incremental_request_adds_updates_and_forgets_partitions() {
     let (sessions, now) = (FetchSessionCache::new(10, 1), Instant::now());
     let id = open(&sessions, &[0, 1], now);
     let mut change = session_request(id, 1, &[1, 2], &[0]);
@@ -176,7 +176,7 @@ fn added_updated_and_forgotten_partitions_stay_in_the_session() {
 }
 
 #[test]
-fn a_request_out_of_turn_or_of_another_kind_is_refused() {
+fn a_wrong_epoch_unknown_session_or_switch_to_topic_names_is_rejected() {
     let (sessions, now) = (FetchSessionCache::new(10, 1), Instant::now());
     let id = open(&sessions, &[0], now);
     let refused = |ask| sessions.begin(ask, now).unwrap_err();
@@ -203,7 +203,7 @@ fn a_request_out_of_turn_or_of_another_kind_is_refused() {
 }
 
 #[test]
-fn an_answer_that_was_overtaken_is_an_epoch_error() {
+fn a_superseded_fetch_returns_invalid_fetch_session_epoch() {
     let (sessions, now) = (FetchSessionCache::new(10, 1), Instant::now());
     let id = open(&sessions, &[0], now);
     let (slow, wanted) = sessions
@@ -221,7 +221,7 @@ fn an_answer_that_was_overtaken_is_an_epoch_error() {
 }
 
 #[test]
-fn a_session_ends_when_asked_replaced_or_empty() {
+fn a_session_is_removed_when_closed_replaced_or_emptied() {
     let (sessions, now) = (FetchSessionCache::new(10, 1), Instant::now());
     let id = open(&sessions, &[0], now);
     let closed = run(&sessions, session_request(id, -1, &[0], &[]), now, |_| {
@@ -270,7 +270,7 @@ fn an_epoch_wraps_to_one() {
 }
 
 #[test]
-fn a_full_cache_gives_up_unused_sessions_then_smaller_ones_that_are_not_new() {
+fn a_full_cache_evicts_idle_or_smaller_sessions_but_not_new_ones() {
     let (sessions, start) = (FetchSessionCache::new(2, 1), Instant::now());
     let (small, large) = (
         open(&sessions, &[0], start),
@@ -311,7 +311,7 @@ fn a_full_cache_gives_up_unused_sessions_then_smaller_ones_that_are_not_new() {
 }
 
 #[test]
-fn of_a_partition_listed_twice_the_first_place_and_the_last_wish_count() {
+fn a_duplicate_partition_keeps_its_first_position_and_its_last_fetch_offset() {
     let (sessions, now) = (FetchSessionCache::new(2, 1), Instant::now());
     let mut twice = session_request(0, -1, &[3, 4, 3], &[]);
     twice.wanted[2].1.offset = 30;
@@ -320,7 +320,7 @@ fn of_a_partition_listed_twice_the_first_place_and_the_last_wish_count() {
 }
 
 #[test]
-fn names_in_a_session_do_not_pin_the_request() {
+fn topic_names_in_a_session_do_not_pin_the_request_buffer() {
     let frame = Bytes::from_static(b"....topic....");
     let name = Text::from_utf8(frame.slice(4..9)).unwrap();
     let mut session = FetchSession::new(false);

@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn uniform_is_even_and_moves_as_little_as_that_allows() {
+    fn the_uniform_assignor_balances_with_minimal_partition_movement() {
         let mut world = TestGroup::new(&[&[1, 2]], &[(1, 6), (2, 4), (3, 9)]);
         assert_eq!(world.assign(Assignor::Uniform), 10);
         world.join(&[1, 2]);
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn more_members_than_partitions_leave_some_without() {
+    fn members_beyond_the_partition_count_get_an_empty_assignment() {
         let reads: Vec<&[u8]> = vec![&[1]; 5];
         let mut world = TestGroup::new(&reads, &[(1, 3)]);
         for assignor in [Assignor::Uniform, Assignor::Range] {
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn uniform_is_as_even_as_what_members_read_allows() {
+    fn the_uniform_assignor_balances_as_evenly_as_subscriptions_allow() {
         let mut world = TestGroup::new(&[&[1, 2], &[1], &[2]], &[(1, 4), (2, 2)]);
         world.assign(Assignor::Uniform);
         assert_eq!(world.sizes(), [2, 2, 2]);
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_comes_and_goes_all_is_given_once() {
+    fn each_partition_is_assigned_exactly_once_as_members_and_topics_change() {
         let mut draw = 7_u32;
         let mut next = |below: u32| {
             draw = draw.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn range_shares_topics_out_alike_and_static_members_stay_in_place() {
+    fn the_range_assignor_co_partitions_topics_and_orders_static_members_first() {
         let mut world = TestGroup::new(&[&[1, 2], &[1, 2]], &[(1, 3), (2, 3)]);
         world.assign(Assignor::Range);
         let of = |partitions: &[i32]| -> Partitions {

@@ -14,7 +14,7 @@ use super::record::Partitions;
 use super::test_kit::{Client, Harness, REBALANCE_MS, SESSION_MS, client, group, of, texts};
 
 #[test]
-fn the_first_member_has_everything_at_once() {
+fn the_first_member_is_assigned_all_partitions_immediately() {
     let mut kit = Harness::new(&[("t", 3), ("u", 2)]);
     let mut a = client("a");
     let told = kit.send(a.request());
@@ -41,7 +41,7 @@ fn the_first_member_has_everything_at_once() {
 }
 
 #[test]
-fn a_partition_changes_hands_when_it_was_given_up() {
+fn a_partition_moves_to_a_new_member_only_after_its_owner_revokes_it() {
     let mut kit = Harness::new(&[("t", 4)]);
     let (mut a, mut b) = (client("a"), client("b"));
     kit.poll(&mut a);
@@ -80,7 +80,7 @@ fn a_partition_changes_hands_when_it_was_given_up() {
 }
 
 #[test]
-fn whoever_takes_over_knows_where_everybody_is() {
+fn reconciliation_continues_across_coordinator_failovers() {
     let mut kit = Harness::new(&[("t", 6)]);
     let (mut a, mut b, mut c) = (client("a"), client("b"), client("c"));
     for step in 0..40 {
@@ -110,7 +110,7 @@ fn whoever_takes_over_knows_where_everybody_is() {
 }
 
 #[test]
-fn who_is_silent_is_out_and_who_does_not_give_up_too() {
+fn a_member_that_stops_heartbeating_or_does_not_revoke_in_time_is_removed() {
     let mut kit = Harness::new(&[("t", 2)]);
     let (mut a, mut b) = (client("a"), client("b"));
     kit.settle(&mut [&mut a]);
@@ -149,7 +149,7 @@ fn who_is_silent_is_out_and_who_does_not_give_up_too() {
 }
 
 #[test]
-fn a_lost_answer_does_no_harm_and_a_wrong_epoch_is_fenced() {
+fn a_lost_response_is_tolerated_and_a_wrong_member_epoch_is_fenced() {
     let mut kit = Harness::new(&[("t", 2)]);
     let mut a = client("a");
     let lost = kit.send(a.request());
@@ -194,7 +194,7 @@ fn a_lost_answer_does_no_harm_and_a_wrong_epoch_is_fenced() {
 }
 
 #[test]
-fn a_fenced_member_joins_again_at_once() {
+fn a_fenced_member_can_rejoin_immediately() {
     let mut kit = Harness::new(&[("t", 4)]);
     let (mut a, mut b, mut c) = (client("a"), client("b"), client("c"));
     kit.settle(&mut [&mut a]);
@@ -236,7 +236,7 @@ fn a_fenced_member_joins_again_at_once() {
 }
 
 #[test]
-fn members_leave_and_the_last_one_leaves_an_empty_group() {
+fn the_group_is_empty_and_can_be_deleted_after_the_last_member_leaves() {
     let mut kit = Harness::new(&[("t", 2)]);
     let (mut a, mut b) = (client("a"), client("b"));
     kit.settle(&mut [&mut a]);
@@ -264,7 +264,7 @@ fn members_leave_and_the_last_one_leaves_an_empty_group() {
 }
 
 #[test]
-fn a_static_member_comes_back_to_what_it_had() {
+fn a_rejoining_static_member_gets_its_previous_assignment() {
     let mut kit = Harness::new(&[("t", 4)]);
     let (mut a, mut b) = (
         Client {
@@ -362,7 +362,7 @@ fn a_static_member_comes_back_to_what_it_had() {
 }
 
 #[test]
-fn topics_that_come_grow_and_go_are_shared_out() {
+fn assignments_follow_topic_creation_expansion_and_deletion() {
     let mut kit = Harness::new(&[("t", 1), ("orders-1", 1), ("other", 1)]);
     let mut a = Client {
         topics: vec!["t", "later"],
@@ -410,7 +410,7 @@ fn topics_that_come_grow_and_go_are_shared_out() {
 }
 
 #[test]
-fn an_expression_matches_only_what_its_member_may_see_and_follows_its_rights() {
+fn a_regex_subscription_matches_only_authorized_topics_and_follows_acl_changes() {
     let mut kit = Harness::new(&[("open", 1), ("secret", 2)]);
     kit.topics.hide(&[("a", "secret")]);
     let mut a = Client {
@@ -446,7 +446,7 @@ fn an_expression_matches_only_what_its_member_may_see_and_follows_its_rights() {
 }
 
 #[test]
-fn a_topic_that_comes_is_matched_alone_however_many_there_are() {
+fn a_new_topic_is_matched_against_a_regex_without_rescanning_all_topics() {
     const MANY: usize = 300;
     let names: Vec<String> = (0..MANY).map(|at| format!("orders-{at}")).collect();
     let topics: Vec<(&str, i32)> = names.iter().map(|name| (name.as_str(), 1)).collect();
@@ -482,7 +482,7 @@ fn a_topic_that_comes_is_matched_alone_however_many_there_are() {
 }
 
 #[test]
-fn the_topics_of_an_expression_are_not_stored_again_for_each_that_comes() {
+fn the_regex_record_is_not_rewritten_for_each_new_matching_topic() {
     const COMING: usize = 60;
     let mut kit = Harness::new(&[("t-0", 1)]);
     let mut a = Client {
@@ -517,7 +517,7 @@ fn the_topics_of_an_expression_are_not_stored_again_for_each_that_comes() {
 }
 
 #[test]
-fn bad_requests_change_nothing() {
+fn invalid_heartbeats_are_rejected_without_writing_state() {
     let mut kit = Harness::new(&[("t", 1)]);
     let a = client("a");
     let beat = |change: fn(&mut Heartbeat)| {
@@ -565,7 +565,7 @@ fn bad_requests_change_nothing() {
 }
 
 #[test]
-fn a_group_has_bounded_expressions_and_bytes() {
+fn a_group_limits_its_regex_count_and_its_size_in_bytes() {
     let mut kit = Harness::new(&[("t", 1)]);
     let join = |id: usize, regex: String, topics: Vec<Text>| Heartbeat {
         member_id: format!("m{id}").into(),
@@ -589,7 +589,7 @@ fn a_group_has_bounded_expressions_and_bytes() {
 }
 
 #[test]
-fn offsets_are_taken_of_what_the_member_had_at_its_epoch() {
+fn a_commit_at_an_old_epoch_is_accepted_only_for_partitions_owned_since_then() {
     let mut kit = Harness::new(&[("t", 2)]);
     let (mut a, mut b) = (client("a"), client("b"));
     kit.settle(&mut [&mut a]);
@@ -642,7 +642,7 @@ fn offsets_are_taken_of_what_the_member_had_at_its_epoch() {
 }
 
 #[test]
-fn what_another_had_meanwhile_is_not_committed_as_of_before() {
+fn a_commit_at_an_old_epoch_is_rejected_if_another_member_owned_the_partition_since() {
     let mut kit = Harness::new(&[("t", 6)]);
     let (mut a, mut b) = (
         Client {
@@ -681,7 +681,7 @@ fn what_another_had_meanwhile_is_not_committed_as_of_before() {
 }
 
 #[test]
-fn most_members_choose_the_assignor() {
+fn the_group_uses_the_assignor_that_its_members_request() {
     let mut kit = Harness::new(&[("t", 4), ("u", 4)]);
     let range = |id| Client {
         assignor: Some("range"),
@@ -769,7 +769,7 @@ fn a_classic_group_migrates_member_by_member_and_back() {
 }
 
 #[test]
-fn a_static_member_whose_place_is_taken_is_told_so_when_it_commits() {
+fn a_commit_from_a_replaced_static_member_returns_fenced_instance_id() {
     let mut kit = Harness::new(&[("t", 2)]);
     kit.settle(&mut [&mut client("new")]);
     let old = MemberIdentity {
@@ -804,7 +804,7 @@ fn a_static_member_whose_place_is_taken_is_told_so_when_it_commits() {
 }
 
 #[test]
-fn members_of_the_old_protocol_that_do_not_come_along_are_out() {
+fn a_classic_member_that_does_not_rejoin_during_migration_is_removed() {
     let mut kit = Harness::new(&[("t", 2)]);
     let joined = kit.join("", &[]);
     let id = joined.member_id.clone();
@@ -826,7 +826,7 @@ fn members_of_the_old_protocol_that_do_not_come_along_are_out() {
 }
 
 #[test]
-fn what_a_cooperative_member_has_still_to_give_up_is_nobody_elses_in_a_migration() {
+fn migration_does_not_reassign_partitions_that_a_cooperative_member_has_not_revoked() {
     let mut kit = Harness::new(&[("t", 4)]);
     let joined = kit.join("", &[]);
     let id = joined.member_id.clone();
@@ -849,7 +849,7 @@ fn what_a_cooperative_member_has_still_to_give_up_is_nobody_elses_in_a_migration
 }
 
 #[test]
-fn who_may_not_join_leaves_a_group_as_it_was() {
+fn a_rejected_classic_join_leaves_an_empty_consumer_group_unchanged() {
     let mut kit = Harness::new(&[("t", 2)]);
     let a = client("a");
     kit.settle(&mut [&mut a.clone()]);
@@ -868,7 +868,7 @@ fn who_may_not_join_leaves_a_group_as_it_was() {
 }
 
 #[test]
-fn what_is_left_of_a_group_does_not_bind_those_who_come() {
+fn an_empty_group_can_switch_between_the_classic_and_consumer_protocols() {
     let mut kit = Harness::new(&[("t", 2)]);
     let mut a = client("a");
     kit.settle(&mut [&mut a]);
@@ -893,7 +893,7 @@ fn what_is_left_of_a_group_does_not_bind_those_who_come() {
 }
 
 #[test]
-fn many_members_that_come_at_once_are_given_their_shares_soon() {
+fn many_members_that_join_at_once_converge_within_a_few_heartbeats() {
     let mut kit = Harness::new(&[("t", 300)]);
     let ids: Vec<&'static str> = (0..60)
         .map(|at| &*Box::leak(format!("m{at}").into_boxed_str()))

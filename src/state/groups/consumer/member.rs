@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_member_takes_what_is_free_and_waits_for_the_rest() {
+    fn a_new_member_gets_unowned_partitions_and_waits_for_the_rest() {
         let case = Case {
             target: &[0, 1],
             epoch: 3,
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_given_up_before_the_epoch_moves_on() {
+    fn a_member_revokes_partitions_before_its_epoch_advances() {
         let stable = CurrentAssignment {
             epoch: 3,
             assigned: given(&[(0, 2), (1, 3)]),
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_does_not_read_any_more_is_given_up_at_once() {
+    fn partitions_of_an_unsubscribed_topic_are_revoked_immediately() {
         let stable = CurrentAssignment {
             epoch: 3,
             assigned: given(&[(0, 3)]),
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn it_has_what_it_was_given() {
+    fn has_all_is_true_only_for_a_subset_of_the_assigned_partitions() {
         let standing = CurrentAssignment {
             assigned: given(&[(0, 3), (1, 3)]),
             ..CurrentAssignment::NEW

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_have_kafkas_bytes() {
+    fn values_match_kafkas_encoding() {
         let value = EpochValue {
             epoch: 7,
             metadata_hash: 0,
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn values_round_trip_and_unreadable_ones_are_rejected() {
         let given: AssignedPartitions =
             BTreeMap::from([(TopicId([1; 16]), BTreeMap::from([(2, 5), (3, 6)]))]);
         let value = CurrentValue {

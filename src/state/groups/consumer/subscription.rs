@@ -536,7 +536,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clusters_own_topics_have_to_be_meant() {
+    fn a_regex_matches_internal_topics_only_if_it_targets_them_explicitly() {
         let names = ["__consumer_offsets", "_schemas", "orders"].map(Text::from);
         let stands_for = |expression: &str| -> Vec<String> {
             let compiled = compile(expression).unwrap();
@@ -553,7 +553,7 @@ mod tests {
     }
 
     #[test]
-    fn expressions_stand_for_whole_names_and_take_bounded_memory() {
+    fn a_regex_matches_whole_names_and_invalid_or_oversized_ones_are_rejected() {
         let matches = |expression: &str, name: &str| compile(expression).unwrap().is_match(name);
         assert!(matches("orders|bills", "bills") && !matches("orders|bills", "bills-2"));
         assert!(matches("orders.*", "orders-2") && !matches("orders", "all-orders"));

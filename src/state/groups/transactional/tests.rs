@@ -104,7 +104,7 @@ fn after(steps: &[Step]) -> (i64, bool) {
 }
 
 #[test]
-fn offsets_count_with_the_commit_marker_of_their_own_transaction() {
+fn pending_offsets_take_effect_only_on_their_own_transactions_commit_marker() {
     assert_eq!(after(&[Plain(5), Pend(1, 1, 9)]), (5, false));
     assert_eq!(
         after(&[Plain(5), Pend(1, 1, 9), End(1, 1, false)]),
@@ -118,7 +118,7 @@ fn offsets_count_with_the_commit_marker_of_their_own_transaction() {
 }
 
 #[test]
-fn the_last_commit_counts_in_whatever_order_the_markers_come() {
+fn the_last_offset_commit_wins_regardless_of_marker_order() {
     assert_eq!(
         after(&[Pend(1, 1, 9), Plain(5), End(1, 1, true)]),
         (5, true)
@@ -130,7 +130,7 @@ fn the_last_commit_counts_in_whatever_order_the_markers_come() {
 }
 
 #[test]
-fn an_offset_is_not_stable_in_the_turn_of_its_marker() {
+fn an_offset_stays_unstable_during_the_round_that_handles_its_marker() {
     let values = stored(&[Plain(5), Pend(1, 1, 9)]);
     let mut shard = load(&values);
     take(&mut shard, End(1, 1, true), 0);
@@ -143,7 +143,7 @@ fn an_offset_is_not_stable_in_the_turn_of_its_marker() {
 }
 
 #[test]
-fn a_commit_that_its_marker_may_have_overtaken_is_refused() {
+fn an_offset_commit_that_may_have_arrived_after_its_marker_is_rejected() {
     let mut shard = load(&LastValues::default());
     take(&mut shard, End(1, 1, false), 0);
     for (producer, age_ms, code) in [

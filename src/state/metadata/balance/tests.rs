@@ -156,7 +156,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_new_broker_takes_its_share_of_replicas_and_of_leaders() {
+fn replicas_and_leaders_are_rebalanced_onto_a_new_broker() {
     let mut cluster = Cluster::new(3);
     cluster.topic("orders", 60, 3);
     let before = cluster.all();
@@ -191,7 +191,7 @@ fn a_new_broker_takes_its_share_of_replicas_and_of_leaders() {
 }
 
 #[test]
-fn little_is_not_worth_a_move() {
+fn a_small_imbalance_triggers_no_reassignment() {
     let mut cluster = Cluster::new(2);
     cluster.topic("a", 1, 1);
     cluster.topic("b", 1, 1);
@@ -201,7 +201,7 @@ fn little_is_not_worth_a_move() {
 }
 
 #[test]
-fn a_drained_broker_gives_everything_away_and_gets_nothing_new() {
+fn a_drained_broker_loses_all_replicas_and_is_assigned_no_new_ones() {
     let mut cluster = Cluster::new(4);
     cluster.topic("orders", 40, 3);
     cluster.topic("single", 8, 1);
@@ -249,7 +249,7 @@ fn a_drained_broker_gives_everything_away_and_gets_nothing_new() {
 }
 
 #[test]
-fn who_cannot_be_done_without_is_not_drained() {
+fn a_drain_is_rejected_if_too_few_brokers_would_remain_for_a_user_topic() {
     let mut cluster = Cluster::new(3);
     cluster.topic(OFFSETS_TOPIC, 4, 3);
     cluster.drain(1, true).unwrap();
@@ -275,7 +275,7 @@ fn who_cannot_be_done_without_is_not_drained() {
 }
 
 #[test]
-fn the_clusters_own_topics_make_do_with_the_brokers_that_are_left() {
+fn internal_topics_shrink_to_the_remaining_brokers_during_a_drain() {
     let mut cluster = Cluster::new(3);
     cluster.topic(OFFSETS_TOPIC, 16, 3);
     cluster.drain(2, true).unwrap();
@@ -292,7 +292,7 @@ fn the_clusters_own_topics_make_do_with_the_brokers_that_are_left() {
 }
 
 #[test]
-fn what_was_on_its_way_to_a_broker_that_is_lost_goes_elsewhere() {
+fn a_reassignment_to_a_lost_broker_is_redirected_to_another_broker() {
     let mut cluster = Cluster::new(4);
     cluster.topic("orders", 1, 2);
     let on: Vec<i32> = (1..=4)
@@ -325,7 +325,7 @@ fn what_was_on_its_way_to_a_broker_that_is_lost_goes_elsewhere() {
 }
 
 #[test]
-fn replicas_keep_to_racks_of_their_own() {
+fn rebalancing_keeps_a_partitions_replicas_on_distinct_racks() {
     let mut cluster = Cluster::new(1);
     cluster.join(1, "a");
     cluster.join(2, "b");
@@ -351,7 +351,7 @@ fn replicas_keep_to_racks_of_their_own() {
 }
 
 #[test]
-fn a_broker_is_removed_when_it_is_empty() {
+fn a_broker_can_be_removed_only_when_it_has_no_replicas() {
     let mut cluster = Cluster::new(3);
     cluster.topic("orders", 6, 2);
     let remove = |cluster: &Cluster, broker, is_alive| {

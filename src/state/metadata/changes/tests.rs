@@ -87,7 +87,7 @@ fn set(resource: Resource) -> Record {
 }
 
 #[test]
-fn only_what_was_decided_about_is_looked_at() {
+fn only_partitions_affected_by_a_record_are_reported_as_changed() {
     let mut log = Log(ClusterMetadata::default(), 1);
     log.create(1, "many", 1000);
     let seen = Some(log.0.version());
@@ -135,7 +135,7 @@ fn only_what_was_decided_about_is_looked_at() {
 }
 
 #[test]
-fn everything_is_looked_at_first_and_when_configs_of_brokers_change_and_after_a_snapshot() {
+fn a_first_read_broker_config_change_or_snapshot_restore_reports_all_partitions() {
     let mut log = Log(ClusterMetadata::default(), 1);
     log.create(1, "a", 3);
     let seen = log.0.version();
@@ -161,7 +161,7 @@ fn everything_is_looked_at_first_and_when_configs_of_brokers_change_and_after_a_
 }
 
 #[test]
-fn a_reader_that_has_not_looked_for_long_looks_at_everything_and_memory_is_bounded() {
+fn history_is_bounded_and_a_reader_behind_it_sees_all_partitions_as_changed() {
     let mut log = Log(ClusterMetadata::default(), 1);
     log.create(1, "a", 3);
     log.create(2, "b", 2);
@@ -176,7 +176,7 @@ fn a_reader_that_has_not_looked_for_long_looks_at_everything_and_memory_is_bound
 }
 
 #[test]
-fn topics_that_came_went_or_grew_are_known_by_name() {
+fn created_and_deleted_topics_are_reported_by_name() {
     let mut log = Log(ClusterMetadata::default(), 1);
     log.create(1, "a", 1);
     let seen = log.0.version();
@@ -194,7 +194,7 @@ fn topics_that_came_went_or_grew_are_known_by_name() {
 }
 
 #[test]
-fn a_scope_has_each_partition_once_however_often_it_was_touched() {
+fn a_scope_lists_each_partition_only_once() {
     let scope = PartitionScope::new(vec![
         from(id(2), PartitionIndex(3)),
         from(id(1), PartitionIndex(0)),

@@ -22,7 +22,7 @@ fn apply(state: &mut ClusterMetadata, records: &[Record]) {
 }
 
 #[test]
-fn batches_that_brokers_cannot_send_each_other_are_not_allowed_anew() {
+fn max_message_bytes_cannot_be_set_above_the_inter_broker_limit() {
     const WHY: &str =
         "Value must be no more than 133169152, as brokers cannot send each other larger batches";
     let mut state = ClusterMetadata::default();
@@ -83,7 +83,7 @@ fn batches_that_brokers_cannot_send_each_other_are_not_allowed_anew() {
 /// Kafka also rejects `log.retention.ms=0`. Operators who set 0 usually mean "unlimited", but it
 /// would delete all records.
 #[test]
-fn no_broker_keeps_records_for_no_time_at_all() {
+fn a_log_retention_ms_of_zero_is_rejected() {
     let mut state = ClusterMetadata::default();
     let founded = state
         .decide_bootstrap("cluster", BrokerId(1), DirectoryId([1; 16]))

@@ -77,7 +77,7 @@ fn replicas(state: &ClusterMetadata) -> Vec<ReplicaId> {
 }
 
 #[test]
-fn internal_topics_get_their_replicas_as_brokers_join() {
+fn internal_topics_gain_replicas_as_brokers_join() {
     let mut state = cluster_with_topic(OFFSETS_TOPIC, 1, 1);
     assert_eq!(state.decide_replicate_internal(|_| true), []);
     join(&mut state, 2);
@@ -130,14 +130,14 @@ fn internal_topics_get_their_replicas_as_brokers_join() {
 }
 
 #[test]
-fn other_topics_keep_what_they_were_made_with() {
+fn user_topics_keep_their_replication_factor_as_brokers_join() {
     let mut state = cluster_with_topic("orders", 1, 1);
     join(&mut state, 2);
     assert_eq!(state.decide_replicate_internal(|_| true), []);
 }
 
 #[test]
-fn a_partition_moves_until_its_leader_says_that_it_is_there() {
+fn a_reassignment_is_pending_until_the_leader_reports_the_target_replicas() {
     let mut state = cluster_with_topic("orders", 4, 2);
     let before = replicas(&state);
     let away = [1, 2, 3, 4]
@@ -212,7 +212,7 @@ fn a_partition_moves_until_its_leader_says_that_it_is_there() {
 }
 
 #[test]
-fn replicas_that_were_handed_out_before_or_share_a_broker_are_not_taken() {
+fn a_replica_change_that_reuses_an_incarnation_or_repeats_a_broker_is_ignored() {
     let mut state = cluster_with_topic("orders", 3, 2);
     let before = state.clone();
     let [first, second] = replicas(&state)[..] else {
@@ -250,7 +250,7 @@ fn replicas_that_were_handed_out_before_or_share_a_broker_are_not_taken() {
 }
 
 #[test]
-fn a_replica_that_has_forgotten_is_on_its_way_until_it_is_filled() {
+fn a_replica_that_lost_its_data_is_replaced_through_a_pending_reassignment() {
     let mut state = cluster_with_topic("orders", 3, 3);
     let before = replicas(&state);
     let records = state.decide_replace_replicas(&[(PARTITION, before[1])]);
@@ -277,7 +277,7 @@ fn a_replica_that_has_forgotten_is_on_its_way_until_it_is_filled() {
 }
 
 #[test]
-fn a_topic_that_is_deleted_takes_along_what_is_on_its_way() {
+fn deleting_a_topic_drops_its_pending_reassignments() {
     let mut state = cluster_with_topic("orders", 3, 3);
     let records = state.decide_replace_replicas(&[(PARTITION, replicas(&state)[0])]);
     apply(&mut state, &records);
@@ -286,7 +286,7 @@ fn a_topic_that_is_deleted_takes_along_what_is_on_its_way() {
 }
 
 #[test]
-fn brokers_that_are_away_are_filled_later_if_most_are_there() {
+fn a_new_topic_uses_offline_brokers_only_if_needed_and_a_quorum_is_online() {
     let state = cluster_with_topic("orders", 3, 1);
     let decide = |away: &[i32], replication_factor| {
         let topic = NewTopic {
@@ -336,7 +336,7 @@ fn brokers_that_are_away_are_filled_later_if_most_are_there() {
 }
 
 #[test]
-fn the_bytes_of_moves_stay_as_they_are() {
+fn the_encoding_of_reassignment_records_is_stable() {
     let replica = ReplicaId {
         broker: BrokerId(3),
         incarnation: Incarnation(4),

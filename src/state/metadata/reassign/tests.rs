@@ -132,7 +132,7 @@ impl Cluster {
 }
 
 #[test]
-fn replicas_are_replaced_and_shown_on_their_way() {
+fn a_reassignment_lists_adding_and_removing_replicas_until_it_completes() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     let before = cluster.replicas();
     cluster.reassign(Some(&[4, 2, 3]));
@@ -154,7 +154,7 @@ fn replicas_are_replaced_and_shown_on_their_way() {
 }
 
 #[test]
-fn another_order_needs_no_move() {
+fn reordering_replicas_completes_immediately() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     assert_eq!(
         cluster.decide(Some(&[1, 2, 3]), true),
@@ -166,7 +166,7 @@ fn another_order_needs_no_move() {
 }
 
 #[test]
-fn the_number_of_replicas_changes_if_it_may() {
+fn the_replication_factor_changes_only_if_the_request_allows_it() {
     let mut cluster = Cluster::with(&[1]);
     let refused = cluster.decide(Some(&[1, 2]), false).unwrap_err();
     assert_eq!(refused.kind, ErrorKind::InvalidReplicationFactor);
@@ -185,7 +185,7 @@ fn the_number_of_replicas_changes_if_it_may() {
 }
 
 #[test]
-fn what_is_called_off_goes_back_to_where_it_was() {
+fn canceling_a_reassignment_restores_the_original_replicas() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     assert_eq!(
         cluster.decide(None, true).unwrap_err().kind,
@@ -216,7 +216,7 @@ fn what_is_called_off_goes_back_to_where_it_was() {
 /// A leader's completion report for an earlier reassignment must not complete a later reassignment
 /// to the same replicas.
 #[test]
-fn a_report_of_an_earlier_wish_does_not_end_a_later_one() {
+fn a_stale_completion_report_does_not_complete_a_later_reassignment() {
     let mut cluster = Cluster::with(&[1]);
     cluster.reassign(Some(&[2]));
     let early = cluster.settled();
@@ -234,7 +234,7 @@ fn a_report_of_an_earlier_wish_does_not_end_a_later_one() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_partition_by_partition() {
+fn invalid_reassignments_are_rejected_per_partition() {
     let cluster = Cluster::with(&[1, 2]);
     let ask = |topic: &str, partition, brokers: &[i32]| ReassignmentRequest {
         topic: topic.into(),
@@ -274,7 +274,7 @@ fn what_cannot_be_is_refused_partition_by_partition() {
 
 /// A replica that loses its disk while it is being removed must not reopen as a voter.
 #[test]
-fn a_replica_that_was_to_go_and_has_forgotten_is_dropped() {
+fn a_replica_that_loses_its_data_while_being_removed_is_dropped() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     let first = cluster.replicas()[0];
     cluster.reassign(Some(&[4, 2, 3]));
@@ -307,7 +307,7 @@ fn a_replica_that_was_to_go_and_has_forgotten_is_dropped() {
 }
 
 #[test]
-fn a_rebuilt_replica_is_no_reassignment() {
+fn a_replica_rebuild_is_not_listed_as_a_reassignment() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.join(2, 9);
     assert!(cluster.state.pending_reassignment(PARTITION).is_some());

@@ -91,7 +91,7 @@ fn pairs(configs: &[(&str, &str)]) -> Vec<(String, Option<String>)> {
 }
 
 #[test]
-fn a_topic_is_created_with_the_defaults_and_found_again() {
+fn a_topic_is_created_with_the_defaults_and_can_be_looked_up_by_name_and_id() {
     let mut state = cluster(1);
     let mut topic = new_topic(1, "orders");
     topic.configs = pairs(&[("retention.ms", "5"), ("retention.ms", "6")]);
@@ -114,7 +114,7 @@ fn a_topic_is_created_with_the_defaults_and_found_again() {
 }
 
 #[test]
-fn names_are_refused_in_kafkas_words() {
+fn invalid_topic_names_are_rejected_with_kafkas_messages() {
     let mut state = cluster(1);
     create(&mut state, 1, "a.b");
     let long = "x".repeat(250);
@@ -161,7 +161,7 @@ fn names_are_refused_in_kafkas_words() {
 }
 
 #[test]
-fn counts_are_refused_in_kafkas_words() {
+fn invalid_partition_counts_and_replication_factors_are_rejected_with_kafkas_messages() {
     let state = cluster(2);
     let with = |partitions, replication_factor| NewTopic {
         partitions,
@@ -210,7 +210,7 @@ fn counts_are_refused_in_kafkas_words() {
 }
 
 #[test]
-fn configs_of_a_new_topic_are_checked_before_its_counts() {
+fn a_new_topics_configs_are_validated_before_its_partition_count() {
     let state = cluster(1);
     let with = |configs| NewTopic {
         configs,
@@ -305,7 +305,7 @@ fn manual_assignments_are_checked() {
 }
 
 #[test]
-fn topics_of_one_request_see_each_other() {
+fn duplicate_and_colliding_topic_names_in_one_request_are_rejected() {
     let mut state = cluster(1);
     let request = [
         new_topic(1, "a.b"),
@@ -344,7 +344,7 @@ fn topics_of_one_request_see_each_other() {
 }
 
 #[test]
-fn a_deleted_topic_is_gone_and_its_name_is_free() {
+fn a_deleted_topic_is_unknown_and_its_name_no_longer_collides() {
     let mut state = cluster(1);
     create(&mut state, 1, "a.b");
     let deleted = state.decide_delete_topic("a.b").unwrap();
@@ -417,7 +417,7 @@ fn partitions_are_added_with_kafkas_rules() {
 }
 
 #[test]
-fn configs_change_one_by_one_or_all_at_once() {
+fn configs_can_be_altered_incrementally_or_replaced_entirely() {
     let mut state = cluster(1);
     create(&mut state, 1, "t");
     let topic = state.find_resource(2, "t").unwrap();
@@ -464,7 +464,7 @@ fn configs_change_one_by_one_or_all_at_once() {
 }
 
 #[test]
-fn wrong_config_changes_are_refused_in_kafkas_words() {
+fn invalid_config_changes_are_rejected_with_kafkas_messages() {
     let mut state = cluster(1);
     create(&mut state, 1, "t");
     let topic = Resource::Topic(id(1));
@@ -550,7 +550,7 @@ fn wrong_config_changes_are_refused_in_kafkas_words() {
 }
 
 #[test]
-fn broker_configs_are_kept_by_broker_and_for_all() {
+fn per_broker_and_cluster_default_configs_are_stored_separately() {
     let mut state = cluster(2);
     for (resource, value) in [
         (Resource::Broker(BrokerId(2)), "5"),
@@ -573,7 +573,7 @@ fn broker_configs_are_kept_by_broker_and_for_all() {
 }
 
 #[test]
-fn producer_ids_come_in_blocks_that_never_meet() {
+fn producer_id_blocks_never_overlap() {
     let mut state = cluster(1);
     let mut taken = BTreeSet::new();
     for _ in 0..3 {
@@ -591,7 +591,7 @@ fn producer_ids_come_in_blocks_that_never_meet() {
 }
 
 #[test]
-fn a_replica_that_forgot_gets_an_incarnation_of_its_own() {
+fn a_replica_that_lost_its_data_gets_a_new_unique_incarnation() {
     let mut state = cluster(1);
     create(&mut state, 1, "t");
     create(&mut state, 2, "u");
@@ -622,7 +622,7 @@ fn a_replica_that_forgot_gets_an_incarnation_of_its_own() {
 }
 
 #[test]
-fn a_cluster_is_founded_once_and_brokers_are_known_by_their_directory() {
+fn a_cluster_bootstraps_only_once_and_brokers_are_identified_by_directory_id() {
     let mut state = cluster(1);
     assert_eq!(state.cluster_id(), Some("cluster"));
     assert_eq!(
@@ -647,7 +647,7 @@ fn a_cluster_is_founded_once_and_brokers_are_known_by_their_directory() {
 }
 
 #[test]
-fn a_broker_that_lost_its_directory_comes_back_with_new_replicas_that_found_nothing() {
+fn a_broker_that_lost_its_directory_rejoins_with_new_non_initial_replicas() {
     let mut state = cluster(3);
     let topic = NewTopic {
         replication_factor: 3,
@@ -702,7 +702,7 @@ fn a_broker_that_lost_its_directory_comes_back_with_new_replicas_that_found_noth
 }
 
 #[test]
-fn what_a_newer_version_wrote_stops_and_changes_nothing() {
+fn data_from_a_newer_version_is_rejected_and_leaves_the_state_unchanged() {
     let mut state = cluster(1);
     let mut entry = encode_entry(&[Record::BrokerJoined {
         broker: BrokerId(9),
@@ -744,7 +744,7 @@ fn what_a_newer_version_wrote_stops_and_changes_nothing() {
 }
 
 #[test]
-fn records_keep_their_bytes() {
+fn record_encodings_match_the_golden_bytes() {
     let replica = |broker, incarnation| ReplicaId {
         broker: BrokerId(broker),
         incarnation: Incarnation(incarnation),
@@ -976,7 +976,7 @@ fn records_of(state: &ClusterMetadata, step: &Step) -> Vec<Record> {
 
 proptest! {
     #[test]
-    fn what_is_decided_keeps_the_invariants(steps in steps()) {
+    fn applying_controller_decisions_preserves_the_invariants(steps in steps()) {
         let mut state = cluster(3);
         for step in &steps {
             let before = state.clone();
@@ -990,7 +990,7 @@ proptest! {
     /// Records that were decided on a stale state, or that are applied twice, are skipped if they
     /// are no longer valid.
     #[test]
-    fn what_no_longer_fits_breaks_nothing(steps in steps(), lag in 1..4usize) {
+    fn stale_or_duplicate_records_preserve_the_invariants(steps in steps(), lag in 1..4usize) {
         let mut state = cluster(3);
         for steps in steps.chunks(lag) {
             let records: Vec<_> = steps.iter().flat_map(|step| records_of(&state, step)).collect();
@@ -1002,7 +1002,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_bytes_never_panic(junk in proptest::collection::vec(any::<u8>(), 0..200), at in any::<prop::sample::Index>(), to in any::<u8>()) {
+    fn decoding_corrupt_entries_and_snapshots_never_panics(junk in proptest::collection::vec(any::<u8>(), 0..200), at in any::<prop::sample::Index>(), to in any::<u8>()) {
         let _ = decode_entry(&junk);
         let _ = ClusterMetadata::restore(&junk);
         let mut state = cluster(2);

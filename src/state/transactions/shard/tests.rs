@@ -143,7 +143,7 @@ fn ongoing(epoch: i16) -> (Harness, ProducerIdentity) {
 }
 
 #[test]
-fn the_next_transaction_waits_for_the_markers_but_not_for_ever() {
+fn the_next_transaction_waits_a_bounded_time_for_pending_markers() {
     let (mut kit, first) = ongoing(0);
     let next = producer(kit.end(first, true));
     assert_eq!(
@@ -168,7 +168,7 @@ fn the_next_transaction_waits_for_the_markers_but_not_for_ever() {
 }
 
 #[test]
-fn a_producer_whose_epochs_are_used_up_gets_a_new_id_across_a_failover() {
+fn epoch_exhaustion_assigns_a_new_producer_id_that_survives_a_failover() {
     let (mut kit, last) = ongoing(i16::MAX - 1);
     let next = producer(kit.end(last, true));
     assert!(next.id != last.id && next.epoch.0 == 0);
@@ -183,7 +183,7 @@ fn a_producer_whose_epochs_are_used_up_gets_a_new_id_across_a_failover() {
 }
 
 #[test]
-fn a_timeout_in_the_last_epoch_fences_it_too() {
+fn a_timeout_at_the_maximum_epoch_still_fences_the_producer() {
     for aborts in [true, false] {
         let (mut kit, last) = ongoing(i16::MAX - 1);
         kit.pass(TIMEOUT_MS);
@@ -203,7 +203,7 @@ fn a_timeout_in_the_last_epoch_fences_it_too() {
 }
 
 #[test]
-fn a_fenced_producer_learns_no_epoch_and_aborts_nothing() {
+fn a_fenced_producer_cannot_get_a_new_epoch_or_abort_a_transaction() {
     let (mut kit, zombie) = ongoing(0);
     assert_eq!(
         (kit.init("a", None), kit.init("a", None)),
@@ -219,7 +219,7 @@ fn a_fenced_producer_learns_no_epoch_and_aborts_nothing() {
 }
 
 #[test]
-fn neither_more_partitions_nor_a_failover_give_a_transaction_its_time_again() {
+fn adding_partitions_or_failing_over_does_not_reset_the_transaction_timeout() {
     for fails_over in [true, false] {
         let (mut kit, first) = ongoing(0);
         kit.pass(TIMEOUT_MS / 2);
@@ -235,7 +235,7 @@ fn neither_more_partitions_nor_a_failover_give_a_transaction_its_time_again() {
 }
 
 #[test]
-fn one_failover_after_another_does_not_keep_a_transaction_open() {
+fn repeated_failovers_do_not_keep_a_transaction_open() {
     let (mut kit, _) = ongoing(0);
     kit.pass(TIMEOUT_MS - 1_000);
     for _ in 0..6 {
@@ -247,7 +247,7 @@ fn one_failover_after_another_does_not_keep_a_transaction_open() {
 }
 
 #[test]
-fn an_idle_id_is_forgotten_but_not_while_markers_are_owed() {
+fn an_idle_transactional_id_expires_only_after_its_markers_are_delivered() {
     let (mut kit, first) = ongoing(0);
     let kept = u32::try_from(KEPT_MS).unwrap();
     kit.end(first, true);
@@ -268,7 +268,7 @@ fn an_idle_id_is_forgotten_but_not_while_markers_are_owed() {
 }
 
 #[test]
-fn a_flood_of_ids_is_refused_or_pushes_out_its_own() {
+fn a_flood_of_transactional_ids_is_throttled_and_does_not_evict_an_established_id() {
     let (mut kit, first) = ongoing(0);
     kit.shard.setup.limits = Limits {
         id_bytes: 10 * (RECORD_BYTES + 3),
@@ -321,7 +321,7 @@ fn end_after_failover(led_until_connection: u64, loads: usize) -> Option<TxnResp
 }
 
 #[test]
-fn after_a_move_an_old_connection_is_refused_only_if_it_was_open_in_an_earlier_term() {
+fn after_failover_end_txn_is_rejected_only_on_connections_open_in_an_earlier_term() {
     let refused = Some(TxnResponse::OldConnection);
     assert_ne!(
         end_after_failover(0, 1),
@@ -346,7 +346,7 @@ fn after_a_move_an_old_connection_is_refused_only_if_it_was_open_in_an_earlier_t
 }
 
 #[test]
-fn within_a_term_an_end_needs_a_connection_as_new_as_that_of_any_join() {
+fn end_txn_is_rejected_on_a_connection_older_than_one_that_added_partitions() {
     let mut kit = Harness::default();
     let producer = producer(kit.init("a", None));
     for (partition, connection) in [(0, 5), (1, 3)] {
@@ -380,7 +380,7 @@ fn within_a_term_an_end_needs_a_connection_as_new_as_that_of_any_join() {
 }
 
 #[test]
-fn only_what_ends_an_ongoing_transaction_adds_no_state() {
+fn init_producer_id_and_end_txn_add_state_unless_a_transaction_is_ongoing() {
     let mut kit = Harness::default();
     let producer = producer(kit.init("a", None));
     let requests = [
