@@ -93,10 +93,9 @@ impl GroupShard {
         let checked = match checked {
             Some(checked) => checked,
             None if member.generation < 0 && offsets.is_empty() => Ok(()),
-            None if member.generation < 0 => {
+            None if member.generation < 0 => commit.check_size(id).map(|()| {
                 self.put(id, Group::Classic(classic::Group::new(id.clone(), now)));
-                Ok(())
-            }
+            }),
             None if knows_member_epochs => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => Err(ErrorCode::ILLEGAL_GENERATION),
         };
@@ -437,5 +436,37 @@ mod tests {
             (50 * 101, 50),
             "expiration scans all offsets"
         );
+    }
+
+    #[test]
+    fn an_oversized_commit_does_not_create_a_group() {
+        let values = LastValues::default();
+        let mut shard = GroupShard::load(&values, Limits::default(), NOW, TestTopics::new(&[])).0;
+        let committed = CommittedOffset {
+            offset: Offset(1),
+            leader_epoch: -1,
+            metadata: "m".repeat(4096).into(),
+            at: NOW.wall,
+            expires: None,
+            topic: None,
+        };
+        let commit = OffsetCommit {
+            ticket: Ticket(1),
+            member: MemberIdentity {
+                member_id: Text::default(),
+                instance_id: None,
+                generation: -1,
+            },
+            offsets: (0..2048)
+                .map(|at| ("t".into(), PartitionIndex(at), committed.clone()))
+                .collect(),
+            knows_member_epochs: true,
+        };
+        let mut out = Effects::default();
+        shard.commit_offsets(NOW, &"g".into(), commit, &mut out);
+
+        let rejected = GroupResponse::Code(ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
+        assert_eq!(out.answers, [(Ticket(1), rejected)]);
+        assert_eq!(shard.list(), []);
     }
 }
