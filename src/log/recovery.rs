@@ -168,8 +168,7 @@ impl Recovery {
         let marks: Vec<FlushedPoint> = marks
             .filter(|mark| files.durable_by(mark) == Some(mark.id.index))
             .collect();
-        // Prune old `.cut` files before this recovery adds its own, because their names do not
-        // reveal their age.
+        // Prune before this recovery adds its own `.cut` files, so that all of those are kept.
         prune_cuts(self.disk.as_ref(), &self.dir)?;
         let headless = self.put_unsynced_aside(&mut files, durable.is_some())?;
         self.replace_missing_first_file(&mut files, durable)?;

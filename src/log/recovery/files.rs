@@ -292,17 +292,20 @@ impl LiveFile {
     }
 }
 
-/// Removes all but the last [`CUT_FILES`] `.cut` files.
+/// Removes all but the [`CUT_FILES`] most recently modified `.cut` files.
 pub(crate) fn prune_cuts(disk: &dyn Disk, dir: &str) -> io::Result<()> {
-    let entries = disk.list(dir)?;
-    let cuts: Vec<_> = entries
+    let mut cuts: Vec<String> = disk
+        .list(dir)?
         .iter()
         .filter(|entry| entry.name.ends_with(CUT))
+        .map(|entry| format!("{dir}/{}", entry.name))
         .collect();
-    for entry in &cuts[..cuts.len().saturating_sub(CUT_FILES)] {
-        disk.remove_file(&format!("{dir}/{}", entry.name))?;
-    }
-    Ok(())
+    // Names sort by position in the log, which decreases when the log is truncated.
+    cuts.sort_by_cached_key(|path| disk.modified(path).ok().flatten());
+    let excess = cuts.len().saturating_sub(CUT_FILES);
+    cuts[..excess]
+        .iter()
+        .try_for_each(|path| remove(disk, path))
 }
 
 /// Removes a file if it exists.

@@ -660,3 +660,24 @@ fn modified_returns_the_file_modification_time() {
     );
     assert_eq!(disk.modified("g").unwrap_err().kind(), ErrorKind::NotFound);
 }
+
+#[test]
+fn pruning_removes_the_oldest_cut_file_regardless_of_its_name() {
+    let (dir, disk) = disk(MmapOptions::default());
+    disk.create_dir_all("log").unwrap();
+    for number in 0..5 {
+        let file = fs::File::create(dir.path().join(format!("log/{number}.cut"))).unwrap();
+        let time = std::time::Duration::from_secs(1_700_000_000 - number);
+        file.set_modified(std::time::UNIX_EPOCH + time).unwrap();
+    }
+
+    crate::recovery::files::prune_cuts(&disk, "log").unwrap();
+
+    let names: Vec<_> = disk
+        .list("log")
+        .unwrap()
+        .into_iter()
+        .map(|it| it.name)
+        .collect();
+    assert_eq!(names, ["0.cut", "1.cut", "2.cut", "3.cut"]);
+}
