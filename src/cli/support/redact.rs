@@ -12,10 +12,11 @@ const SECRET_BYTES_MIN: usize = 4;
 const PRIVATE_KEY: &str =
     r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)";
 const URL: &str = r#"(?i-u:https?)://[^\s"\\]+"#;
-/// Matches configuration errors logged at startup, which may quote a misplaced password.
+/// Matches configuration errors logged at startup, which may quote a misplaced password. Unknown
+/// keys are matched first, because the key itself may be the password.
 const CONFIG_ERROR: &str = concat!(
-    r"(\.toml:[0-9]+: |environment OTTLA_[A-Z0-9_]+: |:[0-9]+: [a-z_]+\.[a-z_.]+: must ).*",
-    r"|(:[0-9]+: ).*: unknown (?:key|section).*"
+    r"(:[0-9]+: ).*: unknown (?:key|section).*",
+    r"|(\.toml:[0-9]+: |environment OTTLA_[A-Z0-9_]+: |:[0-9]+: [a-z_]+\.[a-z_.]+: ).*"
 );
 /// Matches `password=...` and similar patterns that other programs log.
 const NAMED: &str = r#"(?i-u:((?:password|passwd|secret|token)(?: *= *|" *: *)|bearer +|authorization: +basic +))(?:"[^"\n]*"|\S+)"#;
@@ -111,5 +112,27 @@ pub(super) fn server_of(url: &str) -> String {
         _ if behind.contains('@') => format!("{scheme}://{REDACTED}"),
         (Some(host), "" | "/") => format!("{scheme}://{host}{behind}"),
         (host, _) => format!("{scheme}://{}/{REDACTED}", host.unwrap_or_default()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configuration_errors_are_redacted_for_any_file_name() {
+        let redactor = Redactor::new([]);
+        for name in ["ottla.toml", "ottla.conf"] {
+            for error in [
+                "tls.principal_rules: `hidden(` is not a valid regular expression",
+                "limits.fetch_bytes: must be an integer, not \"hidden\"",
+                "security.hidden: unknown key",
+            ] {
+                let redacted = redactor.log(&format!("{name}:3: {error}"));
+                assert!(!redacted.contains("hidden"), "{redacted}");
+            }
+        }
+        let unrelated = "connect to 127.0.0.1:9092: connection refused";
+        assert_eq!(redactor.log(unrelated), unrelated);
     }
 }
