@@ -5,6 +5,7 @@ mod context;
 mod storage;
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 
 use ottla_base::ids::BASE64_URL;
@@ -27,7 +28,7 @@ use storage::{open_data_dir, start_flusher};
 use crate::bootstrap;
 use crate::env::{Env, Tuning};
 use crate::error::BrokerError;
-use crate::identity::{DataDir, RunState};
+use crate::identity::{DataDir, IdentityError, RunState};
 use crate::listeners::Listeners;
 use crate::partitions;
 use crate::partitions::Partitions;
@@ -197,6 +198,7 @@ impl BrokerComponents {
         journal.sync_all(Box::new(move |outcome| drop(tell.send(outcome))));
         let synced = synced.await.map_err(|_| DiskStopped)?;
 
+        let failed = |doing, source| BrokerError::from(IdentityError::Io { doing, source });
         match (sealed, synced) {
             (Ok(()), Ok(())) if !flusher.is_dead() => {
                 match self.partitions.unopened() {
@@ -207,8 +209,8 @@ impl BrokerComponents {
                 }
                 Ok(self.home.set_wal_in_use(false)?)
             }
-            (Err(error), _) => Err(BrokerError::Controller(format!("seal the logs: {error}"))),
-            (_, Err(error)) => Err(BrokerError::Journal(error.into())),
+            (Err(error), _) => Err(failed("seal the logs", io::Error::other(error))),
+            (_, Err(error)) => Err(failed("sync the journal", error)),
             (Ok(()), Ok(())) => Err(DiskStopped.into()),
         }
     }

@@ -309,3 +309,13 @@ fn shutdown_after_a_kill_is_not_marked_clean_if_a_partition_failed_to_open() {
     drop(server);
     assert!(last_life(&disk).contains("clean"), "{}", last_life(&disk));
 }
+
+#[test]
+fn a_failed_shutdown_names_the_step_that_failed() {
+    let disk = MemDisk::inline();
+    let server = Server::start_page_cache(&disk, "first").unwrap();
+    disk.fail_sync_at(disk.counters().syncs);
+
+    let error = server.try_stop().unwrap_err().to_string();
+    assert!(error.starts_with("seal the logs: "), "{error}");
+}

@@ -103,6 +103,12 @@ impl Server {
     fn broker(&self) -> &Broker {
         &self.running().1
     }
+
+    /// Stops the broker and returns the result of the shutdown.
+    pub fn try_stop(mut self) -> Result<(), BrokerError> {
+        let (runtime, broker) = self.running.take().expect("the broker is running");
+        runtime.block_on(broker.stop())
+    }
 }
 
 impl Drop for Server {
