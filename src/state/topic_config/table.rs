@@ -101,8 +101,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::List,
         default: "",
         valid: Validator::Throttled,
-        doc: "The replicas whose replication is throttled on the follower side, as \
-              partition:broker pairs or `*`.",
+        doc: "The replicas to throttle on the follower side, as partition:broker pairs or `*`. \
+              Accepted but ignored, because replication throttles apply to all new replicas.",
     },
     Definition {
         name: "index.interval.bytes",
@@ -121,8 +121,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::List,
         default: "",
         valid: Validator::Throttled,
-        doc: "The replicas whose replication is throttled on the leader side, as partition:broker \
-              pairs or `*`.",
+        doc: "The replicas to throttle on the leader side, as partition:broker pairs or `*`. \
+              Accepted but ignored, because replication throttles apply to all new replicas.",
     },
     Definition {
         name: "local.retention.bytes",
