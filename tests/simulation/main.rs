@@ -6,6 +6,9 @@
 //! groups, `cluster` runs three brokers, and `transactions` runs transactional clients against
 //! three brokers.
 
+#[macro_use]
+mod own_process;
+
 mod bugs;
 mod client;
 mod cluster;
@@ -218,6 +221,7 @@ pub fn draw(state: &mut u64, below: u64) -> u64 {
 
 #[test]
 fn a_run_without_faults_delivers_every_record_exactly_once() {
+    own_process!();
     let outcome = check(&Plan::new(1));
     assert_eq!(
         outcome.acked, 180,
@@ -228,6 +232,7 @@ fn a_run_without_faults_delivers_every_record_exactly_once() {
 
 #[test]
 fn the_same_seed_produces_identical_network_and_disk_bytes() {
+    own_process!();
     let plan = Plan {
         batches: 1_100,
         value_bytes: 40,
@@ -242,6 +247,7 @@ fn the_same_seed_produces_identical_network_and_disk_bytes() {
 
 #[test]
 fn acknowledged_writes_survive_a_power_cut_at_every_disk_operation() {
+    own_process!();
     // Each partition rolls once.
     let plan = Plan {
         batches: 136,
@@ -277,6 +283,7 @@ fn acknowledged_writes_survive_a_power_cut_at_every_disk_operation() {
 
 #[test]
 fn random_power_cuts_and_kills_over_longer_runs_lose_nothing() {
+    own_process!();
     for seed in seeds(12) {
         let mut state = seed.wrapping_mul(977);
         let mut faults = Vec::new();
@@ -298,6 +305,7 @@ fn random_power_cuts_and_kills_over_longer_runs_lose_nothing() {
 
 #[test]
 fn a_kill_then_a_restart_then_a_power_cut_loses_nothing() {
+    own_process!();
     for seed in seeds(12) {
         let mut state = seed.wrapping_mul(31) + 5;
         // The second process loses power early, so it must already have synced the data that
@@ -361,6 +369,7 @@ fn kill_then_cut(state: &mut u64) -> Vec<FaultAt> {
 
 #[test]
 fn a_sync_that_does_nothing_is_caught() {
+    own_process!();
     println!(
         "seeds: {}",
         seeds_until_caught(Bug::SyncIsNoop, 24, one_cut)
@@ -369,6 +378,7 @@ fn a_sync_that_does_nothing_is_caught() {
 
 #[test]
 fn a_directory_sync_that_does_nothing_is_caught() {
+    own_process!();
     println!(
         "seeds: {}",
         seeds_until_caught(Bug::DirSyncIsNoop, 24, one_cut)
@@ -377,6 +387,7 @@ fn a_directory_sync_that_does_nothing_is_caught() {
 
 #[test]
 fn acknowledging_before_the_sync_is_caught() {
+    own_process!();
     println!(
         "seeds: {}",
         seeds_until_caught(Bug::AckBeforeSync, 24, one_cut)
@@ -385,6 +396,7 @@ fn acknowledging_before_the_sync_is_caught() {
 
 #[test]
 fn syncing_only_the_newest_file_is_caught() {
+    own_process!();
     println!(
         "seeds: {}",
         seeds_until_caught(Bug::OnlyNewestFileSynced, 160, late_cut)
@@ -393,6 +405,7 @@ fn syncing_only_the_newest_file_is_caught() {
 
 #[test]
 fn not_syncing_the_recovered_tail_is_caught() {
+    own_process!();
     println!(
         "seeds: {}",
         seeds_until_caught(Bug::RecoveredTailNotSynced, 24, kill_then_cut)
@@ -436,10 +449,12 @@ fn wal_flaw_caught(flaw: Flaw, wal_file_bytes: u64, value_bytes: usize) {
 
 #[test]
 fn reusing_a_wal_file_before_its_segments_are_synced_is_caught() {
+    own_process!();
     wal_flaw_caught(Flaw::WalReusedEarly, 128 << 10, 100);
 }
 
 #[test]
 fn a_small_append_that_overtakes_a_large_one_is_caught() {
+    own_process!();
     wal_flaw_caught(Flaw::WalOvertakes, 1 << 20, LARGE_VALUE_BYTES);
 }

@@ -77,6 +77,7 @@ async fn rest_and_wake(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn hibernating_and_waking_keep_the_leader_and_epoch_and_append_no_extra_entries() {
+    own_process!();
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], rest_and_wake));
 }
 
@@ -117,6 +118,7 @@ async fn poll(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn polling_does_not_wake_a_hibernating_partition() {
+    own_process!();
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], poll));
 }
 
@@ -159,6 +161,7 @@ fn failover(seed: u64, fault: &Fault, rests: bool) -> Duration {
 
 #[test]
 fn a_killed_or_stopped_leader_fails_over_as_fast_when_hibernating_as_when_awake() {
+    own_process!();
     for seed in crate::seeds(1) {
         for fault in [Fault::Kill(vec![LEADER]), Fault::Stop(LEADER)] {
             let (awake, at_rest) = (failover(seed, &fault, false), failover(seed, &fault, true));
@@ -194,6 +197,7 @@ async fn move_at_rest(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_hibernating_partition_is_reassigned_and_hibernates_again() {
+    own_process!();
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], move_at_rest));
 }
 
@@ -238,5 +242,6 @@ async fn purge_and_wake(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_hibernating_partition_with_a_fully_purged_log_wakes_and_accepts_writes() {
+    own_process!();
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], purge_and_wake));
 }

@@ -93,6 +93,7 @@ fn stories(kind: FaultKind, default_seeds: u64, scenes: usize, adjust: fn(&mut P
 
 #[test]
 fn three_brokers_bootstrap_one_cluster_and_replicate_every_record() {
+    own_process!();
     let outcome = check(&calm(1));
     assert!(outcome.acked >= 6 * 20, "only {} records", outcome.acked);
     assert_eq!(outcome.resent, 0, "nothing went wrong");
@@ -105,6 +106,7 @@ fn three_brokers_bootstrap_one_cluster_and_replicate_every_record() {
 
 #[test]
 fn a_cluster_run_is_deterministic_for_the_same_seed() {
+    own_process!();
     let plan = plan(3, FaultKind::All, 2);
     let (one, two) = (check(&plan), check(&plan));
     assert_eq!(one.hash, two.hash);
@@ -137,6 +139,7 @@ fn hashes() -> String {
 
 #[test]
 fn a_cluster_run_is_deterministic_across_processes() {
+    own_process!();
     let said = |text: &str| {
         text.lines()
             .find_map(|line| line.split_once("hashes: "))
@@ -166,16 +169,19 @@ fn a_cluster_run_is_deterministic_across_processes() {
 
 #[test]
 fn broker_kills_and_shutdowns_neither_lose_nor_duplicate_records() {
+    own_process!();
     stories(FaultKind::Kills, 1, 2, |_| {});
 }
 
 #[test]
 fn network_partitions_cause_no_stale_reads() {
+    own_process!();
     stories(FaultKind::Cuts, 1, 2, |_| {});
 }
 
 #[test]
 fn brokers_reconnect_after_their_host_names_resolve_to_the_wrong_brokers() {
+    own_process!();
     for seed in crate::seeds(1) {
         let outcome = check(&plan(seed, FaultKind::StaleNames, 3));
         assert!(
@@ -187,6 +193,7 @@ fn brokers_reconnect_after_their_host_names_resolve_to_the_wrong_brokers() {
 
 #[test]
 fn a_seed_address_that_resolves_to_the_wrong_broker_does_not_split_a_new_cluster() {
+    own_process!();
     // The second broker sees itself as the lowest seed.
     let faults = vec![(Duration::ZERO, Fault::StaleName(0, 2))];
     let outcome = check(&Plan {
@@ -201,31 +208,37 @@ fn a_seed_address_that_resolves_to_the_wrong_broker_does_not_split_a_new_cluster
 
 #[test]
 fn acknowledged_writes_survive_broker_power_loss() {
+    own_process!();
     stories(FaultKind::Power, 1, 2, |_| {});
 }
 
 #[test]
 fn a_broker_that_lost_its_disk_is_rebuilt_from_the_other_replicas() {
+    own_process!();
     stories(FaultKind::Wipe, 1, 1, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_full_disks() {
+    own_process!();
     stories(FaultKind::Full, 1, 2, |_| {});
 }
 
 #[test]
 fn exactly_one_cluster_forms_despite_faults_during_bootstrap() {
+    own_process!();
     stories(FaultKind::Founding, 1, 2, |plan| plan.is_early = true);
 }
 
 #[test]
 fn acknowledged_writes_survive_combined_kills_link_faults_power_cuts_and_disk_loss() {
+    own_process!();
     stories(FaultKind::All, 1, 3, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_failed_syncs_torn_writes_and_bit_flips() {
+    own_process!();
     stories(FaultKind::Disk, 2, 2, |_| {});
 }
 
@@ -233,6 +246,7 @@ fn acknowledged_writes_survive_failed_syncs_torn_writes_and_bit_flips() {
 /// no effect.
 #[test]
 fn every_scheduled_step_lasts_long_enough_for_its_last_fault_to_take_effect() {
+    own_process!();
     for kind in [
         FaultKind::SlowDisk,
         FaultKind::Disk,
@@ -264,26 +278,31 @@ fn every_scheduled_step_lasts_long_enough_for_its_last_fault_to_take_effect() {
 
 #[test]
 fn acknowledged_writes_survive_slow_disks() {
+    own_process!();
     stories(FaultKind::SlowDisk, 1, 2, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_a_flapping_broker() {
+    own_process!();
     stories(FaultKind::Flaps, 1, 2, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_leadership_transfers_and_leader_failures() {
+    own_process!();
     stories(FaultKind::Leaders, 2, 3, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_faults_during_reassignments() {
+    own_process!();
     stories(FaultKind::Moves, 1, 3, |plan| plan.moves = true);
 }
 
 #[test]
 fn acknowledged_writes_survive_a_random_mix_of_faults() {
+    own_process!();
     stories(FaultKind::Any, 1, 3, |plan| plan.trims = plan.seed % 2 == 0);
 }
 
@@ -291,17 +310,20 @@ const PAGE_CACHE: &[(&str, &str)] = &[("ottla.durability", "page-cache")];
 
 #[test]
 fn acknowledged_writes_survive_power_loss_on_all_brokers() {
+    own_process!();
     stories(FaultKind::AllDark, 1, 1, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_power_loss_on_one_broker_while_another_is_killed() {
+    own_process!();
     stories(FaultKind::DarkAndKill, 1, 1, |_| {});
 }
 
 /// Entries that no broker had synced may be lost. All other invariants must hold.
 #[test]
 fn page_cache_replicas_converge_after_power_loss_on_all_brokers() {
+    own_process!();
     stories(FaultKind::AllDark, 1, 1, |plan| {
         (plan.configs, plan.may_lose) = (PAGE_CACHE, true)
     });
@@ -309,6 +331,7 @@ fn page_cache_replicas_converge_after_power_loss_on_all_brokers() {
 
 #[test]
 fn page_cache_topics_survive_power_loss_on_one_broker_while_another_is_killed() {
+    own_process!();
     stories(FaultKind::DarkAndKill, 1, 1, |plan| {
         plan.configs = PAGE_CACHE
     });
@@ -327,12 +350,14 @@ fn seed(kind: FaultKind, seed: u64) {
 /// power.
 #[test]
 fn bootstrap_seed_5_a_controller_learner_recovers_from_power_loss() {
+    own_process!();
     seed(FaultKind::Founding, 5);
 }
 
 /// Regression test: a producer's first batch was rejected, but its second batch was accepted.
 #[test]
 fn bootstrap_seeds_10_17_and_37_a_rejected_first_batch_breaks_no_invariant() {
+    own_process!();
     [10, 17, 37]
         .into_iter()
         .for_each(|nth| seed(FaultKind::Founding, nth));
@@ -341,6 +366,7 @@ fn bootstrap_seeds_10_17_and_37_a_rejected_first_batch_breaks_no_invariant() {
 /// Regression test: the broker kept running after a failed journal sync that no caller waited for.
 #[test]
 fn any_fault_seed_1795332505_a_failed_journal_sync_breaks_no_invariant() {
+    own_process!();
     seed(FaultKind::Any, 1_795_332_505);
 }
 
@@ -348,6 +374,7 @@ fn any_fault_seed_1795332505_a_failed_journal_sync_breaks_no_invariant() {
 /// that partition as failed and kept running.
 #[test]
 fn any_fault_seed_233_a_failed_sync_while_opening_a_partition_breaks_no_invariant() {
+    own_process!();
     seed(FaultKind::Any, 233);
 }
 
@@ -355,11 +382,13 @@ fn any_fault_seed_233_a_failed_sync_while_opening_a_partition_breaks_no_invarian
 /// loss.
 #[test]
 fn all_faults_seed_40_a_broker_rejoins_after_power_loss() {
+    own_process!();
     seed(FaultKind::All, 40);
 }
 
 /// Regression test: a rebuilt broker was mistaken for a broker that had been replaced.
 #[test]
 fn all_faults_seed_44_a_rebuilt_broker_rejoins() {
+    own_process!();
     seed(FaultKind::All, 44);
 }

@@ -137,6 +137,7 @@ fn play(seed: u64) -> Vec<(u64, Duration)> {
 
 #[test]
 fn the_first_write_after_idling_takes_two_inter_broker_round_trips_and_one_sync() {
+    own_process!();
     for seed in crate::seeds(2) {
         let took = crate::deterministic_thread::run(seed, || play(seed));
         println!("seed {seed}: {took:?}");

@@ -125,6 +125,7 @@ mod tests {
 
     #[test]
     fn an_epoch_restart_is_detected_when_the_last_members_of_a_group_have_vanished() {
+        own_process!();
         let joined = |member: &str, generation, sent| {
             let (member, told) = (member.to_owned(), sent + 1);
             Joined {

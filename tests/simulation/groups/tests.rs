@@ -76,6 +76,7 @@ fn check(seed: u64, cast: GroupSet) -> Outcome {
 
 #[test]
 fn classic_groups_survive_member_and_broker_faults() {
+    own_process!();
     for seed in seeds(SEEDS) {
         check(seed, GroupSet::Classic);
     }
@@ -83,6 +84,7 @@ fn classic_groups_survive_member_and_broker_faults() {
 
 #[test]
 fn consumer_protocol_groups_survive_member_and_broker_faults() {
+    own_process!();
     let outcomes: Vec<Outcome> = seeds(CONSUMER_SEEDS)
         .map(|seed| check(seed, GroupSet::Consumer))
         .collect();
@@ -101,6 +103,7 @@ fn consumer_protocol_groups_survive_member_and_broker_faults() {
 
 #[test]
 fn a_run_with_groups_is_deterministic_for_the_same_seed() {
+    own_process!();
     for cast in [GroupSet::Classic, GroupSet::Consumer] {
         let (one, two) = (check(4, cast), check(4, cast));
         assert_eq!((one.hash, one.events), (two.hash, two.events));
@@ -133,96 +136,115 @@ fn caught_in(cast: GroupSet, bug: Bug, id: &str) {
 
 #[test]
 fn responding_before_the_records_are_committed_is_caught() {
+    own_process!();
     caught(Bug::AnsweredFirst, "group-offset-regress");
 }
 
 #[test]
 fn dropping_the_last_record_of_a_coordinator_batch_is_caught() {
+    own_process!();
     caught(Bug::LastRecordLeftOut, "group-offset-regress");
 }
 
 #[test]
 fn not_checking_the_generation_of_a_commit_is_caught() {
+    own_process!();
     caught(Bug::GenerationNotChecked, "zombie-commit");
 }
 
 #[test]
 fn not_storing_that_a_member_has_left_is_caught() {
+    own_process!();
     caught(Bug::LeaveNotStored, "zombie-commit");
 }
 
 #[test]
 fn storing_a_generation_only_with_its_assignments_is_caught() {
+    own_process!();
     caught(Bug::GenerationStoredLate, "dual-owner");
 }
 
 #[test]
 fn loading_a_generation_without_assignments_as_stable_is_caught() {
+    own_process!();
     caught(Bug::PhaseForgotten, "dual-owner");
 }
 
 #[test]
 fn sending_a_member_another_members_assignment_is_caught() {
+    own_process!();
     caught(Bug::ShareOfAnother, "dual-owner");
 }
 
 #[test]
 fn loading_static_members_without_their_instance_ids_is_caught() {
+    own_process!();
     caught(Bug::InstancesForgotten, "needless-rebalance");
 }
 
 #[test]
 fn ignoring_instance_ids_is_caught() {
+    own_process!();
     caught(Bug::InstanceIdIgnored, "needless-rebalance");
 }
 
 #[test]
 fn loading_groups_from_an_old_checkpoint_is_caught() {
+    own_process!();
     caught(Bug::LoadedFromOldCheckpoint, "needless-rebalance");
 }
 
 #[test]
 fn a_rebalance_that_does_not_wait_for_members_to_rejoin_is_caught() {
+    own_process!();
     caught(Bug::RebalanceNotWaited, "stuck-group");
 }
 
 #[test]
 fn session_timeouts_read_as_seconds_instead_of_milliseconds_are_caught() {
+    own_process!();
     caught(Bug::SessionInSeconds, "stuck-group");
 }
 
 #[test]
 fn assigning_a_partition_before_its_owner_has_revoked_it_is_caught() {
+    own_process!();
     caught_in(GroupSet::Consumer, Bug::RevocationNotAwaited, "dual-owner");
 }
 
 #[test]
 fn losing_pending_revocations_on_restart_is_caught() {
+    own_process!();
     caught_in(GroupSet::Consumer, Bug::RevocationForgotten, "dual-owner");
 }
 
 #[test]
 fn not_storing_a_members_later_epochs_is_caught() {
+    own_process!();
     caught_in(GroupSet::Consumer, Bug::EpochNotStored, "epoch-regress");
 }
 
 #[test]
 fn not_checking_the_member_epoch_of_a_commit_is_caught() {
+    own_process!();
     caught_in(GroupSet::Consumer, Bug::EpochNotChecked, "zombie-commit");
 }
 
 #[test]
 fn not_storing_target_assignments_is_caught() {
+    own_process!();
     caught_in(GroupSet::Consumer, Bug::TargetNotStored, "stuck-group");
 }
 
 #[test]
 fn removing_a_static_member_that_leaves_temporarily_is_caught() {
+    own_process!();
     caught_in(GroupSet::Consumer, Bug::AwayForGood, "needless-rebalance");
 }
 
 #[test]
 fn loading_consumer_protocol_static_members_without_their_instance_ids_is_caught() {
+    own_process!();
     caught_in(
         GroupSet::Consumer,
         Bug::InstancesForgotten,

@@ -237,6 +237,7 @@ fn plan(seed: u64) -> Plan {
 
 #[test]
 fn transactions_stay_atomic_under_faults() {
+    own_process!();
     for seed in crate::seeds(3) {
         let outcome = check(&plan(seed), all_producers);
         let coverage = outcome.coverage;
@@ -255,6 +256,7 @@ fn transactions_stay_atomic_under_faults() {
 
 #[test]
 fn a_run_with_transactions_is_deterministic_for_the_same_seed() {
+    own_process!();
     let (one, two) = (
         check(&plan(4), all_producers),
         check(&plan(4), all_producers),
