@@ -14,7 +14,7 @@ stage() {
   (
     stage_name=$1 stage_began=$SECONDS
     trap 'record_stage $?' EXIT
-    trap "trap - EXIT; exit 1" TERM
+    trap "trap - EXIT; exit 1" HUP INT TERM
     "${@:2}"
   )
 }
@@ -60,12 +60,17 @@ check_lanes() {
 
 stage_report() {
   local code=$? lane
-  for lane in "${lanes[@]}"; do
-    kill -- "-$lane" 2>/dev/null || true
+  for lane in "${!lanes[@]}"; do
+    kill -- "-${lanes[$lane]}" 2>/dev/null || true
+    cat "$stage_dir/$lane"
+    printf '\nThe lane %s did not finish.\n' "$lane"
+    [ "$code" -ne 0 ] || code=1
   done
   printf '\n%8s %8s %8s  %s\n' start elapsed CPU stage
   [ ! -f "$stage_dir/times" ] || sort -n -s "$stage_dir/times"
   printf '%6d s in total: %s\n' "$SECONDS" "$([ "$code" -eq 0 ] && echo passed || echo FAILED)"
   rm -rf "$stage_dir"
+  exit "$code"
 }
 trap stage_report EXIT
+trap "exit 1" HUP INT TERM
