@@ -1,12 +1,14 @@
-//! Collects disk and process metrics on each scrape of `/metrics`, using blocking threads.
+//! Collects disk, topic and process metrics on each scrape of `/metrics`, using blocking threads.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_controller::ControllerHandle;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::{Disk, Lane};
-use ottla_metrics::{DiskStats, Metrics, ProcessStats};
+use ottla_metrics::{DiskStats, Metrics, ProcessStats, TopicStats};
 use ottla_replica::ReplicaSet;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::Mutex;
@@ -21,6 +23,7 @@ const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Collects the broker's disk and process resource usage.
 pub(super) struct ResourceMetricsCollector {
     disk: Arc<dyn Disk>,
+    controller: Arc<ControllerHandle>,
     replicas: Arc<ReplicaSet>,
     metrics: Arc<Metrics>,
     /// Held while the disk job runs, so that jobs do not pile up on a hung disk.
@@ -31,12 +34,14 @@ impl ResourceMetricsCollector {
     pub(super) fn of(partitions: &Partitions) -> Self {
         let Partitions {
             disk,
+            controller,
             replicas,
             metrics,
             ..
         } = partitions;
         Self {
             disk: Arc::clone(disk),
+            controller: Arc::clone(controller),
             replicas: Arc::clone(replicas),
             metrics: Arc::clone(metrics),
             turn: Arc::default(),
@@ -59,9 +64,11 @@ impl ResourceMetricsCollector {
             Arc::clone(&self.replicas),
             Arc::clone(&self.metrics),
         );
+        let controller = Arc::clone(&self.controller);
         // The job publishes its own results, so that values that arrive after the timeout are
         // available to the next scrape.
         let count = move || {
+            metrics.show_topics(read_topics(&controller, &replicas));
             if let Some(figures) = read_disk(&*disk, &replicas) {
                 metrics.show_disk(figures);
             }
@@ -86,6 +93,30 @@ fn read_disk(disk: &dyn Disk, replicas: &ReplicaSet) -> Option<DiskStats> {
             u64::try_from(log.damage().len() + log.cleaned_damage().len()).ok()?;
     }
     Some(figures)
+}
+
+fn read_topics(controller: &ControllerHandle, replicas: &ReplicaSet) -> Vec<TopicStats> {
+    let mut topics = BTreeMap::new();
+    for replica in replicas.open() {
+        let (size_bytes, _) = topics
+            .entry(replica.id().topic)
+            .or_insert_with(|| (0, Arc::clone(replica.traffic())));
+        *size_bytes += replica.log().size_bytes();
+    }
+
+    // A topic that is re-created meanwhile can have two ids, but must not be exported twice.
+    let mut by_name = BTreeMap::new();
+    for (id, stats) in topics {
+        by_name.extend(controller.topic_name(id).map(|name| (name, stats)));
+    }
+    let named = by_name
+        .into_iter()
+        .map(|(name, (size_bytes, traffic))| TopicStats {
+            name: name.to_string(),
+            size_bytes,
+            traffic,
+        });
+    named.collect()
 }
 
 /// Reads the process statistics. Returns `None` on systems without Linux's `/proc`.

@@ -95,6 +95,12 @@ impl Flusher {
         })
     }
 
+    /// Returns the broker's metrics.
+    #[must_use]
+    pub fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
     /// Makes a journal failure fatal to the process, like a failed log sync.
     #[must_use]
     pub fn watch(self: Arc<Self>, journal: &Journal) -> Arc<Self> {

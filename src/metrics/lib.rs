@@ -4,8 +4,8 @@
 //! This is a leaf module: instrumented code receives an `Arc<Metrics>`. The request path only
 //! touches atomics, because per-API counters are found by API key in a table built at startup,
 //! never by label. Label cardinality is low, because most labels are API and error names. Group and
-//! topic names appear as labels only in [`GroupStats`], whose size is limited by the code that
-//! collects it.
+//! topic names appear as labels only in [`GroupStats`] and [`TopicStats`], and their number is
+//! limited.
 
 mod cluster;
 mod compaction;
@@ -15,6 +15,7 @@ pub mod otlp;
 pub mod report;
 mod resources;
 mod security;
+mod topics;
 mod transactions;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use std::time::Duration;
 pub use cluster::{ClusterStats, ReplicationLag};
 pub use compaction::{CompactionMetrics, CompactionStats};
 pub use groups::{GroupPosition, GroupStats};
+use ottla_base::ids::TopicId;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder, NoLabelSet, text};
 use prometheus_client::metrics::counter::Counter;
@@ -35,6 +37,7 @@ use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Registry, Unit};
 pub use resources::{DiskStats, MetricsOrigin, ProcessStats};
 pub use security::SecurityMetrics;
+pub use topics::{TopicStats, TopicTraffic};
 pub use transactions::TransactionStats;
 
 /// An API key or error code, with the name used as its label value.
@@ -164,6 +167,7 @@ pub struct Metrics {
     /// The log compaction metrics.
     pub compaction: CompactionMetrics,
     groups: Arc<groups::GroupCollector>,
+    topics: Arc<topics::TopicCollector>,
     cluster: Arc<cluster::ClusterCollector>,
     transactions: Arc<transactions::TransactionCollector>,
     resources: resources::ResourceMetrics,
@@ -309,6 +313,7 @@ impl Metrics {
             partitions_compared,
             compaction: CompactionMetrics::register(&mut registry),
             groups: collector(&mut registry),
+            topics: collector(&mut registry),
             cluster: collector(&mut registry),
             transactions: collector(&mut registry),
             resources: resources::ResourceMetrics::register(&mut registry),
@@ -356,6 +361,17 @@ impl Metrics {
     /// Updates the exported consumer group metrics.
     pub fn show_groups(&self, figures: GroupStats) {
         self.groups.show(figures);
+    }
+
+    /// Returns a topic's traffic counters, which exist for as long as a caller holds them.
+    #[must_use]
+    pub fn topic_traffic(&self, topic: TopicId) -> Arc<TopicTraffic> {
+        self.topics.traffic(topic)
+    }
+
+    /// Updates the exported topics and their sizes.
+    pub fn show_topics(&self, topics: Vec<TopicStats>) {
+        self.topics.show(topics);
     }
 
     /// Updates the exported cluster metrics.

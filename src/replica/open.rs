@@ -48,6 +48,8 @@ impl Replica {
         let id = group.id();
         set_flush_intervals(&group, &config);
         let config = Mutex::new(config);
+        let metrics = flusher.metrics();
+        let traffic = metrics.topic_traffic(id.topic);
         let replica = Arc::new(Self {
             id,
             opened: Instant::now(),
@@ -59,6 +61,7 @@ impl Replica {
             flusher,
             config,
             compaction: Mutex::default(),
+            traffic,
             flaws,
             coordinates,
         });

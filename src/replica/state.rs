@@ -13,6 +13,7 @@ use ottla_log::cleaned::CompactionTarget;
 use ottla_log::disk::Lane;
 use ottla_log::retention::{NewLogStart, new_log_start};
 use ottla_log::{Log, LogConfig, LogError, SegmentInfo};
+use ottla_metrics::TopicTraffic;
 use ottla_protocol::batch::BatchHeader;
 use ottla_raft::Group;
 use ottla_raft::reserve::Purpose;
@@ -46,6 +47,7 @@ pub struct Replica {
     pub(super) flusher: Arc<Flusher>,
     pub(super) config: Mutex<Arc<TopicConfig>, order::Config>,
     pub(super) compaction: Mutex<CompactionStatus>,
+    pub(super) traffic: Arc<TopicTraffic>,
     pub(super) flaws: Flaws,
     /// Whether this is a coordinator partition, which only needs the log after its last snapshot.
     pub(super) coordinates: bool,
@@ -78,6 +80,12 @@ impl Replica {
     #[must_use]
     pub fn id(&self) -> PartitionId {
         self.id
+    }
+
+    /// Returns the traffic counters of the partition's topic.
+    #[must_use]
+    pub fn traffic(&self) -> &Arc<TopicTraffic> {
+        &self.traffic
     }
 
     /// Returns the partition's log.

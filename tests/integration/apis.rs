@@ -21,6 +21,7 @@ mod security_commands;
 mod serve;
 mod settings;
 mod stop;
+mod topic_metrics;
 mod topics;
 mod transactions;
 mod transactions_kit;

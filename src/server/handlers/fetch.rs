@@ -133,6 +133,7 @@ async fn execute_fetch(
     context
         .metrics
         .fetched(u64::try_from(fetch.bytes).expect("a length fits in a u64"));
+    fetch.parts.iter().for_each(PartitionRead::count_traffic);
     let Fetch {
         call, parts, bytes, ..
     } = fetch;
@@ -254,7 +255,22 @@ struct PartitionRead {
     want: FetchPosition,
     place: PartitionLocation,
     bytes: usize,
+    /// The offset after the last batch that was read.
+    next_offset: Offset,
     data: PartitionData,
+}
+
+impl PartitionRead {
+    /// Adds the batches that were read to the topic's metrics. Records are counted by their
+    /// offsets, because the batches are not parsed.
+    fn count_traffic(&self) {
+        if let PartitionLocation::Here(replica, _) = &self.place
+            && self.bytes > 0
+        {
+            let offsets = u64::try_from(self.next_offset.0 - self.want.offset).unwrap_or(0);
+            replica.traffic().fetched(self.bytes as u64, offsets);
+        }
+    }
 }
 
 fn empty(partition: i32, error_code: ErrorCode) -> PartitionData {
@@ -310,6 +326,7 @@ fn resolve(
             want,
             place,
             bytes: 0,
+            next_offset: Offset(0),
             data,
         });
     }
@@ -514,6 +531,7 @@ impl Fetch {
         part.data = match read {
             Ok((fetched, diverging_epoch)) => {
                 part.bytes = fetched.bytes;
+                part.next_offset = fetched.next_offset;
                 self.bytes += fetched.bytes;
                 PartitionData {
                     partition_index: part.key.partition,

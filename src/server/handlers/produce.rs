@@ -336,13 +336,12 @@ async fn submit(
         return known(failed(index, ErrorCode::NOT_ENOUGH_REPLICAS));
     }
 
-    call.context
-        .metrics
-        .produced(u64::try_from(batch.len()).unwrap_or(u64::MAX));
-    call.context
-        .metrics
-        .produce_records
-        .inc_by(u64::try_from(header.record_count).unwrap_or(0));
+    let bytes = u64::try_from(batch.len()).unwrap_or(u64::MAX);
+    let records = u64::try_from(header.record_count).unwrap_or(0);
+    call.context.metrics.produced(bytes);
+    call.context.metrics.produce_records.inc_by(records);
+    replica.traffic().produced(bytes, records);
+
     let log_start = replica.log_start();
     let appended = replica.append_as(batch, header, admission).await;
     ProduceOutcome::Pending {

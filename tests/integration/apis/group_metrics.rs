@@ -19,7 +19,7 @@ use crate::apis::kit::{Client, Server};
 const JOIN_VERSION: i16 = 3;
 
 /// All samples, by name and labels.
-type Samples = BTreeMap<(String, Vec<(String, String)>), f64>;
+pub type Samples = BTreeMap<(String, Vec<(String, String)>), f64>;
 
 /// Parses the text format by its grammar: a label's value ends at the first quote that is not
 /// escaped.
@@ -68,7 +68,7 @@ fn parse(text: &str) -> Samples {
     samples
 }
 
-fn scrape(server: &Server) -> Samples {
+pub fn scrape(server: &Server) -> Samples {
     let mut stream = TcpStream::connect(server.admin_address()).unwrap();
     stream
         .write_all(b"GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
@@ -82,7 +82,7 @@ fn scrape(server: &Server) -> Samples {
     parse(body)
 }
 
-fn one(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> Option<f64> {
+pub fn one(samples: &Samples, name: &str, labels: &[(&str, &str)]) -> Option<f64> {
     let labels = labels
         .iter()
         .map(|(label, value)| ((*label).to_owned(), (*value).to_owned()))
@@ -109,7 +109,7 @@ fn series(samples: &Samples) -> usize {
         .count()
 }
 
-fn start() -> Server {
+pub fn start() -> Server {
     Server::start_with(|config| {
         config.topics.retention_ms = None;
         config.admin.listen = Some(HostPort::new("127.0.0.1", 0));
