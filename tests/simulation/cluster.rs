@@ -24,6 +24,7 @@ pub mod sim_cluster;
 mod tests;
 mod trims;
 mod wal;
+mod write_cost;
 mod write_latency;
 
 use std::collections::BTreeSet;

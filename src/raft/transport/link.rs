@@ -62,6 +62,7 @@ pub struct Link {
     markers: Channel,
     lane: Mutex<Option<AppendStream>>,
     numbers: AtomicU64,
+    append_messages: Arc<AtomicU64>,
     under_way: Arc<Semaphore>,
     catching_up: Arc<Semaphore>,
     reads: Reads,
@@ -126,6 +127,7 @@ impl Link {
             destination,
             lane: Mutex::default(),
             numbers: AtomicU64::new(1),
+            append_messages: Arc::default(),
             under_way: Arc::new(Semaphore::new(UNDER_WAY_KIB as usize)),
             catching_up: Arc::new(Semaphore::new(CATCH_UP_KIB as usize)),
             reads: Reads::default(),
@@ -142,6 +144,12 @@ impl Link {
     #[must_use]
     pub fn broker(&self) -> BrokerId {
         self.broker
+    }
+
+    /// Returns the number of messages sent and received on this link's append streams.
+    #[must_use]
+    pub fn append_messages(&self) -> u64 {
+        self.append_messages.load(Ordering::Relaxed)
     }
 
     /// For small messages that must not wait behind data.
@@ -260,8 +268,12 @@ impl Link {
 
     /// Carries frames to the peer and replies back until the stream breaks.
     async fn carry(self: Arc<Self>, number: u64, mut queue: mpsc::UnboundedReceiver<Queued>) {
-        let frames = futures::stream::poll_fn(move |context| queue.poll_recv(context))
-            .map(|queued| queued.frame);
+        let sent = Arc::clone(&self.append_messages);
+        let frames =
+            futures::stream::poll_fn(move |context| queue.poll_recv(context)).map(move |queued| {
+                sent.fetch_add(1, Ordering::Relaxed);
+                queued.frame
+            });
         match self.data().append(self.request(frames)).await {
             Ok(response) => {
                 let mut replies = response.into_inner();
@@ -283,6 +295,7 @@ impl Link {
     }
 
     fn hand_out(&self, number: u64, reply: AppendReply) {
+        self.append_messages.fetch_add(1, Ordering::Relaxed);
         if let Some(lane) = self.lane().as_ref().filter(|lane| lane.number == number)
             && let Some(session) = lane.sessions.get(&reply.session)
         {

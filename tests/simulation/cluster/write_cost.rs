@@ -1,0 +1,113 @@
+//! Counts the replication messages and WAL syncs that a single record costs with three replicas.
+//!
+//! The counts depend on the time between a partition's records. They are exact in the simulation,
+//! so any change to them has to be deliberate.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_broker::Tuning;
+
+use super::clients::{ClientContext, TOPIC};
+use super::evidence::Evidence;
+use super::sim_cluster::SimCluster;
+use super::write_latency::write;
+use crate::history::Shared;
+
+const RECORDS: u64 = 10;
+
+/// The totals of all brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Cost {
+    /// AppendEntries requests and responses, and the messages that close a session.
+    messages: u64,
+    wal_syncs: u64,
+}
+
+/// The pause after each record in milliseconds, and the messages per record.
+const EXPECTED: [(u64, u64); 3] = [
+    // A request and a response for each follower.
+    (5, 4),
+    // The new commit index is also sent in a request of its own.
+    (120, 8),
+    // The leader also renews openraft's lease first: a heartbeat, a response and the end of that
+    // session for each follower.
+    (900, 14),
+];
+
+fn total(cluster: &SimCluster) -> Cost {
+    let mut messages = 0;
+    for broker in cluster.brokers.iter() {
+        let running = broker.running().expect("no broker is stopped");
+        let peers = running.node.peers();
+        let links = peers
+            .addresses()
+            .into_iter()
+            .filter_map(|(id, _)| peers.link(id));
+        messages += links.map(|link| link.append_messages()).sum::<u64>();
+    }
+    Cost {
+        messages,
+        wal_syncs: cluster.activity().frames,
+    }
+}
+
+async fn measure(context: ClientContext, mut seed: u64, costs: Arc<Mutex<Vec<Cost>>>) {
+    context.create_topic(&mut seed).await;
+    let mut leader = context.leader(&mut seed, 0).await;
+    // Wait for the elections of the new cluster to end.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+
+    for (pause_ms, _) in EXPECTED {
+        let mut totals = Vec::new();
+        // The first round is a warm-up at the new interval.
+        for records in [2, RECORDS] {
+            for _ in 0..records {
+                write(&context, &mut leader).await;
+                tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            }
+            totals.push(total(&context.cluster));
+        }
+        costs
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(Cost {
+                messages: totals[1].messages - totals[0].messages,
+                wal_syncs: totals[1].wal_syncs - totals[0].wal_syncs,
+            });
+    }
+}
+
+fn run(seed: u64) -> Vec<Cost> {
+    super::listen();
+    let cluster = SimCluster::new(seed, |_| {}, None);
+    cluster.tune(Tuning::default());
+    let context = ClientContext {
+        history: Shared::default(),
+        evidence: Evidence::default(),
+        cluster: cluster.clone(),
+        topic: TOPIC,
+        partitions: 1,
+        patience: Duration::from_secs(5),
+        configs: &[],
+        may_lose: false,
+    };
+    let costs = Arc::default();
+    let clients = measure(context, seed, Arc::clone(&costs));
+    let (ended, _) = cluster.simulate(seed, &[], Duration::from_secs(60), clients);
+    assert!(!ended.stuck, "seed {seed}: the writes did not finish");
+    std::mem::take(&mut *costs.lock().unwrap_or_else(PoisonError::into_inner))
+}
+
+#[test]
+fn a_single_record_costs_a_fixed_number_of_messages_and_one_wal_sync_per_replica() {
+    own_process!();
+    let expected = EXPECTED.map(|(_, messages)| Cost {
+        messages: messages * RECORDS,
+        wal_syncs: 3 * RECORDS,
+    });
+    for seed in crate::seeds(1) {
+        let costs = crate::deterministic_thread::run(seed, || run(seed));
+        assert_eq!(costs, expected, "seed {seed}");
+    }
+}
