@@ -183,6 +183,9 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     /// device. Dirty pages stay cached, and so may pages in use by another process or an older
     /// view. To be sure of reading from the device, drop all views first.
     fn evict(&self) -> io::Result<()>;
+    /// Starts reading `pos..pos+len` into the page cache without waiting for it. This is only a
+    /// hint, so errors are left for the actual read to report.
+    fn prefetch(&self, _pos: u64, _len: u64) {}
     /// Makes the written bytes and the file length durable (`fdatasync`). This call blocks. A
     /// failure is fatal.
     fn sync(&self) -> io::Result<()>;

@@ -12,6 +12,9 @@ use crate::error::LogError;
 use crate::partition_log::Log;
 use crate::segment::entry_reader::EntryReader;
 
+/// How many steps ahead a scan prefetches, so that the disk works while records are processed.
+const PREFETCH_STEPS: u64 = 8;
+
 /// The progress made by one scan step.
 pub(super) struct ScanProgress {
     pub(super) next: Offset,
@@ -40,6 +43,16 @@ impl Log {
         };
 
         let (start, end) = (self.find_offset(&segment, range.start)?, segment.lock().end);
+        // Linux shortens a long prefetch, so each step only requests a part that is as long as its
+        // own read, with an overlap because a step ends at an entry boundary.
+        let ahead = start
+            .pos
+            .saturating_add(max_bytes.saturating_mul(PREFETCH_STEPS));
+        let len = max_bytes
+            .saturating_mul(2)
+            .min(end.pos.saturating_sub(ahead));
+        segment.file.prefetch(ahead, len);
+
         let (mut at, mut reader) = (
             start,
             EntryReader::incremental(segment.file.as_ref(), end.pos).watched(&*segment),

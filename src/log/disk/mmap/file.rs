@@ -178,6 +178,13 @@ impl DiskFile for MmapFile {
         Ok(rustix::fs::fadvise(&*file, 0, None, Advice::DontNeed)?)
     }
 
+    fn prefetch(&self, pos: u64, len: u64) {
+        // A length of zero would mean the rest of the file.
+        if let (Ok(file), Some(len)) = (self.entry.reader(), NonZeroU64::new(len)) {
+            let _ = rustix::fs::fadvise(&*file, pos, Some(len), Advice::WillNeed);
+        }
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.entry.sync()
     }
