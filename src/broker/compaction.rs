@@ -8,4 +8,5 @@
 
 mod check;
 pub(super) mod cleaner;
+mod pacing;
 pub(super) mod scheduler;

@@ -454,6 +454,12 @@ impl Metrics {
         self.fetch_bytes.inc_by(bytes);
     }
 
+    /// Returns the total bytes of record batches sent to consumers.
+    #[must_use]
+    pub fn fetched_bytes(&self) -> u64 {
+        self.fetch_bytes.get()
+    }
+
     /// Counts a flush, with its duration and the bytes that it made durable.
     pub fn flushed(&self, took: Duration, bytes: u64) {
         self.flushes.duration.observe_duration(took);

@@ -1,13 +1,13 @@
 //! The log cleaner. It runs one compaction pass at a time, always on the dirtiest log that has a
 //! committed compaction pending.
 //!
-//! The cleaner works in short steps on the disk's background thread, and sleeps after each step for
-//! as long as the step took. It therefore uses at most half of one core and half of the disk's
-//! time, regardless of their speed.
+//! The cleaner works in short steps on the disk's background thread. `pacing` decides how long it
+//! sleeps between them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::Mutex;
@@ -21,6 +21,7 @@ use rand::Rng;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Duration, Instant, sleep_until};
 
+use super::pacing::{Pacer, Traffic};
 use crate::partitions::Partitions;
 use crate::retry::RetryBackoff;
 use crate::tasks::stopped;
@@ -35,8 +36,6 @@ const RETRY_BACKOFF: RangeInclusive<Duration> =
 /// A cleaned segment spans at most `retention.ms` divided by this number, unless it is built from a
 /// single segment.
 const RETENTION_PARTS: i64 = 8;
-/// How late a timer may fire. A delay up to this long is credited to the cleaner's sleep time.
-const TIMER_SLACK: Duration = Duration::from_millis(2);
 
 pub(crate) struct Cleaner {
     pub(super) partitions: Arc<Partitions>,
@@ -205,13 +204,9 @@ impl Cleaner {
             .map_err(|_| LogError::Closed)?;
         log.mark_flushed();
 
-        let (mut pass, mut next) = (
-            Box::new(
-                CleanerPass::begin(log, cleaning, self.options(replica))?
-                    .starting_at(replica.log_start()),
-            ),
-            Instant::now(),
-        );
+        let pass = CleanerPass::begin(log, cleaning, self.options(replica))?;
+        let mut pass = Box::new(pass.starting_at(replica.log_start()));
+        let mut pacer = Pacer::new(self.bytes_per_second, self.traffic(), Instant::now());
         loop {
             let began = Instant::now();
             let stepped = on_disk(&log.disk(), Lane::Background, move || {
@@ -222,15 +217,8 @@ impl Cleaner {
             (pass, step) = stepped.map_err(|_| LogError::Failed)??;
             metrics.stepped(step.read_bytes, step.written_bytes);
 
-            let nanos = (step.read_bytes + step.written_bytes)
-                .saturating_mul(1_000_000_000)
-                .checked_div(self.bytes_per_second);
-            let start = if began - next < TIMER_SLACK {
-                next
-            } else {
-                began
-            };
-            next = start + Duration::from_nanos(nanos.unwrap_or(0)).max(2 * began.elapsed());
+            let bytes = step.read_bytes + step.written_bytes;
+            let next = pacer.next_step_at(began..Instant::now(), bytes, self.traffic());
             if let Some(next) = step.swap {
                 swap(log, next).await?;
             }
@@ -241,6 +229,13 @@ impl Cleaner {
                 metrics.passed();
                 return Ok(());
             }
+        }
+    }
+
+    fn traffic(&self) -> Traffic {
+        Traffic {
+            applied_bytes: self.partitions.flusher.replay_bytes.load(Ordering::Relaxed),
+            fetched_bytes: self.partitions.metrics.fetched_bytes(),
         }
     }
 
