@@ -10,21 +10,24 @@
 //! is disconnected when other connections need its memory. If a peer does not read its replies, the
 //! broker stops reading its requests and eventually disconnects it.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::future::poll_immediate;
+use futures::future::{Either, poll_immediate};
 use ottla_metrics::report::SlowRequest;
 use ottla_net::{Connection, Reader, Writer};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::frame;
 use ottla_protocol::frame::SIZE_BYTES;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
@@ -129,16 +132,35 @@ pub(super) async fn serve(
     };
     let writing = write_replies(&context, &peer, writer, queue);
     tokio::pin!(reading, writing);
-    tokio::select! {
-        biased;
+    let first_to_end = poll_fn(|task| {
+        if let Poll::Ready(written) = writing.as_mut().poll(task) {
+            return Poll::Ready(Either::Left(written));
+        }
+        if let Poll::Ready(outcome) = reading.as_mut().poll(task) {
+            return Poll::Ready(Either::Right(outcome));
+        }
+        // The reader does not wake the writer when it queues a reply (see `next_reply`).
+        writing.as_mut().poll(task).map(Either::Left)
+    });
+    match first_to_end.await {
         // The peer stopped reading or a reply closed the connection, so ignore any further
         // requests.
-        written = &mut writing => written,
-        outcome = &mut reading => {
+        Either::Left(written) => written,
+        Either::Right(outcome) => {
             writing.await?;
             outcome
         }
     }
+}
+
+/// Returns the next queued reply, without registering a waker. [`serve`] polls the writer after the
+/// reader instead, because tokio wakes a second thread whenever a task wakes itself.
+async fn next_reply(queue: &mut mpsc::Receiver<QueuedReply>) -> Option<QueuedReply> {
+    poll_fn(|_| match queue.try_recv() {
+        Err(TryRecvError::Empty) => Poll::Pending,
+        received => Poll::Ready(received.ok()),
+    })
+    .await
 }
 
 async fn read_requests(
@@ -420,7 +442,7 @@ async fn write_replies(
     // Small Produce responses that are ready to send. One fsync often completes several requests,
     // so their responses share one write.
     let mut gathered: Vec<Bytes> = Vec::new();
-    while let Some(queued) = queue.recv().await {
+    while let Some(queued) = next_reply(&mut queue).await {
         let is_produce = queued.api_key == ApiKey::Produce.key();
         let reply = match queued.slot {
             ReplySlot::Ready(reply) => reply,
