@@ -367,8 +367,9 @@ fn locate(
         partition: PartitionIndex(key.partition),
     };
     if let Some(replica) = call.context.replicas.get(id) {
-        let marks = replica.watermarks();
-        return (PartitionLocation::Here(replica, marks), ErrorCode::NONE);
+        // The first read sets the watermarks. Getting them here too would check the lease twice.
+        let location = PartitionLocation::Here(replica, Watermarks::default());
+        return (location, ErrorCode::NONE);
     }
     if !call.context.controller.has_partition(id) {
         let is_unknown_id = matches!(key.topic, TopicKey::Id(_))
