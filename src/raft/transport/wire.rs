@@ -129,7 +129,12 @@ fn checked(payload: Option<&entry::Payload>) -> Option<&Bytes> {
 /// Reads a request.
 pub fn append(frame: proto::AppendFrame) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
     let prev_log_id = frame.previous.as_ref().map(id);
-    let first = prev_log_id.map_or(0, |id| id.index() + 1);
+    // Far above any real index, and low enough that no later index overflows.
+    let previous = prev_log_id.map(|id| i64::try_from(id.index()).map(|_| id.index()));
+    let previous = previous
+        .transpose()
+        .map_err(|_| Malformed("the previous entry's index is out of range"))?;
+    let first = previous.map_or(0, |index| index + 1);
     let mut entries = Vec::with_capacity(frame.entries.len());
     for (index, wire) in (first..).zip(frame.entries) {
         let entry = read_entry(wire)?;
@@ -511,6 +516,18 @@ mod tests {
             }]))
             .is_err()
         );
+    }
+
+    #[test]
+    fn an_index_that_would_overflow_is_rejected() {
+        let frame = proto::AppendFrame {
+            previous: Some(proto::LogId {
+                term: 1,
+                index: u64::MAX,
+            }),
+            ..proto::AppendFrame::default()
+        };
+        assert!(append(frame).is_err_and(|error| error.0.contains("out of range")));
     }
 
     #[test]
