@@ -238,6 +238,7 @@ pub struct LogFlusher {
     /// The topic's `flush.messages` and `flush.ms`.
     flush_records: AtomicU64,
     flush_ms: AtomicU64,
+    has_flushed: AtomicBool,
     /// The bug that is planted for testing, if any.
     pub flaws: Flaws,
     queue: Mutex<FlushQueue>,
@@ -255,6 +256,7 @@ impl LogFlusher {
             page_cache,
             flush_records,
             flush_ms,
+            has_flushed: AtomicBool::new(false),
             flaws,
             queue: Mutex::default(),
         });
@@ -286,6 +288,18 @@ impl LogFlusher {
     #[must_use]
     pub fn is_page_cache(&self) -> bool {
         self.page_cache.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a flush has finished since the last call to [`LogFlusher::take_flushed`].
+    #[must_use]
+    pub fn has_flushed(&self) -> bool {
+        self.has_flushed.load(Ordering::Relaxed)
+    }
+
+    /// Like [`LogFlusher::has_flushed`], but also clears the flag.
+    #[must_use]
+    pub fn take_flushed(&self) -> bool {
+        self.has_flushed.swap(false, Ordering::Relaxed)
     }
 
     /// Registers an append that ends at index `last`, and calls `done` when it is durable. With
@@ -472,6 +486,7 @@ impl LogFlusher {
     ) -> bool {
         let upto = plan.upto();
         let flushed = outcome.and_then(|()| self.log.end_flush(plan).map_err(io::Error::other));
+        self.has_flushed.store(true, Ordering::Relaxed);
         // The flush covers less than planned if the log was truncated in the meantime, because the
         // entries that replaced the truncated ones may not be durable.
         let covered = |flushed: Option<LogId>| {

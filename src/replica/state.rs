@@ -273,13 +273,15 @@ impl Replica {
     /// Like [`Replica::take_touched`], but does not clear the flag.
     #[must_use]
     pub fn is_touched(&self) -> bool {
-        self.published.touched.load(Ordering::Relaxed)
+        self.published.touched.load(Ordering::Relaxed) || self.group.flusher().has_flushed()
     }
 
-    /// Returns whether any entry was applied or the config changed since the last call.
+    /// Returns whether any entry was flushed or applied, or the config changed, since the last call.
     #[must_use]
     pub fn take_touched(&self) -> bool {
-        self.published.touched.swap(false, Ordering::Relaxed)
+        // A follower applies entries late, but must record its flushed mark on time.
+        let has_flushed = self.group.flusher().take_flushed();
+        self.published.touched.swap(false, Ordering::Relaxed) || has_flushed
     }
 
     /// Returns whether the log start offset has advanced since the last call, which means that the
