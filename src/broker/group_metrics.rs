@@ -114,7 +114,7 @@ impl GroupMetricsCollector {
         self.scan_offsets(&remote).await.0
     }
 
-    /// Returns whether the local replica has an up-to-date high watermark, that is, it is neither
+    /// Returns whether the local replica has an up-to-date log, that is, it is neither
     /// lagging nor being rebuilt.
     fn is_in_sync(&self, id: PartitionId) -> bool {
         let me = self.node.me();
@@ -134,10 +134,17 @@ impl GroupMetricsCollector {
             };
             walk.begin();
             let mut marks = |id| {
-                let local = self.replicas.get(id).map(|replica| replica.watermarks());
-                if local.is_some() && self.is_in_sync(id) {
-                    return local;
+                let replica = self.replicas.get(id);
+                if let Some(replica) = replica.as_ref().filter(|_| self.is_in_sync(id)) {
+                    let mut marks = replica.watermarks();
+                    if marks.term.is_none() {
+                        // A follower's high watermark lags by up to two seconds. Its log end only
+                        // differs from the leader's high watermark by the writes in flight.
+                        marks.high_watermark = replica.log().state().log_end_offset;
+                    }
+                    return Some(marks);
                 }
+                let local = replica.map(|replica| replica.watermarks());
                 needed.insert(id);
                 let of_peer = remote.get(id).map(|it| Watermarks {
                     log_start: it.start,
