@@ -73,6 +73,9 @@ pub struct AppendFrame {
 pub struct AppendReply {
     #[prost(uint64, tag = "1")]
     pub session: u64,
+    /// The follower asks the leader not to delay commit notices. Older leaders ignore this.
+    #[prost(bool, tag = "6")]
+    pub wants_prompt_commits: bool,
     #[prost(oneof = "append_reply::Outcome", tags = "2, 3, 4, 5")]
     pub outcome: ::core::option::Option<append_reply::Outcome>,
 }

@@ -94,6 +94,12 @@ pub enum Flaw {
     /// Fetch responses list aborted transactions in the compacted range, where their markers may be
     /// gone.
     AbortsToldOfCleaned,
+    /// A commit notice that no later entry carries is never sent.
+    CommitNoticeDropped,
+    /// A follower defers a commit index although the leader has no later one to send.
+    LastCommitDeferred,
+    /// Every Raft heartbeat is answered locally, not only those that renew openraft's lease.
+    HeartbeatsAnsweredLocally,
 }
 
 /// The bug that is planted in a broker, if any.

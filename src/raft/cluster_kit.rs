@@ -201,6 +201,7 @@ pub(super) struct Cluster {
     pub(super) nodes: BTreeMap<i32, Node>,
     founders: BTreeSet<ReplicaId>,
     random: StdRng,
+    flaws: Flaws,
 }
 
 pub(super) fn replica(broker: i32) -> ReplicaId {
@@ -225,6 +226,11 @@ pub(super) fn batch_of(text: &str) -> Bytes {
 impl Cluster {
     /// Starts brokers 1 to `brokers`. The first `founders` brokers are the group's initial voters.
     pub(super) async fn start(brokers: i32, founders: i32) -> Self {
+        Self::start_with(brokers, founders, Flaws::NONE).await
+    }
+
+    /// Like [`Cluster::start`], with a bug planted in every broker.
+    pub(super) async fn start_with(brokers: i32, founders: i32, flaws: Flaws) -> Self {
         let node = |broker| Node {
             me: replica(broker),
             disk: MemDisk::inline(),
@@ -237,6 +243,7 @@ impl Cluster {
             nodes,
             founders,
             random: StdRng::seed_from_u64(1),
+            flaws,
         };
         for broker in 1..=brokers {
             cluster.boot(broker).await;
@@ -272,7 +279,7 @@ impl Cluster {
             BrokerId(broker),
             self.peers(broker, CLUSTER),
             node_seed,
-            Flaws::NONE,
+            self.flaws,
         );
         for other in self.nodes.keys().filter(|other| **other != broker) {
             among.add_peer(BrokerId(*other), &address(*other)).unwrap();

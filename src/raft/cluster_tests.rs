@@ -95,6 +95,10 @@ async fn longest_wait(
     comes: impl AsyncFn(&mut Cluster),
 ) -> Duration {
     let term = cluster.elect(1).await;
+    // The wait ends when both followers have applied the records, so neither may delay that.
+    for follower in [2, 3] {
+        cluster.group(follower).set_prompt_commits(true);
+    }
     let (mut next, mut longest) = (0, Duration::ZERO);
     for away in [
         50, 300, 730, 1_310, 2_000, 2_470, 3_090, 4_640, 5_210, 6_850,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
-use ottla_base::ids::{ReplicaId, Term};
+use ottla_base::ids::{BrokerId, ReplicaId, Term};
 use ottla_base::sync::RwLock;
 use tokio::task::JoinHandle;
 
@@ -25,6 +25,7 @@ use crate::node::Node;
 use crate::runtime::Health;
 use crate::settings::raft_config;
 use crate::transport::client::GroupNetwork;
+use crate::transport::heartbeats::HeartbeatRequests;
 use crate::types::{RaftLogId, Runtime, TypeConfig};
 
 pub(super) type Raft = openraft::Raft<TypeConfig, Applier>;
@@ -54,6 +55,9 @@ pub(super) struct Core {
     seed: u64,
     health: Arc<Health>,
     state: RwLock<State>,
+    heartbeats: Arc<HeartbeatRequests>,
+    /// Whether this replica asks its leader for prompt commit notices.
+    pub(super) wants_prompt_commits: AtomicBool,
 
     is_used: AtomicBool,
     /// Whether the applier is parked. This is an atomic so that polling thousands of replicas is
@@ -162,12 +166,15 @@ impl Core {
         let state = RwLock::new(State::Awake(Arc::new(
             parts.start(applier, restores_leader).await?,
         )));
+        let heartbeats = Arc::clone(&parts.network.heartbeats);
         let (seed, health, parts) = (parts.seed, Arc::clone(&parts.health), Arc::downgrade(parts));
         Ok(Arc::new(Self {
             parts,
             seed,
             health,
             state,
+            heartbeats,
+            wants_prompt_commits: false.into(),
             is_used: true.into(),
             is_resting: false.into(),
         }))
@@ -230,6 +237,18 @@ impl Core {
     {
         let raft = self.awake().await?;
         Runtime::scope(self.seed, work(raft)).await
+    }
+
+    /// Returns whether the follower on `broker` may have missed the last commit notice.
+    pub(super) fn is_commit_outstanding(&self, broker: BrokerId) -> bool {
+        let parts = self.parts.upgrade();
+        parts.is_some_and(|parts| parts.network.is_commit_outstanding(broker))
+    }
+
+    /// Sends a heartbeat over the network to every follower.
+    pub(super) async fn heartbeat(&self, raft: &Raft) -> Result<(), Stopped> {
+        self.heartbeats.expect_remote();
+        raft.trigger().heartbeat().await
     }
 
     async fn wake(&self) -> Result<Arc<Raft>, Stopped> {

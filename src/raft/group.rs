@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
@@ -422,11 +423,9 @@ impl Group {
     /// brokers do not elect a leader while this broker claims the group.
     pub fn transfer(&self, to: ReplicaId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if self.core.metrics(must_renew_lease) {
-                // A follower that was hibernating only takes over after a request has shown that it is
-                // caught up.
-                self.heartbeat().await;
-            }
+            // A follower that was hibernating only takes over after a request has shown that it is
+            // caught up.
+            self.heartbeat().await;
             drop(
                 self.core
                     .run(|raft| async move { raft.trigger().transfer_leader(to).await })
@@ -435,16 +434,25 @@ impl Group {
         })
     }
 
-    /// Sends a Raft heartbeat so that the followers confirm this replica's leadership. The first
-    /// write after an idle period needs this confirmation.
+    /// Sends a Raft heartbeat, which confirms this replica's leadership and carries the commit
+    /// index.
     pub fn heartbeat(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             drop(
                 self.core
-                    .run(|raft| async move { raft.trigger().heartbeat().await })
+                    .run(|raft| async move { self.core.heartbeat(&raft).await })
                     .await,
             );
         })
+    }
+
+    /// Sets whether this replica applies each commit promptly while it is a follower. By default it
+    /// may apply records up to two seconds late, which saves messages. The leader learns of the
+    /// change from this replica's next response.
+    pub fn set_prompt_commits(&self, is_prompt: bool) {
+        self.core
+            .wants_prompt_commits
+            .store(is_prompt, Ordering::Relaxed);
     }
 
     /// Returns the leader that this replica last knew of, which may be itself. That leader may have
@@ -659,9 +667,12 @@ impl Group {
 
         // If the core has stopped, the responder is dropped and its `CompletionGuard` reports the
         // error to the caller.
-        let Ok(raft) = self.core_with_lease().await else {
+        let Ok(raft) = self.core.awake().await else {
             return;
         };
+        if self.core.metrics(must_renew_lease) {
+            self.renew_lease(&raft, self.may_renew_locally(term)).await;
+        }
         let leader = leader_id_std::LeaderId::new(term.0, self.me).to_committed();
         drop(
             raft.write(command)
@@ -676,13 +687,28 @@ impl Group {
     async fn core_with_lease(&self) -> Result<Arc<Raft>, ProposeError> {
         let raft = self.core.awake().await.map_err(|_| ProposeError::Stopped)?;
         if self.core.metrics(must_renew_lease) {
-            self.renew_lease(&raft).await;
+            self.renew_lease(&raft, false).await;
         }
         Ok(raft)
     }
 
-    fn renew_lease<'a>(&'a self, raft: &'a Raft) -> BoxFuture<'a, ()> {
+    /// Returns whether openraft's lease may be renewed without asking the followers. A group with
+    /// uncommitted entries must ask, so that it stops accepting writes if its followers are stuck.
+    fn may_renew_locally(&self, term: Term) -> bool {
+        let is_committed = |metrics: &Metrics| {
+            metrics.local_committed.map(|id| id.index()) == metrics.last_log_index
+        };
+        self.core.metrics(is_committed) && self.parts.node.serving(self.id) == Some(term)
+    }
+
+    fn renew_lease<'a>(&'a self, raft: &'a Raft, is_local: bool) -> BoxFuture<'a, ()> {
         Box::pin(async move {
+            let heartbeats = &self.parts.network.heartbeats;
+            if is_local {
+                heartbeats.expect_local();
+            } else {
+                heartbeats.expect_remote();
+            }
             drop(Runtime::scope(self.seed, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await);
         })
     }

@@ -39,6 +39,8 @@ mod cluster_kit;
 #[cfg(test)]
 mod cluster_tests;
 #[cfg(test)]
+mod commit_tests;
+#[cfg(test)]
 mod rest_tests;
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The handle through which peers reach a Raft group's replica on this broker.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -127,6 +128,10 @@ impl ReplicaHandle for GroupMember {
         })
     }
 
+    fn wants_prompt_commits(&self) -> bool {
+        self.core.wants_prompt_commits.load(Ordering::Relaxed)
+    }
+
     fn voted(&self) -> Option<Term> {
         self.voted
     }
@@ -151,15 +156,16 @@ impl ReplicaHandle for GroupMember {
     }
 
     fn lacks(&self, broker: BrokerId) -> bool {
-        self.core.metrics(|metrics| {
+        let lacks_entries = self.core.metrics(|metrics| {
             voters_without(metrics, metrics.last_log_index).any(|(it, _)| it.broker == broker)
-        })
+        });
+        lacks_entries || self.core.is_commit_outstanding(broker)
     }
 
     fn heartbeat(&self) -> BoxFuture<'_, ()> {
-        let told = self.on_core(|raft| async move {
+        let told = self.on_core(move |raft| async move {
             raft.trigger().reset_backoff([]).await?;
-            raft.trigger().heartbeat().await
+            self.core.heartbeat(&raft).await
         });
         // Fails only if the core has stopped.
         Box::pin(told.map(drop))

@@ -9,9 +9,9 @@ use ottla_log::disk::Disk;
 use crate::cluster_kit::{Cluster, ID};
 use crate::group::ProposeError;
 
-/// Sleeps for longer than openraft's lease.
+/// Sleeps for longer than openraft's lease and a delayed commit notice.
 async fn idle() {
-    tokio::time::sleep(Duration::from_millis(1200)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
 }
 
 async fn produce(cluster: &Cluster, broker: i32, term: Term, records: std::ops::Range<i64>) {

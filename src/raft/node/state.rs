@@ -658,7 +658,7 @@ impl Node {
     }
 
     /// Restarts replication to a peer that is reachable again, for the locally led groups in which
-    /// it is missing entries.
+    /// it is missing entries or the last commit notice.
     pub(super) fn resume_replication(&self, peer: BrokerId, reached: Reached) {
         let mut groups: BTreeSet<PartitionId> = reached.opened.into_iter().collect();
         if reached.is_back {

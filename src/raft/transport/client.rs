@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use futures::future::{Either, select};
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, Stream};
+use futures::{FutureExt, Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -18,12 +18,15 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
-use ottla_base::ids::{PartitionId, ReplicaId, Term};
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
 use ottla_base::sync::Mutex;
 use ottla_log::{Checkpoint, Log};
 use ottla_protocol::batch::crc32c;
 
+use super::commits::CommitDelivery;
 use super::groups::{VoteKind, VotePolicy};
+use super::heartbeats::{HeartbeatCursor, HeartbeatRequests};
 use super::link::Link;
 use super::peers::Peers;
 use super::proto::vote_request::Kind;
@@ -42,6 +45,8 @@ pub struct GroupNetwork {
     votes: Arc<dyn VotePolicy>,
     group: PartitionId,
     known: Arc<Known>,
+    pub(crate) heartbeats: Arc<HeartbeatRequests>,
+    commits: Arc<Mutex<BTreeMap<BrokerId, Arc<CommitDelivery>>>>,
     log: Option<Arc<Log>>,
 }
 
@@ -57,6 +62,8 @@ impl GroupNetwork {
             votes,
             group,
             known: Arc::default(),
+            heartbeats: Arc::default(),
+            commits: Arc::default(),
             log: None,
         }
     }
@@ -74,6 +81,12 @@ impl GroupNetwork {
     pub(crate) fn set_known(&self, held: BTreeMap<ReplicaId, RaftLogId>) {
         *self.known.lock() = held;
     }
+
+    /// Returns whether the follower on `broker` may have missed the last commit notice.
+    pub(crate) fn is_commit_outstanding(&self, broker: BrokerId) -> bool {
+        let commits = self.commits.lock();
+        commits.get(&broker).is_some_and(|it| it.is_outstanding())
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
@@ -90,6 +103,8 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
             },
             is_refused: Arc::default(),
             known: Some(Arc::clone(&self.known)),
+            heartbeats: None,
+            commits: Arc::clone(self.commits.lock().entry(replica.broker).or_default()),
             log: self.log.clone(),
         }
     }
@@ -97,6 +112,7 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
     async fn new_heartbeat_client(&mut self, replica: ReplicaId, (): &()) -> Peer {
         Peer {
             known: None,
+            heartbeats: Some(HeartbeatCursor::new(&self.heartbeats)),
             ..self.new_client(replica, &()).await
         }
     }
@@ -112,6 +128,9 @@ pub struct Peer {
     is_refused: Arc<AtomicBool>,
     /// Not for heartbeats, whose answers renew the lease.
     known: Option<Arc<Known>>,
+    /// Set only for the client that sends heartbeats.
+    heartbeats: Option<HeartbeatCursor>,
+    commits: Arc<CommitDelivery>,
     log: Option<Arc<Log>>,
 }
 
@@ -130,6 +149,7 @@ impl Peer {
             peers,
             votes,
             is_refused: Arc::clone(&self.is_refused),
+            commits: Arc::clone(&self.commits),
         }
     }
 
@@ -245,8 +265,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             .or(rpc.prev_log_id);
         let link = self.link()?;
         let mut answers = session::run(self.route(), stream::iter([rpc]));
-        let answer =
-            tokio::time::timeout(option.soft_ttl(), futures::StreamExt::next(&mut answers)).await;
+        let answer = tokio::time::timeout(option.soft_ttl(), answers.next()).await;
         match answer {
             Ok(Some(answer)) => Ok(match answer? {
                 Ok(upto) if upto == last => AppendEntriesResponse::Success,
@@ -268,6 +287,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
+        let is_flawed = self.peers.flaws().has(Flaw::HeartbeatsAnsweredLocally);
+        if let Some(heartbeats) = &mut self.heartbeats
+            && (heartbeats.next_is_local() || is_flawed)
+        {
+            // openraft does not take a heartbeat's response as replication progress.
+            let responses = input.map(|request| Ok(Ok(request.prev_log_id)));
+            return futures::future::ready(Ok(responses.boxed())).boxed();
+        }
+
         // The request is not taken from `input`: so no entry is read, and the answer renews no
         // lease.
         let answers = match self

@@ -56,6 +56,11 @@ pub trait ReplicaHandle: Send + Sync {
         false
     }
 
+    /// Returns whether the replica needs to apply each commit promptly while it is a follower.
+    fn wants_prompt_commits(&self) -> bool {
+        false
+    }
+
     /// Its state.
     fn standing(&self) -> ReplicaState;
     /// The term that it had voted in when its core was started: its term at least, until the core

@@ -69,6 +69,10 @@ impl Peers {
         self.pace.bound(bytes_per_second);
     }
 
+    pub(super) fn flaws(&self) -> Flaws {
+        self.flaws.get().copied().unwrap_or_default()
+    }
+
     /// How fast new replicas are filled.
     pub(super) fn pace(&self) -> &RateLimit {
         &self.pace
@@ -100,7 +104,6 @@ impl Peers {
         {
             return Ok(());
         }
-        let flaws = self.flaws.get().copied().unwrap_or_default();
         let link = Link::new(
             Some(broker),
             address,
@@ -108,7 +111,7 @@ impl Peers {
             &self.network,
             &self.ended,
             self.beats.as_ref(),
-            flaws,
+            self.flaws(),
         )?;
         let before = self.links.write().insert(broker, link);
         if let Some(before) = before {

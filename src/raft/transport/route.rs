@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use openraft::raft::AppendEntriesRequest;
 
+use super::commits::CommitDelivery;
 use super::groups::VotePolicy;
 use super::peers::Peers;
 use super::wire::Target;
@@ -21,6 +22,7 @@ pub(super) struct Route {
     pub(super) votes: Arc<dyn VotePolicy>,
     /// Whether the last request did not get there, or was refused. Outlives the session.
     pub(super) is_refused: Arc<AtomicBool>,
+    pub(super) commits: Arc<CommitDelivery>,
 }
 
 impl Route {

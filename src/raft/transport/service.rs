@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::commits::ApplyBatch;
 use super::groups::{Answers, ReplicaHandle, VoteKind, VotePolicy};
 use super::proto::liveness_server::{Liveness, LivenessServer};
 use super::proto::refusal::Reason;
@@ -397,12 +398,17 @@ struct Admission {
     is_over: Arc<AtomicBool>,
     under_way: Arc<Mutex<UnderWay>>,
     tell: mpsc::UnboundedSender<proto::AppendReply>,
+    batch: ApplyBatch,
 }
 
 impl Admission {
     async fn next(&mut self) -> Option<AppendRequest> {
-        let received = self.queue.recv().await.filter(|_| !self.is_over())?;
+        let mut received = self.queue.recv().await.filter(|_| !self.is_over())?;
         self.make_room(received.bytes, received.has_records).await;
+        if !self.member.wants_prompt_commits() {
+            self.batch
+                .defer_commit(&mut received.request, received.bytes, Instant::now());
+        }
         // The session may have ended meanwhile.
         (!self.is_over()).then_some(received.request)
     }
@@ -502,13 +508,15 @@ impl Incoming {
             is_over: Arc::clone(&is_over),
             under_way: Arc::clone(&under_way),
             tell,
+            batch: ApplyBatch::new(self.service.node.flaws()),
         };
         let admitted = futures::stream::unfold(admission, |mut admission| async move {
             let request = admission.next().await?;
             Some((request, admission))
         });
         let answers = member.append(admitted.boxed()).await;
-        tokio::spawn(answer(session, answers, under_way, self.tell.clone()));
+        let tell = self.tell.clone();
+        tokio::spawn(answer(session, member, answers, under_way, tell));
         self.sessions.insert(
             session,
             Open {
@@ -547,6 +555,7 @@ impl Incoming {
 /// Passes a follower's answers on, until there are no more.
 async fn answer(
     session: u64,
+    member: Arc<dyn ReplicaHandle>,
     mut answers: Answers,
     under_way: Arc<Mutex<UnderWay>>,
     tell: mpsc::UnboundedSender<proto::AppendReply>,
@@ -558,7 +567,10 @@ async fn answer(
             under_way.total -= bytes;
         }
         let reply = match answer {
-            Ok(result) => wire::put_result(session, result),
+            Ok(result) => proto::AppendReply {
+                wants_prompt_commits: member.wants_prompt_commits(),
+                ..wire::put_result(session, result)
+            },
             Err(stopped) => wire::refuse(session, Reason::Stopped, stopped),
         };
         if tell.send(reply).is_err() {

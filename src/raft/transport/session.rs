@@ -13,8 +13,10 @@ use futures::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use ottla_base::flaws::Flaw;
 use tokio::time::{Instant, Sleep};
 
+use super::commits::{NOTICE_DELAY, NoticePolicy};
 use super::link::{Budget, Session};
 use super::proto::AppendFrame;
 use super::read_budget::reading_for;
@@ -32,17 +34,14 @@ const BYTES_MAX: usize = 8 << 20;
 /// A peer that does not answer a request for this long is gone. Far longer than a slow sync.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long the news that records are committed waits for the next entries, which carry it, too. No
-/// client waits for a follower to apply records, and a request of its own would double the messages
-/// of a busy group.
-const NOTICE_WAITS: Duration = Duration::from_millis(50);
-
 /// One answer, or why there are no more.
 pub(super) type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 type Waiting = Pin<Box<dyn Future<Output = Budget> + Send>>;
 
 struct Sent {
+    /// The commit index that the request carried.
+    committed: u64,
     bytes: usize,
     at: Instant,
     _budget: Arc<Budget>,
@@ -63,8 +62,7 @@ struct State<S> {
     /// Looks whether the peer still answers. One timer, reset when it fires and not with each
     /// request.
     watch: Pin<Box<Sleep>>,
-    /// Whether the last request had records. Heartbeats and probes have sessions of their own.
-    after_records: bool,
+    notices: NoticePolicy,
     /// A request without entries that waits, and until when. openraft matches answers by their log
     /// ids, and misses none.
     notice: Option<AppendEntriesRequest<TypeConfig>>,
@@ -94,9 +92,9 @@ where
         sent: VecDeque::new(),
         sent_bytes: 0,
         watch: Box::pin(tokio::time::sleep(PATIENCE)),
-        after_records: false,
+        notices: NoticePolicy::default(),
         notice: None,
-        notice_due: Box::pin(tokio::time::sleep(NOTICE_WAITS)),
+        notice_due: Box::pin(tokio::time::sleep(NOTICE_DELAY)),
         over: false,
     };
     futures::stream::unfold(state, |mut state| async move {
@@ -122,15 +120,27 @@ where
             {
                 return None;
             }
-            match self.event().await {
+            let event = self.event().await;
+            if let Event::Request(Some(request)) = &event
+                && let Some(committed) = &request.leader_commit
+            {
+                self.route.commits.issued(committed.index());
+            }
+            match event {
                 Event::Reply(Some(reply)) => {
-                    if let Some(sent) = self.sent.pop_front() {
-                        self.sent_bytes -= sent.bytes;
+                    let sent = self.sent.pop_front();
+                    self.sent_bytes -= sent.as_ref().map_or(0, |sent| sent.bytes);
+                    self.notices.is_prompt = reply.wants_prompt_commits;
+                    if self.notices.is_prompt && self.notice.is_some() {
+                        self.notice_due.as_mut().reset(Instant::now());
                     }
                     return Some(match wire::result(reply) {
                         Ok(result) => {
                             self.route.is_refused.store(false, Ordering::Relaxed);
                             self.over = result.is_err();
+                            if let Some(sent) = sent.filter(|_| result.is_ok()) {
+                                self.route.commits.acknowledged(sent.committed);
+                            }
                             Ok(result)
                         }
                         Err(refused) => self.end(&refused),
@@ -144,6 +154,7 @@ where
                 Event::Allowed(budget) => {
                     let (frame, bytes, _) = self.next.take().expect("it was waited for");
                     let budget = Arc::new(budget);
+                    let committed = frame.committed.as_ref().map_or(0, |id| id.index);
                     if !self
                         .session
                         .as_ref()
@@ -152,6 +163,7 @@ where
                         return Some(self.end("the connection was lost"));
                     }
                     self.sent.push_back(Sent {
+                        committed,
                         bytes,
                         at: Instant::now(),
                         _budget: budget,
@@ -159,13 +171,15 @@ where
                     self.sent_bytes += bytes;
                 }
                 Event::Request(None) => self.requests = None,
-                Event::Request(Some(request))
-                    if request.entries.is_empty() && self.after_records =>
-                {
-                    self.notice = Some(request);
-                    self.notice_due
-                        .as_mut()
-                        .reset(Instant::now() + NOTICE_WAITS);
+                Event::Request(Some(request)) if self.notices.may_delay(&request) => {
+                    // A newer notice replaces the waiting one and keeps its deadline.
+                    if self.notice.replace(request).is_none() {
+                        let due = Instant::now() + NOTICE_DELAY;
+                        self.notice_due.as_mut().reset(due);
+                    }
+                }
+                Event::NoticeDue if self.route.peers.flaws().has(Flaw::CommitNoticeDropped) => {
+                    self.notice = None;
                 }
                 Event::NoticeDue => {
                     let notice = self.notice.take().expect("it was waited for");
@@ -189,10 +203,10 @@ where
         if !self.is_on_its_way() {
             return Err("the broker's address is unknown");
         }
+        self.notices.sending(&request);
         let session = self.session.as_ref().expect("it is on its way");
         let mut frame = wire::put_append(session.number(), request);
         frame.target = self.target.take().map(Into::into);
-        self.after_records = wire::has_records(&frame);
         let bytes = wire::size_bytes(&frame);
         if bytes + FRAME_BYTES > MESSAGE_BYTES_MAX {
             // It would break the stream, for all groups. Such an entry cannot be written any more.

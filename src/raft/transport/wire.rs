@@ -385,6 +385,7 @@ pub fn put_result(session: u64, result: StreamAppendResult<TypeConfig>) -> proto
     };
     proto::AppendReply {
         session,
+        wants_prompt_commits: false,
         outcome: Some(outcome),
     }
 }
@@ -401,6 +402,7 @@ pub fn refuse(
     };
     proto::AppendReply {
         session,
+        wants_prompt_commits: false,
         outcome: Some(append_reply::Outcome::Refusal(refusal)),
     }
 }

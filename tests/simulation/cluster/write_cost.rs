@@ -1,7 +1,7 @@
 //! Counts the replication messages and WAL syncs that a single record costs with three replicas.
 //!
-//! The counts depend on the time between a partition's records. They are exact in the simulation,
-//! so any change to them has to be deliberate.
+//! The counts must not depend on the time between a partition's records. They are exact in the
+//! simulation, so any change to them has to be deliberate.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -24,16 +24,10 @@ struct Cost {
     wal_syncs: u64,
 }
 
-/// The pause after each record in milliseconds, and the messages per record.
-const EXPECTED: [(u64, u64); 3] = [
-    // A request and a response for each follower.
-    (5, 4),
-    // The new commit index is also sent in a request of its own.
-    (120, 8),
-    // The leader also renews openraft's lease first: a heartbeat, a response and the end of that
-    // session for each follower.
-    (900, 14),
-];
+/// A request and a response for each follower.
+const MESSAGES: u64 = 4;
+/// The pauses after each record. After the longest one, openraft's lease has to be renewed.
+const PAUSES_MS: [u64; 3] = [5, 120, 900];
 
 fn total(cluster: &SimCluster) -> Cost {
     let mut messages = 0;
@@ -58,7 +52,7 @@ async fn measure(context: ClientContext, mut seed: u64, costs: Arc<Mutex<Vec<Cos
     // Wait for the elections of the new cluster to end.
     tokio::time::sleep(Duration::from_secs(5)).await;
 
-    for (pause_ms, _) in EXPECTED {
+    for pause_ms in PAUSES_MS {
         let mut totals = Vec::new();
         // The first round is a warm-up at the new interval.
         for records in [2, RECORDS] {
@@ -102,8 +96,8 @@ fn run(seed: u64) -> Vec<Cost> {
 #[test]
 fn a_single_record_costs_a_fixed_number_of_messages_and_one_wal_sync_per_replica() {
     own_process!();
-    let expected = EXPECTED.map(|(_, messages)| Cost {
-        messages: messages * RECORDS,
+    let expected = PAUSES_MS.map(|_| Cost {
+        messages: MESSAGES * RECORDS,
         wal_syncs: 3 * RECORDS,
     });
     for seed in crate::seeds(1) {

@@ -1,7 +1,5 @@
-//! Checks that the first write after an idle period takes two inter-broker round trips and one
-//! sync, in addition to the client's own round trip.
-//!
-//! The first inter-broker round trip confirms that the leader is still the leader.
+//! Checks that the first write after an idle period takes one inter-broker round trip and one sync,
+//! in addition to the client's own round trip, like any other write.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -136,7 +134,7 @@ fn play(seed: u64) -> Vec<(u64, Duration)> {
 }
 
 #[test]
-fn the_first_write_after_idling_takes_two_inter_broker_round_trips_and_one_sync() {
+fn the_first_write_after_idling_takes_one_inter_broker_round_trip_and_one_sync() {
     own_process!();
     for seed in crate::seeds(2) {
         let took = crate::deterministic_thread::run(seed, || play(seed));
@@ -147,10 +145,7 @@ fn the_first_write_after_idling_takes_two_inter_broker_round_trips_and_one_sync(
             "seed {seed}: not all was written"
         );
         for (rest_ms, took) in took {
-            // After a second without a write, the leader needs a round trip to prove that it still
-            // leads.
-            let round_trips = if rest_ms < 1_000 { 2 } else { 3 };
-            let expected = 2 * ONE_WAY * round_trips + SYNC;
+            let expected = 2 * ONE_WAY * 2 + SYNC;
             assert!(
                 took <= expected + STEPS,
                 "seed {seed}: {took:?} after {rest_ms} ms of rest"
