@@ -1,21 +1,33 @@
-//! The groups' network: gRPC between brokers.
+//! The gRPC transport that connects the Raft groups of different brokers.
 //!
-//! Three connections lead to each peer: for *beats*, for *control* (votes; small, strict deadlines)
-//! and for *data* (AppendEntries, snapshots). On the data connection one bidirectional stream
-//! carries the sessions of all groups, pipelined ([`link`]). The bytes under way to a peer are
-//! bounded, and so are those read from disk for it (`reading`). Sessions that catch up have a
-//! budget of their own, so that live traffic does not wait for them.
+//! A broker opens up to five connections to each peer, each on its first use, so that one kind of
+//! traffic cannot delay another:
+//! - *Heartbeats* between brokers.
+//! - *Control*: small requests with strict deadlines, such as votes, and cluster membership calls.
+//! - *Data*: `AppendEntries` requests, snapshots and repairs.
+//! - *Coordinators*: calls to transaction coordinators, which wait for commits.
+//! - *Markers*: writes of transaction markers, which coordinator calls wait for.
 //!
-//! - [`beats`]: the thread for beats, which no other work delays.
-//! - `channel`: one connection, which checks that it has reached the intended broker.
-//! - [`client`]: openraft's network, over a [`link`] to each peer ([`Peers`]).
-//! - [`service`]: the server's side, which hands messages to the groups that are open here
+//! On the data connection, one bidirectional stream carries the pipelined sessions of all groups
+//! ([`link`]). The bytes in flight to a peer are bounded, and so are the bytes read from disk for
+//! it (`read_budget`). Sessions that are catching up have their own budget, so that they do not
+//! delay live traffic.
+//!
+//! # Modules
+//! - [`beats`]: the dedicated heartbeat thread, which other work cannot delay.
+//! - `channel`: a single connection, which verifies that it has reached the intended broker.
+//! - [`client`]: openraft's network interface, over a [`link`] to each peer ([`Peers`]).
+//! - `commits`: decides when a follower learns of new commits and when it applies them.
+//! - `heartbeats`: decides which of openraft's heartbeats get a local response instead of being
+//!   sent to the follower.
+//! - [`service`]: the server side, which dispatches messages to the open local replicas
 //!   ([`Groups`]).
-//! - `lending`: bytes of a log, for a replica on whose disk they are damaged. `cleaned`: the same
-//!   for cleaned segments.
-//! - [`wire`]: openraft's messages to and from those on the wire.
+//! - `lending`: copies log entries to a replica whose own are corrupt. `cleaned` does the same for
+//!   cleaned segments.
+//! - [`wire`]: converts between openraft's messages and the wire format.
 //!
-//! No message creates a group: one for a replica that is not open here is refused.
+//! A message never creates a group. Messages for a replica that is not open on this broker are
+//! rejected.
 
 use std::time::Duration;
 
@@ -58,24 +70,24 @@ pub use groups::{Groups, ReplicaHandle, ReplicaState, VoteKind, VotePolicy};
 use ottla_protocol::batch::BATCH_BYTES_MAX;
 pub use peers::Peers;
 
-/// The version of the messages between brokers.
+/// The version of the inter-broker protocol.
 pub const PROTOCOL: u32 = 1;
-/// The metadata key of the cluster's id, which every call has.
+/// The gRPC metadata key for the cluster id, which every call carries.
 const CLUSTER: &str = "ottla-cluster";
-/// The largest message: a frame holds whole batches.
+/// The maximum message size. It must fit the largest batch, because frames never split batches.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
-/// More than a frame has beside its entries.
+/// An upper bound on the size of a frame, excluding its entries.
 const FRAME_BYTES: usize = 4 << 10;
 const _: () = assert!(BATCH_BYTES_MAX as usize + 2 * FRAME_BYTES <= MESSAGE_BYTES_MAX);
-/// HTTP/2 flow control: what a peer may send before it is read.
+/// The HTTP/2 flow control window: how many unread bytes a peer may have sent.
 const WINDOW_BYTES: u32 = 16 << 20;
 /// The largest HTTP/2 frame that a peer may send.
 const FRAME_BYTES_MAX: u32 = 1 << 20;
-/// How often a connection is probed, and how long the answer may take. A peer that lost power sends
-/// nothing, and TCP alone would wait for minutes.
+/// The keep-alive ping interval and timeout. A peer that loses power sends nothing, and TCP alone
+/// would take minutes to detect that.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(2);
-/// The size of the parts in which a snapshot is sent.
+/// The size of the chunks in which a snapshot is sent.
 const CHUNK_BYTES: usize = 1 << 20;
-/// The largest snapshot that is accepted.
+/// The maximum size of an incoming snapshot.
 const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;

@@ -1,7 +1,7 @@
-//! The thread on which beats are sent and answered, and how connections for them are recognised.
+//! Runs the dedicated thread for broker heartbeats, and detects heartbeat connections.
 //!
-//! Work for thousands of partitions at once keeps other threads busy for longer than peers wait for
-//! a beat.
+//! Work on thousands of partitions at once can keep the other threads busy for longer than the
+//! peers' heartbeat timeout.
 
 use std::io;
 
@@ -9,31 +9,32 @@ use ottla_net::Connection;
 use tokio::io::AsyncReadExt as _;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
-/// The HTTP/2 window of connections for beats. No other connection has the same, so that a peer can
-/// tell them apart.
+/// The HTTP/2 stream window of heartbeat connections. No other connection uses this value, so a
+/// peer can identify heartbeat connections by it.
 pub(super) const WINDOW_BYTES: u32 = 1 << 20;
-/// What every HTTP/2 connection begins with (RFC 9113, 3.4). A frame with settings comes next.
+/// The HTTP/2 connection preface (RFC 9113, 3.4). A `SETTINGS` frame follows it.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// A frame's header, the type of a frame with settings, and the size of one setting (RFC 9113, 4.1
-/// and 6.5).
+/// The size of a frame header, the type of a `SETTINGS` frame, and the size of one setting (RFC
+/// 9113, 4.1 and 6.5).
 const HEADER_BYTES: usize = 9;
 const SETTINGS: u8 = 4;
 const SETTING_BYTES: usize = 6;
-/// The setting that has a stream's window.
+/// The identifier of the setting for the stream window.
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
-/// More settings than HTTP/2 has.
+/// More than the number of settings that HTTP/2 defines.
 const SETTINGS_MAX: usize = 16;
 const FIRST_BYTES_MAX: usize = PREFACE.len() + HEADER_BYTES + SETTINGS_MAX * SETTING_BYTES;
 
-/// A thread that only sends, takes and answers beats.
+/// A thread that only sends, receives and responds to heartbeats.
 #[derive(Debug)]
 pub struct BeatThread(Option<Runtime>);
 
 impl BeatThread {
-    /// Starts the thread. A runtime with a single thread, as a simulation's, does its work itself.
+    /// Starts the thread. On a single-threaded runtime, as in the simulation, no thread is started
+    /// and the current runtime is used instead.
     ///
     /// # Errors
-    /// If the system gives no thread.
+    /// Fails if the operating system cannot create the thread.
     pub fn start() -> io::Result<Self> {
         if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
             return Ok(Self(None));
@@ -46,7 +47,7 @@ impl BeatThread {
             .map(|own| Self(Some(own)))
     }
 
-    /// The runtime on which its tasks are spawned.
+    /// Returns the runtime on which to spawn heartbeat tasks.
     #[must_use]
     pub fn handle(&self) -> Handle {
         self.0
@@ -57,7 +58,7 @@ impl BeatThread {
 
 impl Drop for BeatThread {
     fn drop(&mut self) {
-        // This may run on a runtime's thread, which must not wait.
+        // This may run on a runtime thread, which must not block.
         self.0
             .take()
             .into_iter()
@@ -65,11 +66,12 @@ impl Drop for BeatThread {
     }
 }
 
-/// Whether a connection is for beats, by its first frame, which can be read again. Older releases
-/// do not mark theirs.
+/// Peeks at a connection's first frame and returns whether it is a heartbeat connection. The
+/// returned connection replays the peeked bytes. Older releases do not mark their heartbeat
+/// connections.
 ///
 /// # Errors
-/// If the connection fails.
+/// Fails if reading from the connection fails.
 pub async fn is_for_beats(connection: Connection) -> io::Result<(Connection, bool)> {
     let Connection {
         mut reader,
@@ -99,8 +101,8 @@ pub async fn is_for_beats(connection: Connection) -> io::Result<(Connection, boo
     ))
 }
 
-/// Whether a connection that begins like this is for beats; none if this is too short.
-/// [`FIRST_BYTES_MAX`] suffice.
+/// Returns whether a connection that starts with `first` is a heartbeat connection, or `None` if
+/// more bytes are needed. [`FIRST_BYTES_MAX`] bytes are always enough.
 fn has_window_of_beats(first: &[u8]) -> Option<bool> {
     if !PREFACE.starts_with(&first[..first.len().min(PREFACE.len())]) {
         return Some(false);
@@ -130,7 +132,7 @@ fn has_window_of_beats(first: &[u8]) -> Option<bool> {
 mod tests {
     use super::*;
 
-    /// The first frame with these settings, as a client sends it.
+    /// Returns the preface and `SETTINGS` frame that a client with these settings sends.
     fn opening(settings: &[(u16, u32)]) -> Vec<u8> {
         let length = u32::try_from(settings.len() * SETTING_BYTES).unwrap();
         let mut bytes = PREFACE.to_vec();
@@ -212,7 +214,7 @@ mod tests {
         thread
             .handle()
             .spawn(async move { tell.send(std::thread::current().name().map(str::to_owned)) });
-        // The only thread of this runtime waits here.
+        // This blocks the test runtime's thread, so the task must run on another one.
         assert_eq!(told.recv().unwrap().as_deref(), Some("beats"));
     }
 }

@@ -1,8 +1,8 @@
-//! One HTTP/2 connection to a peer, made on first use and again after it ends.
+//! A single HTTP/2 connection to a peer, opened on first use and reopened after it closes.
 //!
-//! A name can lead to another broker for a while, for example after pods have swapped addresses. So
-//! a new connection first asks with Hello which broker is there, and carries no other call unless
-//! it is the intended one.
+//! A host name can temporarily resolve to the wrong broker, for example after pods swap addresses.
+//! A new connection therefore sends a Hello request first, and carries other calls only if it has
+//! reached the intended broker.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -28,14 +28,14 @@ use super::{CLUSTER, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, PROTOCOL, WINDOW_BYTES, pr
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
-/// After a connection to the wrong broker, calls fail for this long before the name is resolved
-/// again.
+/// After a connection reaches the wrong broker, calls fail for this long before the name is
+/// resolved again.
 const WRONG_BROKER_BACKOFF: Duration = Duration::from_millis(100);
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
-/// What all connections to one peer share.
+/// The state shared by all connections to one peer.
 pub(super) struct Destination {
-    /// `None` if any broker at the address will do.
+    /// The expected broker, or `None` to accept any broker at the address.
     pub(super) broker: Option<BrokerId>,
     pub(super) address: String,
     pub(super) origin: Uri,
@@ -43,19 +43,19 @@ pub(super) struct Destination {
     pub(super) network: Arc<dyn Network>,
     pub(super) ended: Ended,
     pub(super) flaws: Flaws,
-    /// When a wrong broker was last logged.
+    /// When a connection to the wrong broker was last logged.
     pub(super) logged: Mutex<Option<Instant>>,
 }
 
-/// The outcome of an attempt to connect. Unlike a watch channel it wakes callers in order, as the
-/// simulation needs.
+/// The outcome of a connection attempt. Unlike a watch channel, it wakes callers in order, which
+/// the deterministic simulation requires.
 type Attempt = Arc<SetOnce<Result<Sender, Failed>>>;
 
 fn failed_attempt(failed: Failed) -> Attempt {
     Arc::new(SetOnce::new_with(Some(Err(failed))))
 }
 
-/// Fails an attempt whose task is dropped before its end.
+/// A guard that fails the attempt if its task is dropped before it completes.
 struct Connecting(Attempt);
 
 impl Drop for Connecting {
@@ -82,14 +82,14 @@ impl From<Status> for Failed {
     }
 }
 
-/// The transport of tonic's clients.
+/// The transport for tonic clients.
 #[derive(Clone)]
 pub struct Channel(Arc<Inner>);
 
 struct Inner {
     destination: Arc<Destination>,
     stream_window_bytes: u32,
-    /// Where the connection's tasks run, if not on the caller's runtime.
+    /// The runtime for the connection's tasks, or `None` to use the caller's runtime.
     runtime: Option<Handle>,
     attempt: Mutex<Option<Attempt>>,
 }
@@ -109,7 +109,7 @@ impl Channel {
         }))
     }
 
-    /// Drops the connection, because a response has shown that it leads to the broker `found`.
+    /// Drops the connection because a response came from the wrong broker, `found`.
     pub(super) fn reject(&self, found: BrokerId) {
         if !self.0.destination.flaws.has(Flaw::PeerNotVerified) {
             let failed = self.0.destination.wrong_broker(found);
@@ -117,8 +117,8 @@ impl Channel {
         }
     }
 
-    /// Drops a connection that Hello could not verify: it may lead to an older broker of another
-    /// cluster.
+    /// Drops the connection if Hello could not verify it, because it may have reached an older
+    /// broker in another cluster.
     pub(super) fn reject_if_unverified(&self, refusal: &Status) {
         let mut attempt = self.0.attempt.lock();
         if attempt
@@ -129,8 +129,8 @@ impl Channel {
         }
     }
 
-    /// Returns the present attempt, or starts one. It has its own task, since callers may time out
-    /// before it ends.
+    /// Returns the current connection attempt, or starts a new one. An attempt runs in its own task
+    /// because callers may time out before it completes.
     fn attempt(&self) -> Attempt {
         let is_current = |attempt: &&Attempt| match attempt.get() {
             None => true,
@@ -180,7 +180,7 @@ impl Destination {
             .handshake(TokioIo::new(tokio::io::join(reader, connection.writer)))
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
-        // Ends with the connection, which closes when the last sender is dropped.
+        // The task ends when the connection closes, which happens when the last sender is dropped.
         tokio::spawn(driver);
 
         let mut sender = Sender {
@@ -197,9 +197,10 @@ impl Destination {
         Ok(sender)
     }
 
-    /// Returns `false` if the broker cannot say who it is on this connection.
+    /// Checks the broker's identity. Returns `false` if the broker does not support Hello on this
+    /// connection.
     async fn verify(&self, sender: Sender, expected: BrokerId) -> Result<bool, Failed> {
-        // An introduction without a cluster id changes nothing on the other side.
+        // An introduction without a cluster id has no side effects on the peer.
         let me = proto::Introduction {
             protocol: PROTOCOL,
             directory: vec![0; 16].into(),
@@ -215,8 +216,8 @@ impl Destination {
             Ok(reply) => reply.into_inner().me.ok_or_else(|| {
                 Status::unavailable("the Hello response does not identify the broker")
             })?,
-            // An older broker serves only heartbeats on their connection. Each response to one
-            // names its sender.
+            // An older broker serves only heartbeats on the heartbeat connection. Each heartbeat
+            // response identifies its sender instead.
             Err(status) if status.code() == Code::Unimplemented => return Ok(false),
             Err(status) => return Err(backing_off(status)),
         };

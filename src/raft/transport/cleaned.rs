@@ -1,5 +1,5 @@
-//! Copies cleaned segments from another replica: for one that is behind the Raft cut, or whose own
-//! are damaged.
+//! Copies cleaned segments from another replica. A replica needs this if it is behind the start of
+//! the leader's Raft log, or if its own cleaned segments are corrupt.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use super::proto;
 use super::wire::Target;
 use crate::node::Node;
 
-/// What is lent at a time; always one entry at least.
+/// The maximum size of a chunk. A chunk always contains at least one entry, even a larger one.
 const LENT_BYTES: u64 = 1 << 20;
-/// How long a replica waits before it refuses a snapshot: the leader sends it again at once.
+/// How long a replica waits before it rejects a snapshot, because the leader retries immediately.
 const REFUSE_AFTER: Duration = Duration::from_secs(1);
 
-/// Lends what a peer asks for, at the rate of moves. While a voter is away, writes may wait for
-/// that peer: then at once.
+/// Returns a chunk of cleaned entries for a peer, subject to the reassignment throttle. The
+/// throttle is skipped while a voter is unreachable, because writes may be waiting for that peer.
 pub(super) async fn lend(
     node: &Node,
     log: Arc<Log>,
@@ -58,8 +58,8 @@ pub(super) async fn lend(
     })
 }
 
-/// Has no deadline, since the lender's rate may be low. The connection's probes end a call to a
-/// peer that is gone.
+/// Fetches a chunk from another replica. There is no timeout, because the sender may be heavily
+/// throttled. The connection's keep-alive pings fail the call if the peer dies.
 async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<CleanedChunk, String> {
     let broker = lender.replica.broker;
     let link = node
@@ -96,7 +96,7 @@ async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<Cle
     })
 }
 
-/// Asks another replica for its cleaned end.
+/// Fetches another replica's cleaned end offset.
 pub fn cleaned_end(
     node: &Node,
     group: PartitionId,
@@ -109,7 +109,7 @@ pub fn cleaned_end(
     })
 }
 
-/// Makes a copy from another replica, and swaps it in. The error says why not.
+/// Copies cleaned segments from another replica and swaps them in. The error describes the failure.
 pub fn copy<'a>(
     node: &'a Node,
     log: &'a Arc<Log>,
@@ -141,7 +141,8 @@ pub fn copy<'a>(
     })
 }
 
-/// Copies all cleaned segments up to `end`, if the disk has room for them beside the present ones.
+/// Copies all cleaned segments up to `end`, if the disk has space for them in addition to the
+/// existing ones.
 async fn copy_whole(
     node: &Node,
     log: &Arc<Log>,
@@ -164,8 +165,8 @@ async fn copy_whole(
     copy(node, log, from, CleanedCopy::whole(log, end)).await
 }
 
-/// Makes sure that the cleaned segments here hold all records before a snapshot, which may purge
-/// the log up to there.
+/// Ensures that the local cleaned segments cover all records before a snapshot, because installing
+/// the snapshot may purge the log up to that point.
 pub(super) async fn copy_for_snapshot(
     node: &Node,
     log: &Arc<Log>,

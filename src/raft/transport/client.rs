@@ -1,4 +1,4 @@
-//! openraft's network over the links to the peers.
+//! Implements openraft's network interface over the links to the peers.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -38,7 +38,7 @@ use crate::types::{RaftLogId, TypeConfig, encode_vote};
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
-/// The network of one group.
+/// The network interface of one Raft group.
 #[derive(Clone, Debug)]
 pub struct GroupNetwork {
     peers: Arc<Peers>,
@@ -50,11 +50,12 @@ pub struct GroupNetwork {
     log: Option<Arc<Log>>,
 }
 
-/// What followers had acknowledged to a leader that wakes, until its new core has been told.
+/// The last log id that each follower acknowledged before the leader hibernated. An entry is
+/// removed once it has been reported to the leader's new core.
 type Known = Mutex<BTreeMap<ReplicaId, RaftLogId>>;
 
 impl GroupNetwork {
-    /// The network of `group`, over the links to its peers.
+    /// Creates the network interface for `group`.
     #[must_use]
     pub fn new(peers: Arc<Peers>, votes: Arc<dyn VotePolicy>, group: PartitionId) -> Self {
         Self {
@@ -68,7 +69,7 @@ impl GroupNetwork {
         }
     }
 
-    /// Has snapshots say whether this log's cleaned segments belong to them.
+    /// Sets the log that determines whether an outgoing snapshot includes cleaned segments.
     pub(crate) fn with_log(self, log: &Arc<Log>) -> Self {
         Self {
             log: Some(Arc::clone(log)),
@@ -76,8 +77,8 @@ impl GroupNetwork {
         }
     }
 
-    /// Has the next probe of each of these followers answered here, with the last entry that it
-    /// holds.
+    /// Makes the next probe of each of these followers complete locally, with the last log id that
+    /// the follower is known to have.
     pub(crate) fn set_known(&self, held: BTreeMap<ReplicaId, RaftLogId>) {
         *self.known.lock() = held;
     }
@@ -118,15 +119,15 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
     }
 }
 
-/// One other replica of a group.
+/// The client for one remote replica of a group.
 #[derive(Clone, Debug)]
 pub struct Peer {
     peers: Arc<Peers>,
     votes: Arc<dyn VotePolicy>,
     target: Target,
-    /// Whether the replica did not take the last request.
+    /// Whether the last request to the replica failed or was rejected.
     is_refused: Arc<AtomicBool>,
-    /// Not for heartbeats, whose answers renew the lease.
+    /// `None` for the heartbeat client, because heartbeat responses renew the leader's lease.
     known: Option<Arc<Known>>,
     /// Set only for the client that sends heartbeats.
     heartbeats: Option<HeartbeatCursor>,
@@ -217,7 +218,7 @@ impl Peer {
             vote: encode_vote(&vote),
             size_bytes: u64::try_from(encoded.len()).expect("a length fits"),
             crc: crc32c(&[&encoded]),
-            // Otherwise it lies at or below log start.
+            // Otherwise the snapshot is at or below the log start offset.
             is_cleaned: self
                 .log
                 .as_ref()
@@ -291,13 +292,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         if let Some(heartbeats) = &mut self.heartbeats
             && (heartbeats.next_is_local() || is_flawed)
         {
-            // openraft does not take a heartbeat's response as replication progress.
+            // openraft does not treat a heartbeat response as replication progress.
             let responses = input.map(|request| Ok(Ok(request.prev_log_id)));
             return futures::future::ready(Ok(responses.boxed())).boxed();
         }
 
-        // The request is not taken from `input`: so no entry is read, and the answer renews no
-        // lease.
+        // A local response does not consume a request from `input`, so no entries are read and the
+        // lease is not renewed.
         let answers = match self
             .known
             .take()

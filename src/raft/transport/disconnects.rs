@@ -1,4 +1,4 @@
-//! Notices when connections to peers end: the first sign that a peer has died.
+//! Detects closed connections to peers, which are the first sign that a peer has died.
 
 use std::io;
 use std::pin::Pin;
@@ -13,17 +13,17 @@ use ottla_net::PeerClosed;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Instant;
 
-/// A request about many partitions does not look for each. A client that lost its broker takes
-/// longer to ask another.
+/// The minimum interval between polls, so that a request for many partitions does not poll once per
+/// partition. A client that has lost its broker takes longer than this to query another one.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_micros(20);
-/// The same, as a multiple of how long a look takes: no more than this part of the time goes into
-/// looking.
+/// The minimum interval between polls as a multiple of a poll's duration. This limits the fraction
+/// of time spent polling.
 const LOOKS_PART: u32 = 8;
 
-/// Is told that a connection to a broker was ended, by the other side or by the network.
+/// A callback for when a connection to a broker is closed by the peer or by the network.
 pub type EndedHook = Box<dyn Fn(BrokerId) + Send + Sync>;
 
-/// The hook that is told, once it is set, and the open connections.
+/// Tracks the open connections and reports disconnects to the hook, once it is set.
 #[derive(Clone, Default)]
 pub(super) struct Ended(Arc<Inner>);
 
@@ -34,7 +34,7 @@ struct Inner {
     look_again_at: Mutex<Option<Instant>>,
 }
 
-/// A connection that is still read from, and whether its end has been told.
+/// A connection that is still being read, and whether its disconnect has been reported.
 struct Open {
     broker: BrokerId,
     probe: Option<PeerClosed>,
@@ -42,13 +42,13 @@ struct Open {
 }
 
 impl Ended {
-    /// Sets the hook. To be called once.
+    /// Sets the hook. Call this only once.
     pub(super) fn set(&self, hook: EndedHook) {
         drop(self.0.hook.set(hook));
     }
 
-    /// Looks at all connections, unless it just has. Tells of those that have ended, though some
-    /// bytes may be unread.
+    /// Polls all connections, unless they were polled very recently. Reports those that have
+    /// closed, even if they still have unread data.
     pub(super) fn look(&self, now: impl Fn() -> Instant) {
         let again_at = || self.0.look_again_at.lock();
         let began = now();
@@ -61,7 +61,8 @@ impl Ended {
                 self.tell(&connection);
             }
         }
-        // Not earlier: a caller that skips its look counts on what this one has found.
+        // Set this only after the poll, because a caller that skips its own poll relies on the
+        // results of this one.
         *again_at() = Some(began + LOOK_AGAIN_AFTER.max((now() - began) * LOOKS_PART));
     }
 
@@ -73,8 +74,8 @@ impl Ended {
         if connection.is_told.load(Ordering::Relaxed) {
             return;
         }
-        // First the hook, then the note. Two threads may both tell it, but once `is_told` is set
-        // the hook has run.
+        // Call the hook before setting the flag. Two threads may both call it, but once `is_told`
+        // is set, the hook is guaranteed to have run.
         if let Some(hook) = self.0.hook.get() {
             hook(connection.broker);
         }
@@ -82,7 +83,7 @@ impl Ended {
     }
 }
 
-/// The reading half of a connection to a peer, which notices its end.
+/// Wraps the read half of a connection to a peer and reports when it closes.
 pub(super) struct Watched<R> {
     inner: R,
     connection: Arc<Open>,

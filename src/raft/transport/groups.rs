@@ -1,4 +1,4 @@
-//! The replicas of this broker, as their peers reach them.
+//! The registry of this broker's replicas, and the interface through which peers reach them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,41 +17,42 @@ use ottla_net::BoxFuture;
 use crate::reserve::Purpose;
 use crate::types::{RaftVote, TypeConfig};
 
-/// A follower's answers, one for each request. An error is the last.
+/// A follower's responses, one per request. The stream ends after an error.
 pub type Answers = BoxStream<'static, Result<StreamAppendResult<TypeConfig>, String>>;
 
-/// The state of a replica in its group, as far as it knows.
+/// A replica's own view of its Raft state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaState {
-    /// The term of its vote.
+    /// The term of the replica's vote.
     pub term: Term,
-    /// The replica that it has voted for or follows.
+    /// The replica that it voted for or follows.
     pub voted_for: ReplicaId,
-    /// Whether that replica was elected.
+    /// Whether `voted_for` won the election.
     pub elected: bool,
-    /// Whether its core works.
+    /// Whether the replica's core is healthy.
     pub alive: bool,
 }
 
-/// The voters that are behind a leader.
+/// The voters that lag behind a leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Behind {
-    /// The last entry of the leader's log.
+    /// The index of the last entry in the leader's log.
     pub last: Option<RaftIndex>,
-    /// The brokers of those voters, and how many entries each lacks.
+    /// The broker of each lagging voter, and its lag in entries.
     pub voters: Vec<(BrokerId, u64)>,
 }
 
-/// One replica of a group. An error is a text: why its core has stopped.
+/// A local replica of a group. A `String` error describes why the replica's core has stopped.
 pub trait ReplicaHandle: Send + Sync {
-    /// Its identity.
+    /// Returns the replica's id.
     fn replica(&self) -> ReplicaId;
-    /// Its log, if peers may copy from it.
+    /// Returns the replica's log, if peers may copy from it.
     fn log(&self) -> Option<Arc<Log>> {
         None
     }
 
-    /// Whether it has applied the entry at `index`. Raft then ignores a snapshot up to there.
+    /// Returns whether the replica has applied the entry at `index`. If so, Raft ignores snapshots
+    /// up to that index.
     fn has_applied(&self, _index: RaftIndex) -> bool {
         false
     }
@@ -61,43 +62,44 @@ pub trait ReplicaHandle: Send + Sync {
         false
     }
 
-    /// Its state.
+    /// Returns the replica's Raft state.
     fn standing(&self) -> ReplicaState;
-    /// The term that it had voted in when its core was started: its term at least, until the core
-    /// reports one.
+    /// Returns the term of the replica's vote when its core was started. This is a lower bound on
+    /// the current term until the core reports one.
     fn voted(&self) -> Option<Term>;
-    /// If it leads: the voters that are not known to hold everything up to `mark`.
+    /// On a leader, returns the voters that are not known to have all entries up to `mark`.
     fn behind(&self, mark: Option<RaftIndex>) -> Behind;
-    /// If it leads: whether the voter on that broker is not known to hold all that this one has.
+    /// On a leader, returns whether the voter on `broker` is not known to have the whole log and
+    /// the last commit notice.
     fn lacks(&self, broker: BrokerId) -> bool;
-    /// Has its followers confirm that it leads, and tells them what is committed. Tries unreachable
-    /// ones at once.
+    /// Sends a heartbeat that confirms leadership and carries the commit index to the followers.
+    /// Unreachable followers are retried without backoff.
     fn heartbeat(&self) -> BoxFuture<'_, ()>;
-    /// Stands for election if a majority would vote for it. openraft's leases up to the term `over`
-    /// do not count.
+    /// Starts an election if a pre-vote succeeds. Ignores openraft's leases for terms up to `over`.
     fn elect(&self, over: Option<Term>) -> BoxFuture<'_, ()>;
-    /// Reserves space at the log's end, as an append that fails ends the group's core. An error is
-    /// one of the log.
+    /// Reserves space at the end of the log, because a failed append stops the group's core. Errors
+    /// come from the log, not the core.
     fn reserve(&self, bytes: u64, what: Purpose) -> BoxFuture<'_, Result<(), LogError>>;
-    /// Takes a session's requests, one after the other, and returns the answers.
+    /// Processes a session's requests in order and returns the responses.
     fn append(
         &self,
         requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
     ) -> BoxFuture<'_, Answers>;
-    /// Answers a candidate that asks for its vote; with `pre`, only whether it would get it.
-    /// openraft's leases up to the term `over` do not count, even if this replica is that leader.
+    /// Handles a vote request, or a pre-vote request if `pre` is set. Ignores openraft's leases for
+    /// terms up to `over`, even if this replica is the leader that holds the lease.
     fn vote(
         &self,
         request: Candidacy<TypeConfig>,
         pre: bool,
         over: Option<Term>,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, String>>;
-    /// Takes the leader's request to lead in its place.
+    /// Handles the leader's request to transfer leadership to this replica.
     fn transfer(
         &self,
         request: TransferLeaderRequest<TypeConfig>,
     ) -> BoxFuture<'_, Result<(), String>>;
-    /// Installs a snapshot from the leader of `vote`, and returns its own vote then.
+    /// Installs a snapshot from the leader identified by `vote`, and returns this replica's
+    /// resulting vote.
     fn install(
         &self,
         vote: RaftVote,
@@ -105,26 +107,26 @@ pub trait ReplicaHandle: Send + Sync {
     ) -> BoxFuture<'_, Result<RaftVote, String>>;
 }
 
-/// What a candidate asks for.
+/// The kind of a vote request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoteKind {
-    /// A vote.
+    /// A regular vote.
     Vote,
-    /// Whether it would get one.
+    /// A pre-vote, which checks whether the candidate would get the vote.
     PreVote,
-    /// A vote, because the leader itself asked it to stand.
+    /// A vote in an election that the leader requested in order to transfer leadership.
     Transfer,
 }
 
-/// Decides about every vote that is asked for, by this broker or of it.
+/// Approves or denies every vote request that this broker sends or receives.
 pub trait VotePolicy: Send + Sync + std::fmt::Debug {
-    /// Whether the replica here may ask others now. Before a real vote it has already voted for
-    /// itself.
+    /// Returns whether the local replica may request votes now. Except in a pre-vote, it has
+    /// already voted for itself.
     fn may_stand(&self, group: PartitionId, term: Term, asked: VoteKind) -> bool;
-    /// Whether the replica here may give `candidate` what it asks for.
+    /// Checks whether the local replica may grant `candidate`'s request.
     ///
     /// # Errors
-    /// If it may not: why.
+    /// Returns the reason if it may not.
     fn may_vote(
         &self,
         group: PartitionId,
@@ -132,20 +134,20 @@ pub trait VotePolicy: Send + Sync + std::fmt::Debug {
         term: Term,
         asked: VoteKind,
     ) -> Result<(), &'static str>;
-    /// Whether a replica is a voter of its group, or about to be one.
+    /// Returns whether a replica is a voter in its group, or is about to become one.
     fn votes(&self, group: PartitionId, replica: ReplicaId) -> bool;
-    /// Takes note that a vote which [`VotePolicy::may_vote`] allowed was not given.
+    /// Records that a vote allowed by [`VotePolicy::may_vote`] was not granted.
     fn did_not_vote(&self, group: PartitionId, candidate: ReplicaId, term: Term);
 }
 
-/// Returns the log start and the high watermark of a partition that is open here.
+/// Returns the log start offset and high watermark of a partition that is open on this broker.
 type OffsetsSource = Box<dyn Fn(PartitionId) -> Option<Range<Offset>> + Send + Sync>;
 
-/// The replicas that are open on this broker, by their groups.
+/// The replicas that are open on this broker, indexed by group.
 #[derive(Default)]
 pub struct Groups {
     members: RwLock<BTreeMap<PartitionId, Arc<dyn ReplicaHandle>>>,
-    /// The logs that peers may borrow from, whether their replicas are open or not.
+    /// The logs that peers may copy from, whether or not their replicas are open.
     logs: RwLock<BTreeMap<PartitionId, Weak<Log>>>,
     offsets: OnceLock<OffsetsSource>,
 }
@@ -158,7 +160,7 @@ impl std::fmt::Debug for Groups {
 }
 
 impl Groups {
-    /// The replica of a group here, if it is `replica`.
+    /// Returns the local replica of `group` if its id is `replica`.
     #[must_use]
     pub fn get(&self, group: PartitionId, replica: ReplicaId) -> Option<Arc<dyn ReplicaHandle>> {
         let members = self.members.read();
@@ -168,29 +170,30 @@ impl Groups {
             .cloned()
     }
 
-    /// The replica of a group here, whatever its incarnation.
+    /// Returns the local replica of `group`, regardless of its incarnation.
     #[must_use]
     pub fn here(&self, group: PartitionId) -> Option<Arc<dyn ReplicaHandle>> {
         self.members.read().get(&group).cloned()
     }
 
-    /// Lets peers borrow from a log, for as long as it is in use.
+    /// Allows peers to copy from a log until the log is dropped.
     pub fn lend(&self, log: &Arc<Log>) {
         let mut logs = self.logs.write();
-        // Not each time: a start opens thousands.
+        // Prune only occasionally, because startup opens thousands of logs.
         if logs.len().is_power_of_two() {
             logs.retain(|_, log| log.strong_count() > 0);
         }
         logs.insert(log.id(), Arc::downgrade(log));
     }
 
-    /// A group's log here, if there is one.
+    /// Returns the local log of `group`, if there is one.
     #[must_use]
     pub fn log(&self, group: PartitionId) -> Option<Arc<Log>> {
         self.logs.read().get(&group).and_then(Weak::upgrade)
     }
 
-    /// Lets peers ask for readable offsets, which the layer above publishes. To be called once.
+    /// Sets the source of the readable offsets that peers can query, which the layer above
+    /// publishes. Call this only once.
     pub fn report_offsets(&self, source: OffsetsSource) {
         self.offsets.get_or_init(|| source);
     }
@@ -199,12 +202,13 @@ impl Groups {
         self.offsets.get()?(group)
     }
 
-    /// Lets peers reach a replica.
+    /// Registers a replica so that peers can reach it.
     pub fn insert(&self, group: PartitionId, member: Arc<dyn ReplicaHandle>) {
         self.members.write().insert(group, member);
     }
 
-    /// Lets peers open no more sessions with a replica. Open ones go on until its core stops.
+    /// Unregisters a replica so that peers cannot open new sessions with it. Existing sessions
+    /// continue until its core stops.
     pub fn remove(&self, group: PartitionId) {
         self.members.write().remove(&group);
     }

@@ -1,4 +1,4 @@
-//! Lends entries of a log, as they are stored, to a replica on whose disk they are damaged.
+//! Copies log entries in their stored form to repair a replica whose own entries are corrupt.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,16 +14,15 @@ use super::link::Link;
 use super::{proto, wire};
 use crate::node::Node;
 
-/// How long a peer may take: its device may be busy.
+/// The request timeout. It is long because the peer's disk may be busy.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// What is lent at a time; always one entry at least.
+/// The maximum size of a response. A response always has at least one entry, even a larger one.
 const LENT_BYTES_MAX: u64 = 1 << 20;
 
-/// Asks a peer for entries of a group's log, from the first of a range on. An error says why there
-/// are none.
+/// Fetches entries of a group's log from a peer, starting at the beginning of `range`.
 ///
 /// # Errors
-/// If the peer does not answer, or does not have them.
+/// Returns the reason if the peer does not respond or does not have the entries.
 pub async fn borrow(
     link: &Link,
     group: PartitionId,
@@ -45,7 +44,7 @@ pub async fn borrow(
     }
 }
 
-/// Lends what a peer asks for, if this broker has it.
+/// Returns the entries that a peer requested, if this broker has them.
 pub(super) async fn lend(
     groups: &Groups,
     request: proto::LendRequest,
@@ -84,21 +83,21 @@ pub(super) async fn lend(
     }
 }
 
-/// What a broker has of a group's log.
+/// The state of a group's log on one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct End {
-    /// The last entry; none of an empty log.
+    /// The last entry, or `None` if the log is empty.
     pub last: Option<LogId>,
-    /// The last one that is known to be committed.
+    /// The last entry that is known to be committed.
     pub committed: Option<LogId>,
-    /// Whether the entry that was asked for is there.
+    /// Whether the log contains the requested entry.
     pub holds: bool,
-    /// Whether it leads the group and may serve reads of it.
+    /// Whether the broker is the group's leader and may serve reads.
     pub serves: bool,
 }
 
 impl End {
-    /// Returns what this broker has of a group's log, and whether an entry is there.
+    /// Returns the state of the local log, including whether it contains the entry `holds`.
     pub fn here(node: &Node, log: &Log, holds: Option<LogId>) -> Self {
         let group = log.id();
         let leads = node
@@ -113,10 +112,10 @@ impl End {
     }
 }
 
-/// Asks a peer what it has of a group's log, and whether an entry is there.
+/// Fetches the state of a group's log on a peer, including whether it contains the entry `holds`.
 ///
 /// # Errors
-/// If the peer does not answer, or has nothing of it.
+/// Fails if the peer does not respond or has no log for the group.
 pub async fn end(link: &Link, group: PartitionId, holds: Option<LogId>) -> Result<End, String> {
     let request = proto::EndRequest {
         group: Some(wire::put_group(group)),
@@ -144,7 +143,7 @@ pub async fn end(link: &Link, group: PartitionId, holds: Option<LogId>) -> Resul
     }
 }
 
-/// Tells a peer what this broker has of a group's log.
+/// Handles a peer's request for the state of a group's log.
 pub(super) fn tell_end(node: &Node, request: proto::EndRequest) -> Result<proto::EndReply, Status> {
     let group = wire::group(
         &request

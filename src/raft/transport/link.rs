@@ -1,4 +1,5 @@
-//! The link to one peer: its connections, and the stream that carries the sessions of all groups.
+//! The link to one peer: its connections, and the stream that multiplexes the sessions of all
+//! groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,19 +23,19 @@ use super::proto::replication_client::ReplicationClient;
 use super::proto::{AppendFrame, AppendReply};
 use super::{CLUSTER, MESSAGE_BYTES_MAX, WINDOW_BYTES, beats};
 
-/// What may be sent to a peer and not be answered yet, in KiB, which the semaphores count.
+/// The limit on data in flight to a peer, in KiB. One semaphore permit is one KiB.
 const UNDER_WAY_KIB: u32 = 64 << 10;
-/// The part of it for sessions that catch up.
+/// The part of the in-flight limit that sessions may use while they are catching up.
 const CATCH_UP_KIB: u32 = 16 << 10;
 
-/// The answers of a session. They end when the stream breaks.
+/// A session's responses. The channel closes when the stream breaks.
 pub type Replies = mpsc::UnboundedReceiver<AppendReply>;
 
-/// One stream, as long as it lasts.
+/// The state of one open append stream.
 struct AppendStream {
     number: u64,
     frames: mpsc::UnboundedSender<Queued>,
-    /// The task that carries it. What is queued ends with the task.
+    /// The task that drives the stream. Queued frames are dropped when it ends.
     task: AbortHandle,
     sessions: BTreeMap<u64, mpsc::UnboundedSender<AppendReply>>,
 }
@@ -45,7 +46,8 @@ impl Drop for AppendStream {
     }
 }
 
-/// A frame with its budget, which counts until the frame is neither queued nor unanswered.
+/// A queued frame and its budget. The budget is held until the frame has left the queue and is no
+/// longer awaiting a response.
 struct Queued {
     frame: AppendFrame,
     _budget: Option<Arc<Budget>>,
@@ -75,7 +77,7 @@ impl std::fmt::Debug for Link {
 }
 
 impl Link {
-    /// A link to the broker at `address`, of which nothing else is known yet.
+    /// Creates a link to whichever broker is at `address`, without verifying its identity.
     pub fn to_stranger(
         address: &str,
         cluster: &str,
@@ -92,9 +94,8 @@ impl Link {
         )
     }
 
-    /// A link to `broker` at `address`, which connects when it is first used. `ended` is told of
-    /// connections that end. The connection for beats lives on the runtime `beats_on`, if there is
-    /// one.
+    /// Creates a link to `broker` at `address` that connects on first use. Disconnects are reported
+    /// to `ended`. The heartbeat connection runs on the runtime `beats_on`, if given.
     pub(super) fn new(
         broker: Option<BrokerId>,
         address: &str,
@@ -134,13 +135,13 @@ impl Link {
         }))
     }
 
-    /// The peer's address.
+    /// Returns the peer's address.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.destination.address
     }
 
-    /// The peer.
+    /// Returns the peer's broker id.
     #[must_use]
     pub fn broker(&self) -> BrokerId {
         self.broker
@@ -152,43 +153,46 @@ impl Link {
         self.append_messages.load(Ordering::Relaxed)
     }
 
-    /// For small messages that must not wait behind data.
+    /// Returns a client for small messages that must not queue behind data.
     pub(super) fn control(&self) -> ReplicationClient<Channel> {
         ReplicationClient::new(self.control.clone())
     }
 
-    /// For the cluster's membership, and what its controller decides.
+    /// Returns a client for cluster membership and controller requests.
     pub fn membership(&self) -> MembershipClient<Channel> {
         MembershipClient::new(self.control.clone())
     }
 
-    /// For calls to transaction coordinators. A connection carries only so many calls at a time,
-    /// and these wait for commits: no vote may queue behind them.
+    /// Returns a client for calls to transaction coordinators. These calls wait for commits, and a
+    /// connection limits its concurrent calls, so they have their own connection to avoid blocking
+    /// votes.
     pub fn coordinators(&self) -> MembershipClient<Channel> {
         MembershipClient::new(self.coordinators.clone())
     }
 
-    /// For markers, which calls to coordinators wait for.
+    /// Returns a client for transaction markers. These have their own connection because
+    /// coordinator calls wait for them.
     pub fn markers(&self) -> MembershipClient<Channel> {
         MembershipClient::new(self.markers.clone())
     }
 
-    /// For beats.
+    /// Returns a client for broker heartbeats.
     pub fn liveness(&self) -> LivenessClient<Channel> {
         LivenessClient::new(self.beats.clone())
     }
 
-    /// Drops the connection for heartbeats, on which the broker `found` has responded.
+    /// Drops the heartbeat connection because the wrong broker, `found`, responded on it.
     pub(crate) fn reject_heartbeat_connection(&self, found: BrokerId) {
         self.beats.reject(found);
     }
 
-    /// To be called when the peer has refused a heartbeat, which a wrong broker may do for ever.
+    /// Handles a rejected heartbeat by dropping the connection if it is unverified, because a wrong
+    /// broker could reject heartbeats forever.
     pub(crate) fn heartbeat_refused(&self, refusal: &tonic::Status) {
         self.beats.reject_if_unverified(refusal);
     }
 
-    /// For records and snapshots.
+    /// Returns a client for records and snapshots.
     pub(super) fn data(&self) -> ReplicationClient<Channel> {
         let client = ReplicationClient::new(self.data.clone());
         client
@@ -196,7 +200,7 @@ impl Link {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// A call with the cluster's id.
+    /// Wraps a message in a request that carries the cluster id.
     pub fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         request
@@ -205,8 +209,8 @@ impl Link {
         request
     }
 
-    /// Waits until `bytes` more may be under way. `catches_up`: for a session that has much under
-    /// way already.
+    /// Waits until another `bytes` may be in flight. `catches_up` is set for a session that already
+    /// has a lot of data in flight.
     pub(super) fn budget(
         &self,
         bytes: usize,
@@ -238,7 +242,7 @@ impl Link {
         self.lane.lock()
     }
 
-    /// Opens a session on the stream, which is opened if there is none.
+    /// Opens a session, and opens the stream first if necessary.
     pub(super) fn session(self: &Arc<Self>) -> Session {
         let number = self.numbers.fetch_add(1, Ordering::Relaxed);
         let (tell, replies) = mpsc::unbounded_channel();
@@ -266,7 +270,7 @@ impl Link {
         }
     }
 
-    /// Carries frames to the peer and replies back until the stream breaks.
+    /// Sends frames to the peer and dispatches its responses until the stream breaks.
     async fn carry(self: Arc<Self>, number: u64, mut queue: mpsc::UnboundedReceiver<Queued>) {
         let sent = Arc::clone(&self.append_messages);
         let frames =
@@ -299,12 +303,12 @@ impl Link {
         if let Some(lane) = self.lane().as_ref().filter(|lane| lane.number == number)
             && let Some(session) = lane.sessions.get(&reply.session)
         {
-            // A session that is gone has told the peer so.
+            // If the session was dropped, it has already notified the peer.
             drop(session.send(reply));
         }
     }
 
-    /// Drops a stream that is over or stuck, which ends its sessions' replies.
+    /// Drops a stream that has ended or stalled, which closes its sessions' response channels.
     fn drop_lane(&self, number: u64) {
         let mut lane = self.lane();
         if lane.as_ref().is_some_and(|lane| lane.number == number) {
@@ -312,24 +316,24 @@ impl Link {
         }
     }
 
-    /// Gives up what is under way.
+    /// Aborts the append stream and discards its in-flight requests.
     pub fn break_off(&self) {
         *self.lane() = None;
     }
 }
 
-/// Bytes that may be under way, until this is dropped.
+/// A reservation of in-flight bytes, released on drop.
 #[derive(Debug)]
 pub(super) struct Budget {
     _all: Option<tokio::sync::OwnedSemaphorePermit>,
     _bulk: Option<tokio::sync::OwnedSemaphorePermit>,
 }
 
-/// One group's use of the stream.
+/// One group's replication session on the shared stream.
 pub(super) struct Session {
     number: u64,
     frames: mpsc::UnboundedSender<Queued>,
-    /// What the peer answers; ends when the stream breaks.
+    /// The peer's responses. The channel closes when the stream breaks.
     pub(super) replies: Replies,
     link: Arc<Link>,
     lane: u64,
@@ -340,8 +344,8 @@ impl Session {
         self.number
     }
 
-    /// Whether the stream has broken or the peer has ended the session: unasked, it says nothing
-    /// else.
+    /// Returns whether the stream has broken or the peer has ended the session. With no request in
+    /// flight, the peer sends a response only to end the session.
     pub(super) fn is_over(&self) -> bool {
         self.replies.is_closed() || !self.replies.is_empty()
     }
@@ -350,7 +354,7 @@ impl Session {
         &self.link
     }
 
-    /// Sends a frame, and returns whether that was possible.
+    /// Queues a frame for sending. Returns `false` if the stream has closed.
     pub(super) fn send(&self, frame: AppendFrame, budget: &Arc<Budget>) -> bool {
         self.frames
             .send(Queued {
@@ -360,7 +364,7 @@ impl Session {
             .is_ok()
     }
 
-    /// Gives up the stream, for all sessions: the peer has not answered on it for too long.
+    /// Aborts the stream for all sessions, because the peer has timed out on it.
     pub(super) fn give_up(&self) {
         self.link.drop_lane(self.lane);
     }
@@ -388,17 +392,18 @@ impl Drop for Session {
     }
 }
 
-/// What may be read for one peer and not be sent yet, in KiB, which the semaphores count.
+/// The limit of each budget for data that has been read for a peer but not yet sent, in KiB. One
+/// semaphore permit is one KiB.
 const READ_KIB: u32 = 32 << 10;
 
-/// The budgets for reads for one peer.
+/// The read budgets for one peer.
 #[derive(Debug)]
 pub(super) struct Reads {
     pub(super) counting: Arc<Semaphore>,
-    /// For new replicas that lack much: they are filled at a limited pace, and what is read for
-    /// them waits for it.
+    /// The budget for new replicas that are far behind. Their replication is throttled, so data
+    /// read for them stays in memory while it waits.
     pub(super) filled: Arc<Semaphore>,
-    /// For replicas that did not take the last request.
+    /// The budget for replicas whose last request failed or was rejected.
     pub(super) tried: Arc<Semaphore>,
 }
 

@@ -1,4 +1,5 @@
-//! Asks other brokers for the readable offsets of partitions. No partition wakes for it.
+//! Queries other brokers for the readable offsets of partitions, without waking hibernating
+//! partitions.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,11 +12,11 @@ use super::link::Link;
 use super::{proto, wire};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Partitions in one call.
+/// The maximum number of partitions per request.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// Returns the log start and the high watermark of those partitions that a peer reports in time.
-/// Older brokers report none.
+/// Returns the log start offset and high watermark of each partition that the peer reports before
+/// the timeout. Older brokers report none.
 pub async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, Range<Offset>)> {
     let mut found = Vec::new();
     for some in partitions.chunks(PARTITIONS_MAX) {

@@ -1,4 +1,4 @@
-//! The brokers that this one talks to.
+//! Manages the links to the other brokers.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -13,7 +13,7 @@ use super::disconnects::{Ended, EndedHook};
 use super::link::Link;
 use super::rate_limit::RateLimit;
 
-/// The links to all peers, which connect when first used.
+/// The links to all peers. Each link connects on first use.
 pub struct Peers {
     network: Arc<dyn Network>,
     cluster: String,
@@ -32,14 +32,14 @@ impl std::fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// The peers of a cluster, none yet. New replicas are filled without a limit.
+    /// Creates an empty set of peers for a cluster. Replication to new replicas is not throttled.
     #[must_use]
     pub fn new(network: Arc<dyn Network>, cluster: &str) -> Arc<Self> {
         Self::paced(network, cluster, 0, None)
     }
 
-    /// As [`Peers::new`], but fills new replicas at `bytes_per_second`, over all of them, and sends
-    /// beats on `beats`.
+    /// Like [`Peers::new`], but throttles replication to new replicas to a total of
+    /// `bytes_per_second`, and sends heartbeats on the runtime `beats`.
     #[must_use]
     pub fn paced(
         network: Arc<dyn Network>,
@@ -59,12 +59,13 @@ impl Peers {
         })
     }
 
-    /// The runtime on which beats are sent; none: that of all other work.
+    /// Returns the runtime on which heartbeats are sent, or `None` if they use the main runtime.
     pub fn beats(&self) -> Option<Handle> {
         self.beats.clone()
     }
 
-    /// Fills new replicas at this many bytes a second at most; none: at the limit from the start.
+    /// Throttles replication to new replicas to at most this rate. `None` restores the limit that
+    /// was configured at startup.
     pub fn bound_pace(&self, bytes_per_second: Option<u64>) {
         self.pace.bound(bytes_per_second);
     }
@@ -73,26 +74,26 @@ impl Peers {
         self.flaws.get().copied().unwrap_or_default()
     }
 
-    /// How fast new replicas are filled.
+    /// Returns the throttle for replication to new replicas.
     pub(super) fn pace(&self) -> &RateLimit {
         &self.pace
     }
 
-    /// Sets the hook that is told at once when a connection to a peer has ended. To be called once.
+    /// Sets the hook that is called as soon as a connection to a peer closes. Call this only once.
     pub fn on_ended(&self, hook: EndedHook) {
         self.ended.set(hook);
     }
 
-    /// Looks for connections that have ended, even if their end was not read yet.
+    /// Polls for connections that have closed, even if their readers have not noticed yet.
     pub fn look_for_ended(&self) {
         self.ended.look(tokio::time::Instant::now);
     }
 
-    /// Sets the address (`host:port`) where a broker listens for its peers. Gives up what is under
-    /// way to an old one.
+    /// Sets the address (`host:port`) of a broker's inter-broker listener. Aborts in-flight appends
+    /// to its previous address.
     ///
     /// # Errors
-    /// If `address` is none.
+    /// Fails if `address` is invalid.
     pub fn set_address(
         &self,
         broker: BrokerId,
@@ -120,7 +121,7 @@ impl Peers {
         Ok(())
     }
 
-    /// Removes a broker that has left, and gives up what is under way to it.
+    /// Removes a broker that has left the cluster, and aborts in-flight appends to it.
     pub fn remove(&self, broker: BrokerId) {
         let gone = self.links.write().remove(&broker);
         if let Some(gone) = gone {
@@ -128,7 +129,7 @@ impl Peers {
         }
     }
 
-    /// All peers and their addresses.
+    /// Returns all peers and their addresses.
     #[must_use]
     pub fn addresses(&self) -> Vec<(BrokerId, String)> {
         let links = self.links.read();
@@ -138,7 +139,7 @@ impl Peers {
             .collect()
     }
 
-    /// The link to a broker, if its address is known.
+    /// Returns the link to a broker, if its address is known.
     #[must_use]
     pub fn link(&self, broker: BrokerId) -> Option<Arc<Link>> {
         self.links.read().get(&broker).cloned()

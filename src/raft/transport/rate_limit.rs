@@ -1,5 +1,5 @@
-//! Limits how fast this broker fills new replicas, in bytes a second over all of them: clients must
-//! not wait for that.
+//! Throttles this broker's total replication rate to new replicas, so that it does not delay
+//! clients.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,29 +7,29 @@ use ottla_base::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// What may be sent at once after an idle time.
+/// The burst allowance: this much time's worth of bytes may be sent at once after an idle period.
 const BURST: Duration = Duration::from_millis(100);
 
-/// Grants bytes at a rate, in the order of asking.
+/// A rate limiter that grants bytes in FIFO order.
 #[derive(Debug)]
 pub struct RateLimit {
     turns: Arc<Mutex<Turns>>,
-    /// Tells when the rate has changed: tasks that wait for a turn take another one.
+    /// Signals a rate change, so that waiting tasks reschedule themselves.
     changed: watch::Sender<()>,
 }
 
 #[derive(Debug)]
 struct Turns {
-    /// Bytes a second; none: no limit.
+    /// The limit configured at startup, in bytes per second. `None` means unlimited.
     rate: Option<u64>,
-    /// An operator's limit while the broker runs. The lower one counts.
+    /// The limit that an operator set at runtime. The lower of the two limits applies.
     bound: Option<u64>,
-    /// When all bytes granted so far have had their time.
+    /// The time by which all bytes granted so far will have been sent at the limited rate.
     free: Option<Instant>,
 }
 
 impl RateLimit {
-    /// A limit in bytes a second; 0: none.
+    /// Creates a rate limiter. A rate of 0 means unlimited.
     #[must_use]
     pub fn new(bytes_per_second: u64) -> Self {
         let rate = Some(bytes_per_second).filter(|rate| *rate > 0);
@@ -44,7 +44,7 @@ impl RateLimit {
         }
     }
 
-    /// Sets an operator's limit, which does not raise the one from the start; none: removes it.
+    /// Sets the operator's limit, or removes it if `None`. It cannot raise the startup limit.
     pub fn bound(&self, bytes_per_second: Option<u64>) {
         {
             let mut turns = self.turns.lock();
@@ -53,7 +53,7 @@ impl RateLimit {
         self.changed.send_replace(());
     }
 
-    /// Takes a turn, and waits until `bytes` may be sent.
+    /// Reserves `bytes` immediately, and returns a future that waits until they may be sent.
     pub fn take(&self, bytes: usize) -> impl Future<Output = ()> + Send + use<> {
         let (turns, mut changed) = (Arc::clone(&self.turns), self.changed.subscribe());
         let mut turn = turns.lock().next(bytes, Instant::now());
@@ -61,7 +61,7 @@ impl RateLimit {
             while let Some(at) = turn {
                 match timeout_at(at, changed.changed()).await {
                     Ok(Ok(())) => turn = turns.lock().next(bytes, Instant::now()),
-                    // Its time has come, or the `Pace` is gone.
+                    // The wait is over, or the `RateLimit` was dropped.
                     Err(_) | Ok(Err(_)) => return,
                 }
             }
@@ -71,7 +71,7 @@ impl RateLimit {
 
 impl Turns {
     fn next(&mut self, bytes: usize, now: Instant) -> Option<Instant> {
-        // At a rate of 0 it would never end.
+        // Use a rate of at least 1, because a rate of 0 would wait forever.
         let rate = self.rate.into_iter().chain(self.bound).min()?.max(1);
         let from = self.free.map_or(now, |free| free.max(now));
         let bytes = u64::try_from(bytes).expect("a length fits");

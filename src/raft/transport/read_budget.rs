@@ -1,12 +1,13 @@
-//! Bounds what is read from logs for a peer and not sent yet, over all groups.
+//! Limits the data that has been read from logs for a peer but not yet sent, across all groups.
 //!
-//! Readers ask first, are served in the order of asking, and hold nothing meanwhile that others
-//! wait for. What is read counts until its memory is free again, wherever it went. Entries that are
-//! still in memory (those not applied yet), heartbeats and votes need not ask.
+//! Readers acquire a permit before they read. Permits are granted in FIFO order, and a waiting
+//! reader holds nothing that others wait for. Data counts against the budget until its memory is
+//! freed, regardless of who holds it. Heartbeats, votes and entries that are still in memory (those
+//! not yet applied) need no permit.
 //!
-//! A request to a replica that could not be reached, or refused the last one, is made before it may
-//! be sent, and kept until then. Such requests are small and have a budget of their own, so that no
-//! other group waits for them.
+//! If a replica was unreachable or rejected the last request, the next request is built before the
+//! backoff ends and is held until then. Such requests are small and have their own budget, so that
+//! they do not block other groups.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,25 +19,26 @@ use tokio::task_local;
 use super::link::kib;
 use super::route::{FAR_BEHIND, Route};
 
-/// What is read at once for a replica that did not take the last request, unless the first entry
-/// alone is larger.
+/// The maximum read size for a replica whose last request failed or was rejected, unless the first
+/// entry alone is larger.
 const TRIAL_BYTES: u64 = 64 << 10;
 
 task_local! {
-    /// The replica that the present request is for. openraft tells the storage only what to read.
+    /// The replica that the current request is for. openraft passes only the range to the log
+    /// store.
     static READER: Arc<Route>;
 }
 
-/// Runs `request`, and counts what it reads as read for `route`.
+/// Runs `request` and charges its reads to `route`.
 pub(super) async fn reading_for<T>(route: &Arc<Route>, request: impl Future<Output = T>) -> T {
     READER.scope(Arc::clone(route), request).await
 }
 
-/// Permission to read some bytes.
+/// A permit to read a number of bytes.
 #[derive(Debug)]
 pub(crate) struct ReadPermit(Option<OwnedSemaphorePermit>);
 
-/// Returns how many of `bytes` may be read at once for the present request.
+/// Returns how many of `bytes` may be read at once for the current request.
 pub(crate) fn portion(bytes: u64) -> u64 {
     let is_trial = READER
         .try_with(|route| route.is_refused.load(Ordering::Relaxed))
@@ -48,8 +50,8 @@ pub(crate) fn portion(bytes: u64) -> u64 {
     }
 }
 
-/// Waits until `bytes` may be read for the peer of the present request, which lacks `lacks`
-/// entries. A read larger than the whole budget waits until there is no other.
+/// Waits until `bytes` may be read for the current request's replica, which lags by `lacks`
+/// entries. A read larger than the whole budget waits until it is the only one.
 pub(crate) async fn turn(bytes: u64, lacks: u64) -> ReadPermit {
     let reads = READER.try_with(|route| {
         let link = route.peers.link(route.target.replica.broker)?;
@@ -63,7 +65,7 @@ pub(crate) async fn turn(bytes: u64, lacks: u64) -> ReadPermit {
             &reads.counting
         }))
     });
-    // Without an address nothing is sent: what is read is dropped at once.
+    // Nothing is sent to a peer without an address, so the data is dropped immediately.
     let Some(reads) = reads.ok().flatten() else {
         return ReadPermit(None);
     };
@@ -71,7 +73,7 @@ pub(crate) async fn turn(bytes: u64, lacks: u64) -> ReadPermit {
 }
 
 impl ReadPermit {
-    /// Keeps the `bytes` that were read counted until the last of these parts is dropped.
+    /// Keeps the `bytes` that were read charged to the budget until the last of `parts` is dropped.
     pub fn keep<'a>(self, bytes: u64, parts: impl Iterator<Item = &'a mut Bytes>) {
         let Some(mut permit) = self.0 else { return };
         let unused = permit.num_permits().saturating_sub(kib(bytes) as usize);

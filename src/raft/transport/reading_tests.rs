@@ -1,4 +1,5 @@
-//! Many groups whose follower lacks much, and a peer that reads nothing, or is not there.
+//! Tests the read budget with many groups whose follower is far behind, on a peer that is stalled
+//! or unreachable.
 
 use std::io;
 use std::sync::Arc;
@@ -41,10 +42,11 @@ const PEER: ReplicaId = ReplicaId {
 };
 const BATCH_BYTES: usize = 1 << 20;
 const BATCHES: u64 = 3;
-/// With the small ones after those: more than a replica lacks that is nearly filled.
+/// The total number of entries: the large batches, followed by small ones. It exceeds the lag of a
+/// replica that has nearly caught up.
 const ENTRIES: u64 = 103;
 
-/// Connections that the peer does not read from.
+/// A network whose peer accepts connections but never reads from them.
 #[derive(Default)]
 struct Deaf(Mutex<Vec<DuplexStream>>);
 
@@ -68,7 +70,7 @@ impl Network for Deaf {
     }
 }
 
-/// A network without peers.
+/// A network that refuses all connections.
 struct Away;
 
 impl Network for Away {
@@ -81,7 +83,7 @@ impl Network for Away {
     }
 }
 
-/// Every replica is a voter, or none is. No vote is allowed.
+/// A policy under which either all replicas are voters or none is. It denies all votes.
 #[derive(Debug)]
 struct Voters(bool);
 
@@ -119,7 +121,7 @@ fn batch(bytes: usize) -> bytes::Bytes {
     builder.build()
 }
 
-/// Logs of `count` groups: all entries are committed, and none is in memory any more.
+/// Creates the logs of `count` groups. All entries are committed, and none is still in memory.
 fn stores(count: i32) -> Vec<LogStore> {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::inline());
     let journal = Journal::create(Arc::clone(&disk)).unwrap();
@@ -196,8 +198,8 @@ fn request(
     }
 }
 
-/// Sends a group's log from `first` on to the peer as openraft does, and counts what was read for
-/// it.
+/// Replicates a group's log to the peer from index `first`, as openraft would, and counts the bytes
+/// read.
 fn replicate(store: LogStore, first: u64, mut peer: Peer, read: &Arc<AtomicUsize>) -> AbortHandle {
     let read = Arc::clone(read);
     tokio::spawn(async move {
@@ -231,8 +233,9 @@ fn replicate(store: LogStore, first: u64, mut peer: Peer, read: &Arc<AtomicUsize
     .abort_handle()
 }
 
-/// Tries once to send a group's log to a peer that cannot be reached. As openraft does, makes the
-/// request and keeps it for `rest` before it is sent. Returns how long the read took.
+/// Makes one attempt to replicate a group's log to an unreachable peer. Like openraft, it builds
+/// the request and holds it for the backoff `rest` before sending it. Returns how long the read
+/// took.
 async fn attempt(store: &LogStore, peer: &mut Peer, rest: Duration) -> Duration {
     let (mut reader, began, (tell, took)) = (store.clone(), Instant::now(), oneshot::channel());
     let requests = stream::once(async move {
@@ -261,15 +264,14 @@ async fn what_is_read_for_a_peer_and_not_sent_is_bounded_over_all_groups() {
     for ((store, read), group) in stores(60).into_iter().zip(&read).zip(0..) {
         tasks.push(replicate(store, 0, peer(group, &peers, true).await, read));
     }
-    // The clock moves on when no task has anything left to do.
+    // The paused clock advances only when all tasks are idle.
     tokio::time::sleep(Duration::from_millis(1)).await;
     let bytes = |read: &Arc<AtomicUsize>| read.load(Ordering::Relaxed);
     let all: usize = read.iter().map(bytes).sum();
-    // Two requests at most are with the connection.
+    // The connection holds at most two more requests.
     assert!(all <= BUDGET + (4 << 20), "{} MiB were read", all >> 20);
     assert!(all >= BUDGET / 2, "{} MiB were read", all >> 20);
-    // A group that gives up makes room for the next, in the order of asking, until all had their
-    // turn.
+    // Aborting a group frees budget for the next one in FIFO order, until every group has read.
     for (task, read) in tasks.iter().zip(&read) {
         assert!(
             bytes(read) > 0,

@@ -1,4 +1,4 @@
-//! The replica that a leader's session sends to.
+//! The destination of a leader's replication session.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -11,23 +11,22 @@ use super::peers::Peers;
 use super::wire::Target;
 use crate::types::TypeConfig;
 
-/// A new replica that lacks more entries than this is being filled. Closer up it will soon vote,
-/// and must not wait.
+/// Replication to a new replica is throttled while it lags by more than this many entries. A
+/// replica with less lag is about to become a voter and must not be delayed.
 pub(super) const FAR_BEHIND: u64 = 64;
 
-/// The replica that a session is for, and what decides how fast it may be.
+/// A session's target replica, and the state that determines how the session is throttled.
 pub(super) struct Route {
     pub(super) target: Target,
     pub(super) peers: Arc<Peers>,
     pub(super) votes: Arc<dyn VotePolicy>,
-    /// Whether the last request did not get there, or was refused. Outlives the session.
+    /// Whether the last request failed or was rejected. This outlives the session.
     pub(super) is_refused: Arc<AtomicBool>,
     pub(super) commits: Arc<CommitDelivery>,
 }
 
 impl Route {
-    /// Whether a request fills a replica that lacks much and does not vote: such requests go at a
-    /// limited pace.
+    /// Returns whether a request is for a learner that is far behind. Such requests are throttled.
     pub(super) fn fills(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let committed = request.leader_commit.as_ref().map(|id| id.index());
         let last = request.entries.last().map(|entry| entry.log_id.index());

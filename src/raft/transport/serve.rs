@@ -1,4 +1,4 @@
-//! Serves one connection of another broker: every service on it, each by its path.
+//! Serves a connection from another broker, and routes each call to a service by its path.
 
 use std::convert::Infallible;
 use std::io;
@@ -14,7 +14,7 @@ use super::proto::replication_server::ReplicationServer;
 use super::service::Service;
 use super::{CLUSTER, FRAME_BYTES_MAX, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, WINDOW_BYTES};
 
-/// Calls that a peer may cancel before they are looked at.
+/// The maximum number of calls that a peer may cancel before the server has accepted them.
 const RESETS_MAX: usize = 16_384;
 
 const HELLO: &str = "/ottla.broker.v1.Membership/Hello";
@@ -23,14 +23,15 @@ type Call = tonic::codegen::http::Request<hyper::body::Incoming>;
 type Answer = tonic::codegen::http::Response<tonic::body::Body>;
 type Answering = Pin<Box<dyn Future<Output = Result<Answer, Infallible>> + Send>>;
 
-/// Is told the cluster's id of a call that came while this broker has no cluster.
+/// A callback that receives the cluster id of a call that arrives before this broker has joined a
+/// cluster.
 pub type Heard = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Serves a connection until it ends: the groups, as soon as this broker has a cluster, and another
-/// service.
+/// Serves a connection until it closes. It offers the `other` service and, if this broker has
+/// joined a cluster, the Raft groups' services.
 ///
 /// # Errors
-/// If the connection fails.
+/// Fails if the connection fails.
 pub async fn serve_connection<O>(
     groups: Option<Service>,
     other: Option<O>,
@@ -44,10 +45,10 @@ where
     serve(ByPath::new(groups, other, heard, false), connection).await
 }
 
-/// Serves a connection for beats until it ends, and nothing else on it.
+/// Serves only heartbeats on a connection, until it closes.
 ///
 /// # Errors
-/// If the connection fails.
+/// Fails if the connection fails.
 pub async fn serve_beats(
     groups: Option<Service>,
     heard: Heard,
@@ -60,8 +61,8 @@ pub async fn serve_beats(
     .await
 }
 
-/// As [`serve_beats`], and answers the Hello with which the caller checks which broker it has
-/// reached.
+/// Like [`serve_beats`], but also serves the Hello request with which the caller verifies which
+/// broker it has reached.
 pub async fn serve_beats_and_hello<O>(
     groups: Option<Service>,
     membership: O,
@@ -85,19 +86,19 @@ where
     O: NamedService + Clone + Send + Unpin + 'static,
 {
     let both = tokio::io::join(connection.reader, connection.writer);
-    // No "date" in answers: it would be the system's clock, and a simulation would not repeat
-    // itself.
+    // Omit the `date` header, because it uses the system clock and would make the simulation
+    // nondeterministic.
     hyper::server::conn::http2::Builder::new(hyper_util::rt::TokioExecutor::new())
         .timer(hyper_util::rt::TokioTimer::new())
         .auto_date_header(false)
-        // Peers cancel votes and beats that take too long, many at a time when a broker was away:
-        // no attack.
+        // Peers cancel votes and heartbeats that time out, many at once after a broker was
+        // unreachable. Do not mistake that for a rapid reset attack.
         .max_pending_accept_reset_streams(RESETS_MAX)
         .keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE_PATIENCE)
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_stream_window_size(WINDOW_BYTES)
-        // A batch in one piece instead of in five.
+        // Receive a batch in one frame instead of five.
         .max_frame_size(FRAME_BYTES_MAX)
         .serve_connection(
             hyper_util::rt::TokioIo::new(both),
@@ -107,7 +108,7 @@ where
         .map_err(io::Error::other)
 }
 
-/// The services of one connection, by the path of a call.
+/// Routes the calls on one connection to services by path.
 #[derive(Clone)]
 struct ByPath<O> {
     groups: Option<(ReplicationServer<Service>, LivenessServer<Service>)>,
@@ -150,8 +151,8 @@ where
     fn call(&mut self, call: Call) -> Self::Future {
         let name = call.uri().path().split('/').nth(1).unwrap_or_default();
         let is_hello = call.uri().path() == HELLO;
-        // A Hello that names a cluster precedes other calls, which are never made if it is another
-        // cluster.
+        // Check the cluster id of a Hello here. A caller from another cluster stops after its
+        // Hello, so the checks on other calls would never see it.
         if let (true, Some(service), Some(cluster)) =
             (is_hello, &self.service, call.headers().get(CLUSTER))
             && !cluster.is_empty()
@@ -172,7 +173,7 @@ where
                         .into_http(),
                 )
             }),
-            // An unknown call is answered as gRPC has it.
+            // This service also returns the standard gRPC error for unknown calls.
             (Some((replication, _)), _) => replication.call(call),
             (None, _) => {
                 let cluster = call.headers().get(CLUSTER).and_then(|id| id.to_str().ok());

@@ -1,4 +1,4 @@
-//! The server for a broker's peers: hands their messages to the groups that are open here.
+//! The inter-broker gRPC service, which dispatches peers' messages to the open local replicas.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -31,20 +31,20 @@ use crate::node::Node;
 use crate::reserve::Purpose;
 use crate::types::{AppendRequest, TypeConfig, encode_vote};
 
-/// How often it is logged that a broker of another cluster calls.
+/// The minimum interval between log messages about calls from another cluster.
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
-/// The replicas of this broker, for its peers.
+/// Exposes this broker's replicas to its peers.
 #[derive(Clone, Debug)]
 pub struct Service {
     cluster: String,
     node: Arc<Node>,
-    /// When such a call was last logged.
+    /// When a call from another cluster was last logged.
     said: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Service {
-    /// For peers of the cluster with this id.
+    /// Creates the service for peers in the cluster with this id.
     #[must_use]
     pub fn new(cluster: &str, node: Arc<Node>) -> Self {
         Self {
@@ -54,13 +54,13 @@ impl Service {
         }
     }
 
-    /// The id of the cluster.
+    /// Returns the cluster id.
     #[must_use]
     pub fn cluster(&self) -> &str {
         &self.cluster
     }
 
-    /// The services as tonic wants them.
+    /// Wraps the service in tonic servers.
     pub(crate) fn servers(self) -> (ReplicationServer<Self>, LivenessServer<Self>) {
         let replication = ReplicationServer::new(self.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -72,7 +72,7 @@ impl Service {
         self.check_id(request.metadata().get(CLUSTER).map(|id| id.as_bytes()))
     }
 
-    /// Refuses and logs a caller with another cluster id.
+    /// Rejects and logs a caller with a different cluster id.
     pub(super) fn check_id(&self, theirs: Option<&[u8]>) -> Result<(), Status> {
         compare_clusters(&self.cluster, theirs).inspect_err(|status| {
             let mut said = self.said.lock();
@@ -107,7 +107,7 @@ impl Service {
     }
 }
 
-/// Refuses a broker of another cluster.
+/// Rejects a request from a broker in another cluster.
 pub fn check_cluster<T>(mine: &str, request: &Request<T>) -> Result<(), Status> {
     compare_clusters(
         mine,
@@ -193,8 +193,8 @@ impl Replication for Service {
             leadership_transfer: request.transfer,
         };
         let is_pre = request.kind() == Kind::PreVote;
-        // In a task of its own: what became of the vote must be noted even if the candidate stops
-        // waiting.
+        // Vote in a separate task, because the outcome must be recorded even if the candidate
+        // cancels the call.
         let voting = vote_for(
             Arc::clone(&self.node),
             member,
@@ -250,8 +250,8 @@ impl Replication for Service {
         }
         let snapshot = Checkpoint::from_bytes(bytes.into())
             .ok_or_else(|| Status::invalid_argument("the snapshot cannot be decoded"))?;
-        // A leader that does not know how far this replica is may send a snapshot that it has
-        // applied already.
+        // A leader that does not know this replica's progress may send a snapshot that the replica
+        // has already applied.
         let needs_cleaned = head.is_cleaned && !member.has_applied(snapshot.id.index);
         if let Some(log) = member
             .log()
@@ -311,7 +311,7 @@ impl Replication for Service {
     }
 }
 
-/// Has a replica vote, if the failure detector allows it.
+/// Passes a vote request to a replica, if the failure detector allows the vote.
 async fn vote_for(
     node: Arc<Node>,
     member: Arc<dyn ReplicaHandle>,
@@ -330,7 +330,7 @@ async fn vote_for(
         .vote(candidacy, is_pre, node.expired_lease_term(group, &*member))
         .await
         .map_err(Status::unavailable)?;
-    // A core that has reached the term may have voted for the candidate, or may still do so.
+    // A core that has reached this term may have voted for the candidate, or may still do so.
     if asked != VoteKind::PreVote && !answer.vote_granted && answer.vote.leader_id.term < term.0 {
         node.did_not_vote(group, candidate, term);
     }
@@ -358,14 +358,15 @@ impl Liveness for Service {
     }
 }
 
-/// A leader's request, its size, and whether it has clients' records.
+/// A request from the leader, with its size and whether it contains client records.
 struct Received {
     request: AppendRequest,
     bytes: u64,
     has_records: bool,
 }
 
-/// The sizes of requests that were handed on and are not answered yet: space for them is reserved.
+/// The sizes of the requests that were passed to the core and await a response. Disk space is
+/// reserved for them.
 #[derive(Debug, Default)]
 struct UnderWay {
     sizes: VecDeque<u64>,
@@ -375,11 +376,11 @@ struct UnderWay {
 /// The follower's side of a session.
 struct Open {
     requests: mpsc::UnboundedSender<Received>,
-    /// Set when the session ends: the core gets nothing more of what is queued.
+    /// Set when the session ends, so that queued requests no longer reach the core.
     is_over: Arc<AtomicBool>,
     group: PartitionId,
-    /// When the failure detector was last told of records. That takes its lock, so not each request
-    /// does it.
+    /// When records were last reported to the failure detector. Reporting takes the detector's
+    /// lock, so it is not done for every request.
     noted: Option<Instant>,
 }
 
@@ -389,8 +390,8 @@ impl Drop for Open {
     }
 }
 
-/// Hands a session's requests to its core, each when there is disk space for it. Other sessions do
-/// not wait meanwhile.
+/// Passes each of a session's requests to the core once disk space is reserved for it. Waiting for
+/// space does not block other sessions.
 struct Admission {
     session: u64,
     member: Arc<dyn ReplicaHandle>,
@@ -409,7 +410,7 @@ impl Admission {
             self.batch
                 .defer_commit(&mut received.request, received.bytes, Instant::now());
         }
-        // The session may have ended meanwhile.
+        // The session may have ended during the reservation.
         (!self.is_over()).then_some(received.request)
     }
 
@@ -417,8 +418,8 @@ impl Admission {
         self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Reserves disk space for a request and for earlier ones that are not appended yet, or else
-    /// ends the session.
+    /// Reserves disk space for a request and for earlier requests that are not yet appended. Ends
+    /// the session if that fails.
     async fn make_room(&self, bytes: u64, has_records: bool) {
         let total = {
             let mut under_way = lock(&self.under_way);
@@ -450,7 +451,7 @@ impl Admission {
     }
 }
 
-/// One stream of a peer.
+/// The receiving side of a peer's append stream.
 struct Incoming {
     service: Service,
     tell: mpsc::UnboundedSender<proto::AppendReply>,
@@ -530,7 +531,7 @@ impl Incoming {
     }
 
     fn hand_on(&mut self, frame: proto::AppendFrame) -> Result<(), (Reason, String)> {
-        // A frame that was on its way when its session ended.
+        // Ignore a frame that was in flight when its session ended.
         let Some(open) = self.sessions.get_mut(&frame.session) else {
             return Ok(());
         };
@@ -542,7 +543,7 @@ impl Incoming {
         }
         let request =
             wire::append(frame).map_err(|error| (Reason::Malformed, error.to_string()))?;
-        // A core that has stopped says so in its answers.
+        // A stopped core reports the failure in its response stream.
         drop(open.requests.send(Received {
             request,
             bytes,
@@ -552,7 +553,7 @@ impl Incoming {
     }
 }
 
-/// Passes a follower's answers on, until there are no more.
+/// Forwards a follower's responses to the leader until the response stream ends.
 async fn answer(
     session: u64,
     member: Arc<dyn ReplicaHandle>,

@@ -1,5 +1,5 @@
-//! The leader's side of a session: sends openraft's requests, several at a time, and returns the
-//! answers in order.
+//! The leader's side of a session, which pipelines openraft's requests and returns the responses in
+//! order.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -25,16 +25,18 @@ use super::wire::{self, Target};
 use super::{FRAME_BYTES, MESSAGE_BYTES_MAX};
 use crate::types::TypeConfig;
 
-/// Requests of a session that may be under way: what the follower's core takes in one go.
+/// The maximum number of in-flight requests per session. This is as many as the follower's core
+/// processes in one batch.
 const REQUESTS_MAX: usize = 64;
-/// A session with more bytes than this under way catches up.
+/// A session with more bytes than this in flight is considered to be catching up.
 const LIVE_BYTES_MAX: usize = 1 << 20;
-/// Bytes that a session may have under way.
+/// The limit on in-flight bytes per session.
 const BYTES_MAX: usize = 8 << 20;
-/// A peer that does not answer a request for this long is gone. Far longer than a slow sync.
+/// A peer is considered unreachable if it does not respond to a request within this time, which is
+/// far longer than a slow disk sync.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// One answer, or why there are no more.
+/// A response, or the error that ended the session.
 pub(super) type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 type Waiting = Pin<Box<dyn Future<Output = Budget> + Send>>;
@@ -48,23 +50,22 @@ struct Sent {
 }
 
 struct State<S> {
-    /// Opened when the last session cannot carry a request any more: a peer that is back is tried
-    /// on a new connection.
+    /// Reopened when the previous session can no longer carry requests, so that a peer that has
+    /// recovered is retried on a new connection.
     session: Option<Session>,
     requests: Option<S>,
     route: Arc<Route>,
-    /// Goes with the first frame of a session.
+    /// The target, which is sent only in the first frame of a session.
     target: Option<Target>,
-    /// The next request, until its bytes are allowed.
+    /// The next request, while it waits for the throttle and the in-flight budget.
     next: Option<(AppendFrame, usize, Waiting)>,
     sent: VecDeque<Sent>,
     sent_bytes: usize,
-    /// Looks whether the peer still answers. One timer, reset when it fires and not with each
-    /// request.
+    /// The timer for response timeouts. It is reset when it fires rather than for every request.
     watch: Pin<Box<Sleep>>,
     notices: NoticePolicy,
-    /// A request without entries that waits, and until when. openraft matches answers by their log
-    /// ids, and misses none.
+    /// A delayed commit notice (a request without entries) and its deadline. openraft matches
+    /// responses by log id, so it does not need a response to a notice that is superseded.
     notice: Option<AppendEntriesRequest<TypeConfig>>,
     notice_due: Pin<Box<Sleep>>,
     over: bool,
@@ -78,7 +79,7 @@ enum Event {
     Silence,
 }
 
-/// Sends `requests` to the target of `route`, and yields the answers.
+/// Sends `requests` to the target of `route` and yields the responses.
 pub(super) fn run<'s, S>(route: Route, requests: S) -> BoxStream<'s, Answer>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -172,7 +173,7 @@ where
                 }
                 Event::Request(None) => self.requests = None,
                 Event::Request(Some(request)) if self.notices.may_delay(&request) => {
-                    // A newer notice replaces the waiting one and keeps its deadline.
+                    // A newer notice replaces the pending one but keeps the original deadline.
                     if self.notice.replace(request).is_none() {
                         let due = Instant::now() + NOTICE_DELAY;
                         self.notice_due.as_mut().reset(due);
@@ -197,7 +198,7 @@ where
         }
     }
 
-    /// Makes a request the next one, or returns why it cannot be sent.
+    /// Stages a request to be sent next, or returns the reason why it cannot be sent.
     fn prepare(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), &'static str> {
         let fills = self.route.fills(&request);
         if !self.is_on_its_way() {
@@ -209,7 +210,8 @@ where
         frame.target = self.target.take().map(Into::into);
         let bytes = wire::size_bytes(&frame);
         if bytes + FRAME_BYTES > MESSAGE_BYTES_MAX {
-            // It would break the stream, for all groups. Such an entry cannot be written any more.
+            // Sending it would break the stream for all groups. Entries this large can no longer be
+            // written.
             return Err("an entry is too large to be sent");
         }
         let catches_up = self.sent_bytes + bytes > LIVE_BYTES_MAX;
@@ -225,8 +227,8 @@ where
         Ok(())
     }
 
-    /// Returns whether a session carries the next request. Opens a new one if there is none, or if
-    /// the last one ended while nothing was under way.
+    /// Returns whether a session is available for the next request. Opens a new one if there is
+    /// none, or if the previous one ended with no requests in flight.
     fn is_on_its_way(&mut self) -> bool {
         if self.sent.is_empty() && self.session.as_ref().is_none_or(Session::is_over) {
             let link = self.route.peers.link(self.route.target.replica.broker);
@@ -272,9 +274,9 @@ where
                 watch.as_mut().reset(due);
             }
         };
-        // A stream that broke while nothing was asked is not reported. openraft waits before its
-        // next request to a peer that was away, but not before the next stream: it would try again
-        // at once, for ever.
+        // Do not report a stream that broke while idle. After a failure, openraft backs off before
+        // the next request but not before opening the next stream, so it would retry in a busy
+        // loop.
         let is_asked = !sent.is_empty() || next.is_some();
         let reply = async {
             match session {

@@ -1,4 +1,4 @@
-//! When a follower copies cleaned segments for a snapshot.
+//! Tests when a follower copies cleaned segments for a snapshot.
 
 use bytes::Bytes;
 use ottla_base::ids::{BrokerId, LogId, Offset, RaftIndex};
@@ -13,7 +13,8 @@ use crate::applier::encode_stored_membership;
 use crate::cluster_kit::{Cluster, ID, replica};
 use crate::types::{RaftStoredMembership, RaftVote, encode_vote};
 
-/// Sends broker 2 a snapshot that claims cleaned segments. The leader has none, so a copy fails.
+/// Sends broker 2 a snapshot that claims to include cleaned segments. The leader has none, so any
+/// attempt to copy them fails.
 async fn send_snapshot(cluster: &Cluster, id: LogId) -> Result<(), tonic::Status> {
     let snapshot = Checkpoint {
         id,

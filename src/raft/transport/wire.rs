@@ -1,4 +1,4 @@
-//! Translates between openraft's messages and those on the wire.
+//! Converts between openraft's messages and the wire format.
 
 use std::time::Duration;
 
@@ -17,17 +17,17 @@ use crate::types::{
     encode_membership, encode_vote, log_id, raft_log_id,
 };
 
-/// What a peer sent cannot be read.
+/// The error for a peer's message that cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message from a peer: {0}")]
 pub struct Malformed(pub &'static str);
 
-/// The replica that a message is for.
+/// The replica to which a message is addressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// The group.
+    /// The Raft group.
     pub group: PartitionId,
-    /// The replica in it.
+    /// The replica within the group.
     pub replica: ReplicaId,
 }
 
@@ -42,7 +42,7 @@ impl From<Target> for proto::Target {
     }
 }
 
-/// Reads a target.
+/// Decodes a target.
 pub fn target(wire: Option<proto::Target>) -> Result<Target, Malformed> {
     let wire = wire.ok_or(Malformed("missing target"))?;
     let topic = wire
@@ -61,7 +61,7 @@ pub fn target(wire: Option<proto::Target>) -> Result<Target, Malformed> {
     Ok(Target { group, replica })
 }
 
-/// A log id on the wire.
+/// Encodes a log id.
 pub fn put_id(id: &RaftLogId) -> proto::LogId {
     let id = log_id(id);
     proto::LogId {
@@ -70,7 +70,7 @@ pub fn put_id(id: &RaftLogId) -> proto::LogId {
     }
 }
 
-/// Reads a log id.
+/// Decodes a log id.
 pub fn id(wire: &proto::LogId) -> RaftLogId {
     raft_log_id(LogId {
         term: Term(wire.term),
@@ -78,12 +78,12 @@ pub fn id(wire: &proto::LogId) -> RaftLogId {
     })
 }
 
-/// Reads a vote.
+/// Decodes a vote.
 pub fn vote(wire: &[u8]) -> Result<RaftVote, Malformed> {
     decode_vote(wire).map_err(|_| Malformed("invalid vote"))
 }
 
-/// A request on the wire.
+/// Encodes an `AppendEntries` request.
 pub fn put_append(session: u64, request: AppendEntriesRequest<TypeConfig>) -> proto::AppendFrame {
     proto::AppendFrame {
         session,
@@ -118,7 +118,7 @@ fn put_entry(from: RaftEntry) -> proto::Entry {
     }
 }
 
-/// The bytes of a payload that have no CRC of their own.
+/// Returns the payload's bytes if the entry's CRC must cover them. Batches have their own CRC.
 fn checked(payload: Option<&entry::Payload>) -> Option<&Bytes> {
     match payload {
         Some(entry::Payload::Command(bytes) | entry::Payload::Membership(bytes)) => Some(bytes),
@@ -126,7 +126,7 @@ fn checked(payload: Option<&entry::Payload>) -> Option<&Bytes> {
     }
 }
 
-/// Reads a request.
+/// Decodes and validates an `AppendEntries` request.
 pub fn append(frame: proto::AppendFrame) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
     let prev_log_id = frame.previous.as_ref().map(id);
     // Far above any real index, and low enough that no later index overflows.
@@ -180,14 +180,14 @@ fn read_entry(wire: proto::Entry) -> Result<RaftEntry, Malformed> {
     Ok(RaftEntry { log_id, payload })
 }
 
-/// Checks a batch: one that was damaged on its way must not be stored, or end the core that would
-/// store it.
+/// Validates a batch. A batch that was corrupted in transit must not be stored, and must not stop
+/// the core that tries to store it.
 fn check_batch(batch: &Bytes, term: u64) -> Result<(), Malformed> {
     let header = BatchHeader::parse(batch).map_err(|_| Malformed("invalid batch header"))?;
     if header.size_bytes() != batch.len() || header.magic != MAGIC {
         return Err(Malformed("the batch has the wrong length or magic byte"));
     }
-    // Base offset and epoch lie outside the CRC; the log compares the offset with its own.
+    // The CRC does not cover the base offset or the leader epoch. The log validates the offset.
     if u64::try_from(header.leader_epoch) != Ok(term) || header.last_offset_delta < 0 {
         return Err(Malformed(
             "the batch's leader epoch does not match the entry's term",
@@ -200,7 +200,7 @@ fn check_batch(batch: &Bytes, term: u64) -> Result<(), Malformed> {
     }
 }
 
-/// A group on the wire.
+/// Encodes a group id.
 #[must_use]
 pub fn put_group(group: PartitionId) -> proto::Group {
     proto::Group {
@@ -209,10 +209,10 @@ pub fn put_group(group: PartitionId) -> proto::Group {
     }
 }
 
-/// Reads a group.
+/// Decodes a group id.
 ///
 /// # Errors
-/// If its topic id has another size.
+/// Fails if the topic id has the wrong length.
 pub fn group(wire: &proto::Group) -> Result<PartitionId, Malformed> {
     let topic = wire
         .topic_id
@@ -229,7 +229,7 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).expect("a broker does not live for half a million years")
 }
 
-/// A beat on the wire.
+/// Encodes a broker heartbeat.
 pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
     let claim = |(group, term): (PartitionId, Term)| proto::Claim {
         group: Some(put_group(group)),
@@ -258,7 +258,7 @@ pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
     }
 }
 
-/// Reads a beat, and its sender.
+/// Decodes a broker heartbeat and its sender.
 pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
     let claim = |claim: &proto::Claim| {
         let named = claim
@@ -298,7 +298,7 @@ pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
     Ok((BrokerId(wire.from), beat))
 }
 
-/// An ack on the wire.
+/// Encodes a heartbeat response.
 pub fn put_ack(ack: Ack) -> proto::BeatReply {
     let groups = |refused: Vec<PartitionId>| proto::Groups {
         groups: refused.into_iter().map(put_group).collect(),
@@ -320,7 +320,7 @@ pub fn put_ack(ack: Ack) -> proto::BeatReply {
     }
 }
 
-/// Reads an ack.
+/// Decodes a heartbeat response.
 pub fn ack(wire: &proto::BeatReply) -> Result<Ack, Malformed> {
     let groups =
         |refused: &proto::Groups| refused.groups.iter().map(group).collect::<Result<_, _>>();
@@ -342,9 +342,9 @@ pub fn ack(wire: &proto::BeatReply) -> Result<Ack, Malformed> {
     })
 }
 
-/// The size of a request's entries.
+/// Returns the size of a request's entries, including per-entry overhead.
 pub fn size_bytes(frame: &proto::AppendFrame) -> usize {
-    /// What an entry takes on a disk beside its payload, and more than it takes on the wire.
+    /// The overhead of an entry on disk, which exceeds its overhead on the wire.
     const ENTRY_BYTES: usize = 64;
     let payload = |entry: &proto::Entry| match &entry.payload {
         None => 0,
@@ -361,10 +361,10 @@ pub fn size_bytes(frame: &proto::AppendFrame) -> usize {
         .sum()
 }
 
-/// Whether a request has batches among its entries.
+/// Returns whether a request contains client record batches.
 pub fn has_records(frame: &proto::AppendFrame) -> bool {
-    // A transaction's marker is no client's record: like a command, it may use the reserve of a
-    // full disk.
+    // A transaction marker is not a client record. Like a command, it may use the reserved space on
+    // a full disk.
     let is_marker =
         |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|header| header.is_control());
     frame.entries.iter().any(
@@ -372,7 +372,7 @@ pub fn has_records(frame: &proto::AppendFrame) -> bool {
     )
 }
 
-/// A follower's answer on the wire.
+/// Encodes a follower's response.
 pub fn put_result(session: u64, result: StreamAppendResult<TypeConfig>) -> proto::AppendReply {
     let outcome = match result {
         Ok(upto) => append_reply::Outcome::Matching(proto::Matching {
@@ -390,7 +390,7 @@ pub fn put_result(session: u64, result: StreamAppendResult<TypeConfig>) -> proto
     }
 }
 
-/// A refusal on the wire, which ends a session.
+/// Encodes a rejection, which ends the session.
 pub fn refuse(
     session: u64,
     reason: refusal::Reason,
@@ -407,7 +407,7 @@ pub fn refuse(
     }
 }
 
-/// Reads a follower's answer; a refusal is an error with its text.
+/// Decodes a follower's response. A rejection is returned as an error with its message.
 pub fn result(reply: proto::AppendReply) -> Result<StreamAppendResult<TypeConfig>, String> {
     match reply.outcome {
         Some(append_reply::Outcome::Matching(matching)) => Ok(Ok(matching.upto.as_ref().map(id))),
@@ -510,7 +510,7 @@ mod tests {
     fn what_a_newer_version_sends_is_refused_and_not_taken_for_a_blank() {
         let blank = entry(7, None);
         assert!(append(frame(vec![blank.clone()])).is_ok());
-        // Of a payload that is not known here, only the CRC is left.
+        // Decoding drops an unknown payload and leaves only its CRC.
         assert!(
             append(frame(vec![proto::Entry {
                 crc: 0x00c0_ffee,
