@@ -423,9 +423,11 @@ impl Group {
     /// brokers do not elect a leader while this broker claims the group.
     pub fn transfer(&self, to: ReplicaId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // A follower that was hibernating only takes over after a request has shown that it is
-            // caught up.
-            self.heartbeat().await;
+            if self.core.metrics(must_renew_lease) {
+                // A follower that was hibernating only takes over after a request has shown that it
+                // is caught up.
+                self.heartbeat().await;
+            }
             drop(
                 self.core
                     .run(|raft| async move { raft.trigger().transfer_leader(to).await })
