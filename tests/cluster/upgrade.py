@@ -70,6 +70,9 @@ class Upgrade(Rounds):
 
     def start(self) -> None:
         super().start()
+        self.level = level.format_of(self.cluster.brokers[1]) % level.IN_USE
+        # The first release has no write-ahead log and no transactions. Later ones bootstrap at a higher level.
+        self.is_first_release = self.level == 1
         bootstrap = self.cluster.bootstrap
         with Routes(bootstrap) as routes:
             routes.create_topic(READ, READ_PARTITIONS, REPLICAS)
@@ -89,19 +92,20 @@ class Upgrade(Rounds):
         broker = self.cluster.brokers[victim]
         promised = [groups.promised() for groups in self.groups]
         # A killed broker reads its logs back entry by entry, a stopped one its checkpoints.
-        killed = self.draw.random() < 0.5 or not (broker.binary or self.kept_out)
+        killed = self.draw.random() < 0.5 or (self.is_first_release and not (broker.binary or self.kept_out))
         broker.kill() if killed else broker.stop()
-        if killed and not broker.binary:
+        if killed and not broker.binary and self.is_first_release:
             level.crash_keeps_out(broker, self.settings.old)
             self.kept_out = True
             broker.start()
             broker.stop()
-        expect("format between two versions", level.format_of(broker), 1)
+        in_use = level.IN_USE if killed and not self.is_first_release else 0
+        expect("format between two versions", level.format_of(broker), self.level + in_use)
         self.other_version(broker)
         self.back_at = time.monotonic()
         ready = broker.start()
         self.work()
-        if not broker.binary:
+        if not broker.binary and self.is_first_release:
             # A transactional client must not make this version write what the released one cannot read.
             level.has_no_transactions(broker)
         for groups, acked in zip(self.groups, promised, strict=True):
@@ -171,7 +175,8 @@ class Upgrade(Rounds):
         self.cluster.start()
         self.known()
         self.cluster.wait_led(TOPIC, self.partitions)
-        level.upgrade(self.cluster.brokers[1], ottla_binary(), 0, level.RAISED, "--apply")
+        if self.is_first_release:
+            level.upgrade(self.cluster.brokers[1], ottla_binary(), 0, level.RAISED, "--apply")
         level.has_transactions(self.cluster)
         verdict = check.judge(self.load.ledger, check.scan(self.cluster.bootstrap, TOPIC, self.partitions))
         print(f"\n{clock()} all replaced at once: {verdict}")
