@@ -36,6 +36,7 @@ use crate::reassignment::Reassignment;
 use crate::registration;
 use crate::registration::Membership;
 use crate::tasks::Tasks;
+use crate::upgrade;
 
 /// The components of a broker, except for its listeners.
 pub(crate) struct BrokerComponents {
@@ -88,6 +89,7 @@ impl BrokerComponents {
         };
         let controller =
             replica_repair.set_controller(Arc::new(partitions::open::controller(parts).await?));
+        upgrade::enable_framed_appends_when_supported(&node, &controller, &tasks);
 
         let replicas = Arc::default();
         let membership =

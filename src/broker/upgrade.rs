@@ -6,9 +6,11 @@ use std::sync::{Arc, Weak};
 
 use futures::future::join_all;
 use ottla_base::ids::BrokerId;
+use ottla_controller::ControllerHandle;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::Lane;
 use ottla_net::BoxFuture;
+use ottla_raft::Node;
 use ottla_rpc::{Introduction, calls};
 use ottla_server::Upgrade;
 use ottla_state::metadata::{
@@ -16,6 +18,7 @@ use ottla_state::metadata::{
 };
 
 use crate::registration::{ClusterHandler, InterBrokerPort, Membership};
+use crate::tasks::Tasks;
 
 /// Handles client requests to raise the cluster version.
 pub(super) struct Upgrader {
@@ -127,6 +130,30 @@ impl Upgrader {
         raised.map_err(|error| error.to_string())?;
         tracing::info!(level = to.0, "raised the cluster version");
         Ok(())
+    }
+}
+
+/// Switches to the framed append stream as soon as the applied cluster version allows it.
+pub(super) fn enable_framed_appends_when_supported(
+    node: &Arc<Node>,
+    controller: &Arc<ControllerHandle>,
+    tasks: &Tasks,
+) {
+    // Subscribe before the first check, so that an upgrade between the two is not missed.
+    let mut applied = controller.decided();
+    let (node, controller) = (Arc::clone(node), Arc::clone(controller));
+    let try_enable = move || {
+        let version = controller.read(ClusterMetadata::cluster_version);
+        let is_supported = version >= ClusterVersion::FRAMED_APPENDS;
+        if is_supported {
+            node.peers().use_framed_appends();
+        }
+        is_supported
+    };
+
+    // Check before any partition opens, so that a restarted broker does not begin with gRPC.
+    if !try_enable() {
+        tasks.spawn(async move { while applied.changed().await.is_ok() && !try_enable() {} });
     }
 }
 

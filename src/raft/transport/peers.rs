@@ -1,6 +1,7 @@
 //! Manages the links to the other brokers.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_base::flaws::Flaws;
@@ -21,6 +22,8 @@ pub struct Peers {
     ended: Ended,
     pace: RateLimit,
     beats: Option<Handle>,
+    /// Whether the cluster version allows this broker to open framed append streams.
+    is_framed: Arc<AtomicBool>,
     /// Set by the node.
     pub(crate) flaws: OnceLock<Flaws>,
 }
@@ -55,6 +58,7 @@ impl Peers {
             ended: Ended::default(),
             pace,
             beats,
+            is_framed: Arc::default(),
             flaws: OnceLock::new(),
         })
     }
@@ -68,6 +72,12 @@ impl Peers {
     /// was configured at startup.
     pub fn bound_pace(&self, bytes_per_second: Option<u64>) {
         self.pace.bound(bytes_per_second);
+    }
+
+    /// Switches appends from gRPC to the framed stream. Call this only once the cluster version
+    /// guarantees that every broker accepts that stream.
+    pub fn use_framed_appends(&self) {
+        self.is_framed.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn flaws(&self) -> Flaws {
