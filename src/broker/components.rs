@@ -250,6 +250,7 @@ fn start_node(
         config.cluster.move_bytes_per_second,
     );
     let peers = Peers::paced(network, &home.identity.cluster_id, pace, beats);
+    peers.set_shards(config.broker.raft_shards.into());
     let node = Node::new(me, peers, env.seed.rotate_left(17), env.flaws);
     if let Some(port) = port {
         for (other, address) in known.iter().filter(|(other, _)| *other != me) {

@@ -85,6 +85,9 @@ pub struct Broker {
     pub durability: Durability,
     /// How long to keep the files in which recovery and repair preserve removed bytes, in seconds.
     pub set_aside_seconds: u32,
+    /// The number of executors that run the Raft groups. 0 means half the number of worker threads,
+    /// and at least 1.
+    pub raft_shards: u16,
 }
 
 /// The point at which a write is acknowledged.
@@ -360,6 +363,7 @@ impl Default for Broker {
             rack: None,
             durability: Durability::Fsync,
             set_aside_seconds: 7 * 24 * 3_600,
+            raft_shards: 0,
         }
     }
 }
@@ -498,9 +502,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 48 general keys and 33
+/// A cap on the number of keys, to keep the configuration manageable: 49 general keys and 33
 /// security keys.
-const KEYS_MAX: usize = 48 + 33;
+const KEYS_MAX: usize = 49 + 33;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -514,6 +518,9 @@ const REQUEST_BYTES_MIN: u32 = (1 << 20) + (64 << 10);
 /// Kafka's minimum for `segment.bytes`. With smaller segments, rolls and checkpoints would dominate
 /// the work.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
+/// The upper bound for `broker.raft_shards`. A shard uses at most one core, so more shards than
+/// cores only make each shard's batches smaller.
+const RAFT_SHARDS_MAX: u16 = 256;
 
 const KEYS: &[Key] = &[
     key("broker", "id", |c, v| {
@@ -532,6 +539,10 @@ const KEYS: &[Key] = &[
     key("broker", "set_aside_seconds", |c, v| {
         v.number(1, u32::MAX)
             .map(|n| c.broker.set_aside_seconds = n)
+    }),
+    key("broker", "raft_shards", |c, v| {
+        v.number(0, RAFT_SHARDS_MAX)
+            .map(|n| c.broker.raft_shards = n)
     }),
     key("kafka", "listen", |c, v| {
         v.address().map(|address| c.kafka.listen = address)

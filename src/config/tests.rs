@@ -57,6 +57,7 @@ data_dir = "/var/lib/ottla"
 rack = "a"
 durability = "page-cache"
 set_aside_seconds = 20
+raft_shards = 21
 [kafka]
 listen = "0.0.0.0:9093"
 advertise = "broker.example.com:0"
@@ -153,6 +154,7 @@ fn every_key_can_be_set() {
     let config = load(EVERY_KEY).expect("the file is valid");
     assert_eq!(config.broker.id, BrokerId(7));
     assert_eq!(config.broker.durability, Durability::PageCache);
+    assert_eq!(config.broker.raft_shards, 21);
     assert_eq!(
         config.kafka.advertised(9093),
         HostPort::new("broker.example.com", 9093)
@@ -217,6 +219,13 @@ fn every_key_can_be_set() {
         .filter(|line| line.contains(" = "))
         .count();
     assert_eq!(left, KEYS.len(), "a key is missing from EVERY_KEY");
+}
+
+#[test]
+fn too_many_raft_shards_are_rejected_with_the_valid_range() {
+    assert!(load("[broker]\nraft_shards = 256\n").is_ok());
+    let message = problems("[broker]\nraft_shards = 257\n").concat();
+    assert!(message.contains("from 0 to 256"), "{message}");
 }
 
 #[test]

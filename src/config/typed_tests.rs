@@ -27,6 +27,7 @@ const SURROUNDING_TEXT: [(&str, &str); 11] = [
 const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("broker.id", true, false),
     ("broker.set_aside_seconds", false, false),
+    ("broker.raft_shards", true, false),
     ("cluster.move_bytes_per_second", true, false),
     ("cluster.transaction_version", false, false),
     ("topics.partitions", false, false),

@@ -493,6 +493,7 @@ impl SimBroker {
         config.kafka.listen = ottla_config::HostPort::new("0.0.0.0", PORT);
         config.kafka.advertise = Some(ottla_config::HostPort::new(&state.name, PORT));
         config.admin.listen = None;
+        config.broker.raft_shards = tuning::raft_shards(state.seed);
         (state.adjust)(&mut config);
         (env, config, Arc::clone(&state.stop))
     }

@@ -44,6 +44,12 @@ pub fn drawn(seed: u64) -> Tuning {
     }
 }
 
+/// Returns the number of Raft shards for a broker's seed: 1, 2 or 3.
+pub fn raft_shards(seed: u64) -> u16 {
+    let mut state = seed ^ 0x5a4d;
+    1 + u16::try_from(draw(&mut state, 3)).expect("small")
+}
+
 /// Observed broker activity, summed over all processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Activity {

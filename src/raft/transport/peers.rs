@@ -24,6 +24,8 @@ pub struct Peers {
     beats: Option<Handle>,
     /// Whether the cluster version allows this broker to open framed append streams.
     is_framed: Arc<AtomicBool>,
+    /// The configured number of shards, where 0 means automatic.
+    shard_count: OnceLock<usize>,
     /// Set by the node.
     pub(crate) flaws: OnceLock<Flaws>,
 }
@@ -59,6 +61,7 @@ impl Peers {
             pace,
             beats,
             is_framed: Arc::default(),
+            shard_count: OnceLock::new(),
             flaws: OnceLock::new(),
         })
     }
@@ -78,6 +81,12 @@ impl Peers {
     /// guarantees that every broker accepts that stream.
     pub fn use_framed_appends(&self) {
         self.is_framed.store(true, Ordering::Relaxed);
+    }
+
+    /// Sets the number of shards that run the Raft groups, where 0 means automatic. Call this
+    /// before any group starts. Only the first call has an effect.
+    pub fn set_shards(&self, count: usize) {
+        self.shard_count.get_or_init(|| count);
     }
 
     pub(super) fn flaws(&self) -> Flaws {
