@@ -27,24 +27,27 @@ const BOOTSTRAP_DELAY: Duration = Duration::from_millis(500);
 const STALE_NAME_WAIT: Duration = Duration::from_secs(60);
 
 /// Returns the identity for a new data directory (`is_new`), along with the peers discovered while
-/// joining. `ids` holds the randomly generated cluster id and directory id.
+/// joining. `ids` holds the randomly generated cluster id and directory id. A new cluster
+/// starts at the cluster version `max_version`, or lower if a seed does not support that version.
 pub(super) async fn find_cluster(
     env: &Env,
     port: Option<&InterBrokerPort>,
     is_new: bool,
     ids: (String, String),
     endpoints: &Endpoints,
+    max_version: ClusterVersion,
     may_found: impl Fn(ClusterVersion) -> Result<(), BrokerError>,
 ) -> Result<(InitialIdentity, Vec<Peer>), BrokerError> {
+    let max_version = max_version.min(ClusterVersion::NEWEST);
     match port {
         Some(port) if is_new => {
-            return bootstrap_or_join(env, port, &ids, endpoints, may_found).await;
+            return bootstrap_or_join(env, port, &ids, endpoints, max_version, may_found).await;
         }
-        None if is_new => may_found(ClusterVersion::NEWEST)?,
+        None if is_new => may_found(max_version)?,
         _ => {}
     }
     Ok((
-        InitialIdentity::new_cluster(ids.0, ids.1, ClusterVersion::NEWEST),
+        InitialIdentity::new_cluster(ids.0, ids.1, max_version),
         Vec::new(),
     ))
 }
@@ -55,6 +58,7 @@ async fn bootstrap_or_join(
     port: &InterBrokerPort,
     (cluster_id, drawn): &(String, String),
     endpoints: &Endpoints,
+    max_version: ClusterVersion,
     may_found: impl Fn(ClusterVersion) -> Result<(), BrokerError>,
 ) -> Result<(InitialIdentity, Vec<Peer>), BrokerError> {
     let (disk, drawn) = (Arc::clone(&env.disk), drawn.clone());
@@ -90,7 +94,7 @@ async fn bootstrap_or_join(
                     .values()
                     .flatten()
                     .map(|seed| seed.newest)
-                    .fold(me.newest, ClusterVersion::min);
+                    .fold(max_version, ClusterVersion::min);
                 may_found(level)?;
                 tracing::info!(cluster = cluster_id, "bootstrapped a new cluster");
                 return Ok((

@@ -64,8 +64,16 @@ impl BrokerComponents {
         let may_found = |level| {
             listeners.check_can_bootstrap(config, port.is_some_and(|port| port.is_public), level)
         };
-        let (founding, known) =
-            bootstrap::find_cluster(env, port, is_new, ids, &endpoints, may_found).await?;
+        let (founding, known) = bootstrap::find_cluster(
+            env,
+            port,
+            is_new,
+            ids,
+            &endpoints,
+            tuning.bootstrap_version,
+            may_found,
+        )
+        .await?;
 
         let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
         let (metrics, clean) = (metrics(config, env, &home, &security), home.was_clean());

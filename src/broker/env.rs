@@ -11,6 +11,7 @@ use ottla_log::disk::Disk;
 use ottla_log::wal;
 use ottla_net::Network;
 use ottla_state::groups::shard::GroupShard;
+use ottla_state::metadata::ClusterVersion;
 
 /// The external dependencies of a broker. Tests and the simulation replace them with fakes.
 #[derive(Clone)]
@@ -49,6 +50,9 @@ pub struct Tuning {
     /// How long a replica keeps its Raft log after compacting, for the benefit of replicas that
     /// have not compacted yet.
     pub cut_patience: Duration,
+    /// The highest cluster version at which this broker bootstraps a new cluster. Tests lower it to
+    /// run the code paths of clusters that have not been upgraded yet.
+    pub bootstrap_version: ClusterVersion,
 }
 
 impl Default for Tuning {
@@ -58,6 +62,7 @@ impl Default for Tuning {
             rest_after: Duration::from_secs(60),
             compaction_round: Duration::from_secs(1),
             cut_patience: Duration::from_secs(600),
+            bootstrap_version: ClusterVersion::NEWEST,
         }
     }
 }
