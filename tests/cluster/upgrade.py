@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from array import array
 from dataclasses import dataclass
 
 from confluent_kafka import Producer, TopicPartition
@@ -12,6 +13,7 @@ from harness import check
 from harness.brokers import Ottla, ottla_binary
 from harness.cluster import Cluster
 from harness.commits import Groups
+from harness.load import UNACKED, Ledger
 from harness.routes import Routes
 from harness.table import expect
 from harness.wire import EARLIEST, LATEST
@@ -54,8 +56,8 @@ class Kept:
 
 
 class Upgrade(Rounds):
-    """Brokers of a released version (--old) are replaced one by one by this one, and back, several times; then all at
-    once, and the level is raised."""
+    """Brokers of a released version (--old) are replaced one by one by this one, and back, several times, and forward
+    again. Then the cluster version is raised, and the released version is refused. The load never stops."""
 
     def __init__(self, cluster: Cluster, settings: Settings) -> None:
         assert settings.old, "the released binary is named by --old"
@@ -63,6 +65,7 @@ class Upgrade(Rounds):
         self.kept: list[Kept] = []
         self.wrong: list[str] = []
         self.groups: list[Groups] = []
+        self.number = 0
         self.kept_out = False
         """Whether the released version has met the directory of a crash: every run has that once at least."""
         for broker in cluster.brokers.values():
@@ -82,8 +85,20 @@ class Upgrade(Rounds):
             groups.start()
 
     @property
+    def replacements(self) -> int:
+        """The number of rounds that replace a broker's binary. The last pass leaves this build on every broker."""
+        return (self.settings.rounds * 2 + 1) * len(self.cluster.ids)
+
+    @property
     def count(self) -> int:
-        return self.settings.rounds * 2 * len(self.cluster.ids)
+        """If there is a higher cluster version, one more round raises it, and then each broker restarts."""
+        return self.replacements + (1 + len(self.cluster.ids) if self.level < level.NEWEST else 0)
+
+    def round(self, number: int) -> None:
+        self.number = number
+        super().round(number)
+        if number == self.replacements - len(self.cluster.ids):
+            self.scan_under_load("rolled back")
 
     def victim(self, number: int, _leaders: dict[int, int]) -> int:
         return self.cluster.ids[(number - 1) % len(self.cluster.ids)]
@@ -91,6 +106,18 @@ class Upgrade(Rounds):
     def strike(self, victim: int) -> str:
         broker = self.cluster.brokers[victim]
         promised = [groups.promised() for groups in self.groups]
+        if self.number <= self.replacements:
+            what = self.replace(broker)
+        elif self.number == self.replacements + 1:
+            what = self.raise_cluster_version(broker)
+        else:
+            what = self.refuse_rollback(broker, killed=victim % 2 == 0)
+        for groups, acked in zip(self.groups, promised, strict=True):
+            self.wrong += groups.judge(acked)
+        return what
+
+    def replace(self, broker: Ottla) -> str:
+        """Restart a broker with the other binary."""
         # A killed broker reads its logs back entry by entry, a stopped one its checkpoints.
         killed = self.draw.random() < 0.5 or (self.is_first_release and not (broker.binary or self.kept_out))
         broker.kill() if killed else broker.stop()
@@ -108,9 +135,55 @@ class Upgrade(Rounds):
         if not broker.binary and self.is_first_release:
             # A transactional client must not make this version write what the released one cannot read.
             level.has_no_transactions(broker)
-        for groups, acked in zip(self.groups, promised, strict=True):
-            self.wrong += groups.judge(acked)
+        is_mixed = any(other.binary for other in self.cluster.brokers.values())
+        if not broker.binary and is_mixed and self.level < level.NEWEST:
+            too_old = f"which supports cluster versions up to {self.level}: upgrade it first"
+            level.upgrade(broker, ottla_binary(), 1, too_old, "--apply")
         return f"{'killed' if killed else 'stopped'}, {self.version(broker)} ready in {ready:.0f} ms"
+
+    def raise_cluster_version(self, broker: Ottla) -> str:
+        """Raise the cluster version through this broker, without a restart."""
+        level.upgrade(broker, ottla_binary(), 0, level.READY)
+        level.has_formats(self.cluster, self.level, "before the cluster version is raised")
+        self.back_at = time.monotonic()
+        level.upgrade(broker, ottla_binary(), 0, level.RAISED, "--apply")
+        level.has_formats(self.cluster, level.NEWEST, "after the cluster version is raised")
+        self.work()
+
+        newcomer = self.cluster.make(max(self.cluster.ids) + 1)
+        try:
+            level.refused(newcomer, self.settings.old, level.NOT_TAKEN_IN)
+        finally:
+            newcomer.remove()
+        return f"cluster version raised to {level.NEWEST}"
+
+    def refuse_rollback(self, broker: Ottla, killed: bool) -> str:
+        """The released version must refuse an upgraded data directory, which this build must then still open."""
+        broker.kill() if killed else broker.stop()
+        stored = level.NEWEST + (level.IN_USE if killed else 0)
+        # The first release does not know the write-ahead log's marker, so it reports the number as it is stored.
+        reported = stored if self.is_first_release else level.NEWEST
+        refusal = f"the data directory has format {reported}; this binary knows formats up to {self.level}"
+        level.refused(broker, self.settings.old, refusal)
+        expect("format after a refused rollback", level.format_of(broker), stored)
+
+        self.back_at = time.monotonic()
+        ready = broker.start()
+        self.work()
+        return f"{'killed' if killed else 'stopped'}, rollback refused, ready in {ready:.0f} ms"
+
+    def scan_under_load(self, when: str) -> None:
+        """Read the whole topic while the producers continue. It must contain every record acknowledged so far."""
+        ledger = self.load.ledger
+        acked = ledger.acked
+        offsets = {key: sent[:] for key, sent in ledger.offsets.items()}
+        held = check.scan(self.cluster.bootstrap, TOPIC, self.partitions)
+        # Records that were sent during the scan may or may not be in it.
+        for key, sent in offsets.items():
+            sent.extend(array("q", [UNACKED]) * (len(ledger.offsets[key]) - len(sent)))
+        verdict = check.judge(Ledger(offsets, acked), held)
+        print(f"{clock()} {when}: {verdict}", flush=True)
+        self.wrong += verdict.examples
 
     def other_version(self, broker: Ottla) -> None:
         broker.binary = None if broker.binary else self.settings.old
@@ -163,23 +236,21 @@ class Upgrade(Rounds):
                 expect(f"records of {made.topic}", span, (TRIMMED, WRITTEN))
 
     def finish(self) -> bool:
-        """All brokers are of the released version again, which must read everything. Then this one must, on what that
-        leaves."""
+        """Check that nothing is lost, and again after all brokers are killed at once."""
         for groups in self.groups:
             self.wrong += groups.finish() + groups.judge(groups.promised())
             groups.close()
         passed = super().finish()
         for broker in self.cluster.brokers.values():
-            broker.stop()
-            self.other_version(broker)
+            broker.kill()
         self.cluster.start()
         self.known()
         self.cluster.wait_led(TOPIC, self.partitions)
-        if self.is_first_release:
-            level.upgrade(self.cluster.brokers[1], ottla_binary(), 0, level.RAISED, "--apply")
+        for broker in self.cluster.brokers.values():
+            level.upgrade(broker, ottla_binary(), 0, level.NOTHING)
         level.has_transactions(self.cluster)
         verdict = check.judge(self.load.ledger, check.scan(self.cluster.bootstrap, TOPIC, self.partitions))
-        print(f"\n{clock()} all replaced at once: {verdict}")
+        print(f"\n{clock()} all restarted at once: {verdict}")
         self.wrong += self.said()
         for wrong in self.wrong[:20]:
             print(f"  {wrong}")
