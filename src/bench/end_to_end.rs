@@ -14,6 +14,7 @@ use ottla_command::connect::Failure;
 
 use crate::consume;
 use crate::consume::{Cursor, FetchTarget, LAST};
+use crate::fetch_session::FetchSession;
 use crate::meter::{Meter, Worker, histogram, record};
 use crate::schedule::Schedule;
 use crate::setup::runtime;
@@ -83,15 +84,14 @@ impl LatencyConsumer {
             schedule.due(lane, round * number(from.len()) + number(at))
         };
 
+        let mut session = FetchSession::default();
         while meter.is_running() {
-            let request = consume::request(&reading, &cursors, FETCH_BYTES);
+            let request = session.next_request(consume::request(&reading, &cursors, FETCH_BYTES));
             let response = connection.call(&request, reading.timeout).await?;
             let now = Instant::now();
-            if response.error_code.is_error() {
-                return Err(connection
-                    .refused("Fetch", response.error_code, None)
-                    .into());
-            }
+            session
+                .advance(response.error_code, response.session_id)
+                .map_err(|code| connection.refused("Fetch", code, None))?;
             for data in response
                 .responses
                 .into_iter()

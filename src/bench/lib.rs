@@ -10,6 +10,7 @@ mod consume;
 mod disk;
 mod echo;
 mod end_to_end;
+mod fetch_session;
 mod frame;
 mod groups;
 mod latency;
