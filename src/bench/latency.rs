@@ -6,10 +6,10 @@
 //! that second, not just one. One thread sends, and one thread per connection receives. All threads
 //! use blocking I/O, because the runtime's timers are too coarse for these latencies.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{BufReader, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use bytes::Bytes;
@@ -35,6 +35,12 @@ use crate::setup::{TopicArgs, assign_partitions, runtime};
 
 /// An upper bound on the size of a Produce response.
 const RESPONSE_MAX_BYTES: usize = 1 << 20;
+/// How long acknowledgments accumulate between reads when only the consumers measure latency.
+/// Waking a thread for each one would take CPU time from brokers on the same machine.
+const UNTIMED_READ_INTERVAL: Duration = Duration::from_millis(20);
+/// With this many unread or outstanding acknowledgments, the receiver reads without pausing, so
+/// that a full socket buffer never slows the broker down.
+const UNTIMED_BACKLOG_MAX: u64 = 256;
 
 /// Measure produce latency at a fixed rate.
 ///
@@ -188,7 +194,7 @@ pub(super) fn start(
     for (mut lane, at) in lanes.into_iter().zip(0..) {
         let sent = Arc::new(AtomicU64::new(0));
         let receiver = Receiver {
-            stream: lane.stream.reader().map_err(io)?,
+            stream: BufReader::new(lane.stream.reader().map_err(io)?),
             broker: lane.broker.clone(),
             version: lane.version,
             lane: at,
@@ -267,7 +273,7 @@ fn reduce_timer_slack() {
 
 /// Receives the responses of one connection.
 struct Receiver {
-    stream: BlockingStream,
+    stream: BufReader<BlockingStream>,
     broker: String,
     version: i16,
     lane: u64,
@@ -301,6 +307,13 @@ impl Receiver {
             }
             self.meter.count(1, self.bytes);
             answered += 1;
+
+            if !self.times_answers
+                && self.stream.buffer().is_empty()
+                && self.sent.load(Ordering::Acquire) < answered + UNTIMED_BACKLOG_MAX
+            {
+                thread::sleep(UNTIMED_READ_INTERVAL);
+            }
         }
 
         // Count each unacknowledged record with the time that it has waited so far.

@@ -22,8 +22,8 @@ use crate::process as proc;
 const MEASURING: u8 = 1;
 const STOPPING: u8 = 2;
 
-/// The interval at which the monitor polls the workers.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The interval at which the monitor checks for failed workers. Each check preempts a busy thread.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The largest latency that a histogram records. Longer latencies are clamped to it.
 const HISTOGRAM_MAX_NS: u64 = 600_000_000_000;
 
