@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 
 from . import programs
-from .brokers import free_port
+from .brokers import Ottla, free_port
 from .cluster import FIRST_PORT, Cluster
 from .measure import Result, run_ottla
 
@@ -18,6 +18,7 @@ KEPT_BYTES = 768 << 20
 KAFKA_VERSION = "4.4.0"
 OTTLA, OLD, KAFKA, KAFKA_FSYNC = "Ottla", "Ottla, old", "Kafka", "Kafka, fsync"
 OPTION_OF = {OTTLA: "ottla", KAFKA: "kafka", KAFKA_FSYNC: "kafka-fsync"}
+CONFIG_HELP = "Variables named OTTLA_<SECTION>_<KEY> configure the brokers under test. They do not apply to --old."
 
 
 def parse_with_systems(parser: argparse.ArgumentParser, *offered: str) -> argparse.Namespace:
@@ -25,6 +26,7 @@ def parse_with_systems(parser: argparse.ArgumentParser, *offered: str) -> argpar
     options = [OPTION_OF[name] for name in offered]
     parser.add_argument("--old", type=Path, metavar="BIN", help="an earlier Ottla, to run as one more system")
     parser.add_argument("--systems", nargs="+", choices=options, default=options, help="these only, and --old; all by default")
+    parser.epilog = CONFIG_HELP
     arguments = parser.parse_args()
     if arguments.old:
         arguments.old = arguments.old.resolve()
@@ -33,6 +35,15 @@ def parse_with_systems(parser: argparse.ArgumentParser, *offered: str) -> argpar
     arguments.systems = [name for name in offered if OPTION_OF[name] in arguments.systems] + ([OLD] if arguments.old else [])
     os.environ.setdefault("KAFKA_VERSION", KAFKA_VERSION)
     return arguments
+
+
+def use_old_binary(broker: Ottla, binary: Path | None) -> None:
+    """Run this binary, if any, without inherited OTTLA_* variables: it would reject keys that were added later."""
+    if binary:
+        own = {f"OTTLA_{key.upper()}" for key in (*broker.settings, "admin_listen")}
+        inherited = [name for name in os.environ if name.startswith("OTTLA_") and name not in own]
+        broker.binary = binary
+        broker.prefix = ("env", *(f"--unset={name}" for name in inherited), *broker.prefix)
 
 
 class System(ABC):
@@ -61,10 +72,19 @@ class System(ABC):
 
 
 class OttlaCluster(System):
-    def __init__(self, home: Path, count: int = 3, port: int = FIRST_PORT, binary: Path | None = None, **config: str) -> None:
+    def __init__(
+        self,
+        home: Path,
+        count: int = 3,
+        port: int = FIRST_PORT,
+        binary: Path | None = None,
+        prefix: tuple[str, ...] = (),
+        **config: str,
+    ) -> None:
         self.cluster = Cluster(home, count, port, **config)
         for broker in self.cluster.brokers.values():
-            broker.binary = binary
+            broker.prefix = prefix
+            use_old_binary(broker, binary)
             broker.configure(cluster_seeds=",".join(self.cluster.seeds().split(",")[:count]))
         self.cluster.start()
         self.bootstrap = self.cluster.bootstrap
