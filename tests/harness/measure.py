@@ -5,13 +5,16 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from .brokers import Broker, ottla_binary
 
 TICKS = os.sysconf("SC_CLK_TCK")
 Result = dict
+SYNCED_BLOCK_BYTES, BLOCKS_PER_FILE, FILES_KEPT = 4 << 20, 16, 4
 
 
 def run_ottla(*arguments: str) -> str:
@@ -30,6 +33,33 @@ def bench(broker: Broker, load: str, *options: str, warmup: float, seconds: floa
     if load != "echo":
         command += ["--brokers", broker.bootstrap, "--broker-pid", str(broker.pid), "--timeout", "60"]
     return json.loads(run_ottla(*command))
+
+
+def synced_mb_per_s(directory: Path, writers: int, warmup: float, seconds: float) -> float:
+    """Return the mean MB/s of concurrent writers that each append large blocks and sync after every block.
+
+    Old files are deleted, as by retention, so that the writers reuse page cache like a broker does.
+    """
+    block = os.urandom(SYNCED_BLOCK_BYTES)
+    os.sync()
+    begin = time.monotonic() + warmup
+
+    def write(_writer: int) -> float:
+        synced_at = [time.monotonic()]
+        with tempfile.TemporaryDirectory(dir=directory) as home:
+            while synced_at[-1] < begin + seconds:
+                number = (len(synced_at) - 1) // BLOCKS_PER_FILE
+                Path(home, str(number - FILES_KEPT)).unlink(missing_ok=True)
+                with Path(home, str(number)).open("ab") as file:
+                    file.write(block)
+                    file.flush()
+                    os.fdatasync(file.fileno())
+                synced_at.append(time.monotonic())
+        first = max(0, sum(moment <= begin for moment in synced_at) - 1)
+        return (len(synced_at) - 1 - first) * len(block) / 1e6 / (synced_at[-1] - synced_at[first])
+
+    with ThreadPoolExecutor(writers) as pool:
+        return sum(pool.map(write, range(writers))) / writers
 
 
 def anonymous_mb(pid: int) -> float:
