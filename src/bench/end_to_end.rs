@@ -9,8 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use ottla_client::Connection;
+use ottla_client::{Connection, RETRY_PAUSE};
 use ottla_command::connect::Failure;
+use ottla_protocol::error_code::ErrorCode;
 
 use crate::consume;
 use crate::consume::{Cursor, FetchTarget, LAST};
@@ -92,11 +93,21 @@ impl LatencyConsumer {
             session
                 .advance(response.error_code, response.session_id)
                 .map_err(|code| connection.refused("Fetch", code, None))?;
+
+            let mut must_back_off = false;
             for data in response
                 .responses
                 .into_iter()
                 .flat_map(|topic| topic.partitions)
             {
+                // Consumers retry this error, and the delay counts as latency. If leadership has
+                // really moved, the producer fails the run.
+                if data.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
+                    let (partition, code) = (data.partition_index, data.error_code);
+                    eprintln!("ottla: retrying a fetch from partition {partition}: {code}");
+                    must_back_off = true;
+                    continue;
+                }
                 if data.error_code.is_error() {
                     return Err(connection.refused("Fetch", data.error_code, None).into());
                 }
@@ -118,6 +129,9 @@ impl LatencyConsumer {
                         record(&mut times, now.saturating_duration_since(due(at, offset)));
                     }
                 }
+            }
+            if must_back_off {
+                tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
 
