@@ -107,12 +107,13 @@ fn lead(mut log: Log, followers: [&str; 2]) -> io::Result<()> {
         streams.push(stream);
     }
 
+    let mut buffer = vec![0; BUFFER_BYTES];
     for client in listen()?.incoming() {
         let client = client?;
         client.set_nodelay(true)?;
         lock(pending).requests.clear();
         lock(pending).client = Some(client.try_clone()?);
-        serve(client, &mut log, &mut streams, pending)?;
+        serve(client, &mut buffer, &mut log, &mut streams, pending)?;
     }
     Ok(())
 }
@@ -129,11 +130,12 @@ fn read_acks(mut follower: TcpStream, pending: &Mutex<Pending>) {
 /// Replicates a client's requests until it disconnects.
 fn serve(
     mut client: TcpStream,
+    buffer: &mut [u8],
     log: &mut Log,
     followers: &mut [TcpStream],
     pending: &Mutex<Pending>,
 ) -> io::Result<()> {
-    let (mut buffer, mut filled) = (vec![0; BUFFER_BYTES], 0);
+    let mut filled = 0;
     while let Ok(read @ 1..) = client.read(&mut buffer[filled..]) {
         filled += read;
         let mut complete = 0;
