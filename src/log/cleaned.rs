@@ -3,8 +3,8 @@
 //!
 //! - `manifest` is the list of cleaned segments in the journal, `set` holds the open segments, and
 //!   `swap` replaces old segments with new ones.
-//! - `pass` runs one compaction pass, using `scan`, `key_map`, `filter` and `writer`. `dirty`
-//!   measures the part of the log that is not compacted yet.
+//! - `pass` runs one compaction pass, using `scan`, `key_map`, `superseded`, `filter` and
+//!   `writer`. `dirty` measures the part of the log that is not compacted yet.
 //! - `copy` copies cleaned batches from one replica to another.
 //!
 //! # Invariants
@@ -29,6 +29,7 @@ mod pass_tests;
 mod repair_tests;
 mod scan;
 pub(super) mod set;
+mod superseded;
 mod swap;
 #[cfg(test)]
 mod test_kit;

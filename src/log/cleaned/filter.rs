@@ -64,7 +64,7 @@ impl<'a> DecompressedBatch<'a> {
 }
 
 /// Filters batches during compaction. It must be given the log's transaction markers and committed
-/// batches in order, from the start of the log.
+/// batches in order, from the start of the log. Fully superseded batches may be left out.
 pub(super) struct CompactionFilter {
     pub(super) newest: KeyMap,
     horizon: Offset,
@@ -96,6 +96,11 @@ impl CompactionFilter {
         batch: &[u8],
         out: &mut SegmentWriter,
     ) -> Result<(), CleanError> {
+        let end = Offset(header.next_offset());
+        if self.newest.skip_superseded(Offset(header.base_offset), end) == end {
+            return Ok(());
+        }
+
         let whole = || (*header, Cow::Borrowed(&batch[HEADER_BYTES..]));
         let left = if header.is_control() {
             self.keeps_marker(header, out).then(whole)

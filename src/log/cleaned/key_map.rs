@@ -7,6 +7,8 @@
 use ottla_base::ids::Offset;
 use siphasher::sip128::SipHasher13;
 
+use super::superseded::SupersededOffsets;
+
 /// The two halves of the key hash, followed by the offset plus one. An all-zero slot is free, so
 /// memory pages are not touched until they are needed.
 type Slot = [u64; 3];
@@ -19,11 +21,16 @@ pub(super) const KEY_BYTES: usize = size_of::<Slot>() * 5 / 4;
 /// is rehashed into the new one.
 const GROWTH: usize = 8;
 
+/// The number of offsets that the bitmap covers for each key of capacity, at one bit each. Records
+/// beyond the bitmap are looked up by key.
+const BITMAP_OFFSETS_PER_KEY: usize = 8;
+
 pub(super) struct KeyMap {
     hasher: SipHasher13,
     slots: Vec<Slot>,
     keys: usize,
     capacity: usize,
+    superseded: SupersededOffsets,
 }
 
 impl KeyMap {
@@ -33,6 +40,7 @@ impl KeyMap {
             slots: Vec::new(),
             keys: 0,
             capacity,
+            superseded: SupersededOffsets::new(capacity.saturating_mul(BITMAP_OFFSETS_PER_KEY)),
         }
     }
 
@@ -44,15 +52,18 @@ impl KeyMap {
         self.keys + keys <= self.capacity
     }
 
-    /// Records `offset` as the latest offset of `key`. The caller must first check that the map has
-    /// capacity for the key.
+    /// Records `offset` as the latest offset of `key`. The caller must add records in offset order,
+    /// and first check that the map has capacity for the key.
     pub(super) fn put(&mut self, key: &[u8], offset: Offset) {
         if self.slots.len() < slots_for(self.capacity.min(self.keys + 1)) {
             self.grow();
         }
         let [low, high] = self.hash(key);
         let at = self.find_slot([low, high]);
-        self.keys += usize::from(self.slots[at][2] == 0);
+        let previous = self.slots[at][2].checked_sub(1);
+        self.superseded
+            .add(offset, previous.map(|at| Offset(at.cast_signed())));
+        self.keys += usize::from(previous.is_none());
         assert!(
             self.keys <= self.capacity,
             "the table must keep a free slot so that probing terminates"
@@ -60,10 +71,19 @@ impl KeyMap {
         self.slots[at] = [low, high, offset.next().0.cast_unsigned()];
     }
 
-    /// Returns whether `key` has a record at an offset greater than `than`.
+    /// Returns whether the record with `key` at offset `than` has a newer record. The record at
+    /// `than` must have been added to the map, or precede all records that were.
     pub(super) fn has_newer(&self, key: &[u8], than: Offset) -> bool {
-        self.keys > 0
-            && self.slots[self.find_slot(self.hash(key))][2] > than.next().0.cast_unsigned()
+        self.superseded.get(than).unwrap_or_else(|| {
+            self.keys > 0
+                && self.slots[self.find_slot(self.hash(key))][2] > than.next().0.cast_unsigned()
+        })
+    }
+
+    /// Returns the first offset in `from..end` whose record may survive, or the end of that range if
+    /// there is none.
+    pub(super) fn skip_superseded(&self, from: Offset, end: Offset) -> Offset {
+        self.superseded.skip(from, end)
     }
 
     fn grow(&mut self) {

@@ -273,6 +273,14 @@ impl CleanerPass {
             none => none.insert(SegmentWriter::create(log, left.start)?),
         };
 
+        // Do not read superseded records again. The last batch of a segment is always read, because
+        // the output file can only end where a step reaches the end of a segment.
+        let segment = log.shared().readable_from(left.start).next().cloned();
+        if let Some(segment) = segment {
+            let end = segment.lock().end.offset.min(left.end);
+            left.start = filter.newest.skip_superseded(left.start, Offset(end.0 - 1));
+        }
+
         let size = out.size_bytes();
         let scanned = log.scan(left.clone(), options.step_bytes, |header, batch| {
             if header.next_offset() > log_start.0 && aborts.is_committed_or_marker(log, header)? {

@@ -109,6 +109,48 @@ fn the_number_of_passes_depends_on_distinct_keys_and_not_on_record_count() -> Ou
 }
 
 #[test]
+fn superseded_batches_are_read_only_once() -> Outcome {
+    let mut replica = Replica::new(0)?;
+    for _ in 0..20 {
+        replica.append(keyed(["a", "b"], NOW))?;
+    }
+    replica.flush()?;
+    replica.set_full_target(Offset(0));
+    let segments = replica.log.segments().len() as u64;
+    let mut pass = replica.begin(CleanOptions {
+        step_bytes: 1 << 20,
+        ..OPTIONS
+    })?;
+
+    let mut read_bytes = 0;
+    while !replica.is_done() {
+        let step = pass.step()?;
+        read_bytes += step.read_bytes;
+        step.swap.map(|swap| replica.swap(swap)).transpose()?;
+    }
+
+    let size = keyed(["a", "b"], NOW).len() as u64;
+    assert!(segments < 10);
+    assert!(
+        read_bytes <= (20 + segments) * size,
+        "only the last batch of each segment should be read twice"
+    );
+    assert_eq!(replica.offsets()?, [38, 39]);
+    replica.check()
+}
+
+#[test]
+fn records_beyond_the_superseded_bitmap_are_compacted() -> Outcome {
+    let mut replica = segments((0..50).map(|_| keyed(["a", "b", "a"], NOW)))?;
+    let passes = replica.clean(CleanOptions {
+        memory_bytes: 5 * KEY_BYTES,
+        ..OPTIONS
+    })?;
+    assert_eq!((passes, replica.offsets()?), (1, vec![148, 149]));
+    replica.check()
+}
+
+#[test]
 fn a_batch_with_more_keys_than_fit_in_the_offset_map_is_compacted() -> Outcome {
     let many = keyed((0..60_u8).map(|key| [key % 50]), NOW);
     let mut replica = segments([keyed([[7]], NOW), many, keyed([[9]], NOW)])?;
