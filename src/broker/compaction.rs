@@ -8,5 +8,6 @@
 
 mod check;
 pub(super) mod cleaner;
+mod load;
 mod pacing;
 pub(super) mod scheduler;

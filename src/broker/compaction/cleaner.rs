@@ -21,6 +21,7 @@ use rand::Rng;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Duration, Instant, sleep_until};
 
+use super::load::{HostProbe, LoadProbe};
 use super::pacing::{Pacer, Traffic};
 use crate::partitions::Partitions;
 use crate::retry::RetryBackoff;
@@ -41,6 +42,7 @@ pub(crate) struct Cleaner {
     pub(super) partitions: Arc<Partitions>,
     memory_bytes: usize,
     bytes_per_second: u64,
+    load: Arc<dyn LoadProbe>,
     queue: Mutex<CleanerQueue>,
     wake: Notify,
 }
@@ -94,6 +96,10 @@ impl Cleaner {
             partitions: Arc::clone(partitions),
             memory_bytes: usize::try_from(config.compaction.memory_bytes).unwrap_or(usize::MAX),
             bytes_per_second: config.compaction.bytes_per_second,
+            load: Arc::new(HostProbe {
+                disk: Arc::clone(&partitions.disk),
+                data_dir: partitions.data_dir.clone(),
+            }),
             queue: Mutex::default(),
             wake: Notify::new(),
         })
@@ -209,14 +215,19 @@ impl Cleaner {
         let mut pacer = Pacer::new(self.bytes_per_second, self.traffic(), Instant::now());
         loop {
             let began = Instant::now();
+            let probe = pacer.needs_load(began).then(|| Arc::clone(&self.load));
             let stepped = on_disk(&log.disk(), Lane::Background, move || {
-                pass.step().map(|step| (pass, step))
+                let step = pass.step();
+                step.map(|step| (pass, step, probe.map(|probe| probe.read())))
             })
             .await;
-            let step;
-            (pass, step) = stepped.map_err(|_| LogError::Failed)??;
+            let (step, load);
+            (pass, step, load) = stepped.map_err(|_| LogError::Failed)??;
             metrics.stepped(step.read_bytes, step.written_bytes);
 
+            if let Some(load) = load {
+                pacer.record_load(Instant::now(), load);
+            }
             let bytes = step.read_bytes + step.written_bytes;
             let next = pacer.next_step_at(began..Instant::now(), bytes, self.traffic());
             if let Some(next) = step.swap {

@@ -1,13 +1,18 @@
 //! Paces the steps of a compaction pass.
 //!
-//! On an idle broker the steps run back to back. Otherwise the cleaner sleeps after each step for as
-//! long as the step took, so it uses at most half of one core and half of the disk's time,
-//! regardless of their speed.
+//! The steps run back to back while the broker is idle, or while the CPUs and the disk have spare
+//! capacity. Otherwise the cleaner sleeps after each step for as long as the step took, so it uses
+//! at most half of one core and half of the disk's time, regardless of their speed.
 
 use std::ops::Range;
 
 use tokio::time::{Duration, Instant};
 
+use super::load::LoadCounters;
+
+/// The interval between load readings. The kernel counts CPU time in ticks of 10 ms, so a shorter
+/// interval would be too imprecise.
+const LOAD_INTERVAL: Duration = Duration::from_millis(100);
 /// A broker is idle once it has neither written nor served records for this long.
 const IDLE_AFTER: Duration = Duration::from_millis(250);
 /// How late a timer may fire. A delay up to this long is credited to the cleaner's sleep time.
@@ -26,18 +31,38 @@ pub(super) struct Pacer {
     bytes_per_second: u64,
     traffic: Traffic,
     busy_at: Instant,
+    /// The time and result of the last load reading.
+    load: Option<(Instant, Option<LoadCounters>)>,
+    /// Whether the last two load readings show spare capacity.
+    has_headroom: bool,
     next: Instant,
 }
 
 impl Pacer {
-    /// Creates a pacer that considers the broker busy until it has been observed to be idle.
+    /// Creates a pacer that considers the broker busy until it has been observed to be idle or to
+    /// have spare capacity.
     pub(super) fn new(bytes_per_second: u64, traffic: Traffic, now: Instant) -> Self {
         Self {
             bytes_per_second,
             traffic,
             busy_at: now,
+            load: None,
+            has_headroom: false,
             next: now,
         }
+    }
+
+    /// Returns whether a load reading is due.
+    pub(super) fn needs_load(&self, now: Instant) -> bool {
+        self.load.is_none_or(|(at, _)| now - at >= LOAD_INTERVAL)
+    }
+
+    /// Records a load reading. If the load is unknown, the host is assumed to be contended.
+    pub(super) fn record_load(&mut self, now: Instant, load: Option<LoadCounters>) {
+        self.has_headroom = match (self.load.replace((now, load)), load) {
+            (Some((at, Some(before))), Some(load)) => load.has_headroom_since(&before, now - at),
+            _ => false,
+        };
     }
 
     /// Returns when the next step may start, after a step that read and wrote `bytes`.
@@ -50,7 +75,7 @@ impl Pacer {
         if std::mem::replace(&mut self.traffic, traffic) != traffic {
             self.busy_at = step.end;
         }
-        let is_busy = step.end - self.busy_at < IDLE_AFTER;
+        let is_busy = !self.has_headroom && step.end - self.busy_at < IDLE_AFTER;
         let by_load = (step.end - step.start) * if is_busy { 2 } else { 1 };
         let nanos = bytes
             .saturating_mul(1_000_000_000)
@@ -85,6 +110,53 @@ mod tests {
             now - end
         };
         (0..100).map(sleep).collect()
+    }
+
+    /// Like [`sleeps`], with constant traffic. `idle_percent` returns the idle CPU time during each
+    /// step, or `None` if the load is unknown.
+    fn sleeps_under_load(
+        bytes_per_second: u64,
+        idle_percent: impl Fn(u64) -> Option<u64>,
+    ) -> Vec<Duration> {
+        let (mut now, mut load) = (Instant::now(), LoadCounters::default());
+        let mut pacer = Pacer::new(bytes_per_second, Traffic::default(), now);
+        let sleep = |step| {
+            let (idle, end) = (idle_percent(step), now + STEP);
+            load.cpu_ticks += 100;
+            load.idle_ticks += idle.unwrap_or(100);
+            if pacer.needs_load(end) {
+                pacer.record_load(end, idle.map(|_| load));
+            }
+            let traffic = Traffic {
+                applied_bytes: step + 1,
+                fetched_bytes: 0,
+            };
+            now = pacer.next_step_at(now..end, 1_000, traffic);
+            now - end
+        };
+        (0..100).map(sleep).collect()
+    }
+
+    #[test]
+    fn clients_slow_down_the_cleaner_only_while_the_host_is_contended() {
+        let sleeps = sleeps_under_load(0, |step| {
+            Some(if (30..60).contains(&step) { 5 } else { 50 })
+        });
+        assert_eq!(sleeps[..5], [STEP; 5], "the load is not known yet");
+        assert_eq!(sleeps[5..30], [Duration::ZERO; 25]);
+        assert_eq!(sleeps[45..60], [STEP; 15]);
+        assert_eq!(sleeps[70..], [Duration::ZERO; 30]);
+    }
+
+    #[test]
+    fn an_unknown_load_counts_as_contention() {
+        let sleeps = sleeps_under_load(0, |step| (step < 30).then_some(50));
+        assert_eq!(sleeps[40..], [STEP; 60]);
+    }
+
+    #[test]
+    fn the_configured_limit_also_applies_with_spare_capacity() {
+        assert_eq!(sleeps_under_load(20_000, |_| Some(100)), [4 * STEP; 100]);
     }
 
     #[test]
