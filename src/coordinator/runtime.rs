@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 
 use ottla_base::clock::Clock;
@@ -16,7 +17,7 @@ use ottla_base::ids::{PartitionId, Term};
 use ottla_base::sync::{Mutex, RwLock, end_broker_on_panic};
 use ottla_log::disk::{Disk, Lane};
 use ottla_net::BoxFuture;
-use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::record::{BatchBuilder, NewRecord};
@@ -27,7 +28,7 @@ use ottla_state::shard::{Effects, Loading, Moment, Now, Record, Shard, Ticket};
 use ottla_state::transaction_state::Admission;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::{Duration, Instant, timeout_at};
+use tokio::time::{Duration, Instant, Sleep, sleep_until, timeout_at};
 
 use crate::request_queue::{Request, RequestQueue, RequestReceiver};
 pub use crate::round::{CoordinatorRound, Work};
@@ -46,6 +47,8 @@ const ROUND_BYTES_MAX: usize = 4 << 20;
 /// The maximum size of a batch, so that it fits in a segment. A single record may exceed this
 /// limit.
 const BATCH_BYTES_MAX: usize = 16 << 20;
+/// An upper bound for the bytes that a record needs in a batch besides its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 24;
 
 /// The reason why a coordinator did not respond to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -248,6 +251,7 @@ fn send_responses<A>(waiting: &mut PendingResponses<A>, answers: Vec<(Ticket, A)
 impl<S: Shard> Task<S> {
     async fn run(mut self, receiver: RequestReceiver<S>) {
         let mut waiting = PendingResponses::new();
+        let mut timer = pin!(sleep_until(self.began));
         loop {
             // Dropping the senders makes clients retry the requests that were not committed.
             waiting.clear();
@@ -276,7 +280,10 @@ impl<S: Shard> Task<S> {
             let mut deliveries = JoinSet::new();
             loop {
                 self.deliver(&mut shard, &receiver, &mut deliveries);
-                if !self.wait(&receiver, shard.next_deadline()).await {
+                if !self
+                    .wait(&receiver, timer.as_mut(), shard.next_deadline())
+                    .await
+                {
                     return;
                 }
                 // If the lease was lost, another broker may have changed the state since.
@@ -479,13 +486,26 @@ impl<S: Shard> Task<S> {
 
     /// Waits for requests, or for the next deadline. Returns `false` if the coordinator was
     /// stopped.
-    async fn wait(&self, receiver: &RequestReceiver<S>, deadline: Option<Moment>) -> bool {
+    ///
+    /// All rounds share `timer`. Registering and canceling a timer takes a lock that the whole
+    /// runtime shares, whereas keeping or postponing one does not.
+    async fn wait(
+        &self,
+        receiver: &RequestReceiver<S>,
+        mut timer: Pin<&mut Sleep>,
+        deadline: Option<Moment>,
+    ) -> bool {
         // Yield periodically, so that a constant stream of requests cannot starve other tasks.
         tokio::task::coop::consume_budget().await;
         let at = deadline.map(|at| self.began + Duration::from_millis(at.0));
         let wait = async {
             match at {
-                Some(at) => tokio::time::sleep_until(at).await,
+                Some(at) => {
+                    if timer.deadline() != at {
+                        timer.as_mut().reset(at);
+                    }
+                    timer.await;
+                }
                 None => std::future::pending().await,
             }
         };
@@ -601,6 +621,8 @@ impl<S: Shard> Task<S> {
     ) -> bool {
         let timestamp = self.clock.now().0;
         let mut builder = BatchBuilder::new(Compression::None);
+        let sizes = records.iter().map(|it| it.bytes() + RECORD_OVERHEAD_BYTES);
+        builder.reserve(HEADER_BYTES + sizes.sum::<usize>());
         for Record { key, value } in records {
             builder.push(&NewRecord {
                 timestamp,

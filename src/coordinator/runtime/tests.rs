@@ -141,6 +141,26 @@ fn task() -> Task<GroupShard> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_shared_timer_follows_the_current_deadline() {
+    let (task, receiver) = (task(), RequestReceiver::new(RequestQueue::new()));
+    let mut timer = pin!(sleep_until(task.began));
+    let mut is_due = |deadline: Option<u64>| {
+        task.wait(&receiver, timer.as_mut(), deadline.map(Moment))
+            .now_or_never()
+            .is_some()
+    };
+    assert!(!is_due(Some(1_000)));
+    assert!(!is_due(Some(5_000)));
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(!is_due(Some(5_000)), "the deadline was postponed");
+    assert!(!is_due(Some(3_000)));
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(!is_due(None), "the deadline was removed");
+    assert!(is_due(Some(3_000)), "the deadline was moved forward");
+    assert!(!is_due(Some(5_000)), "an expired timer can be reused");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_is_not_expired_while_its_heartbeat_is_queued() {
     let mut committed = LastValues::default();
     let member = MemberValue {

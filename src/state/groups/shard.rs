@@ -118,7 +118,10 @@ impl Shard for GroupShard {
                 out.records.push(group.store());
             }
         }
-        out.keep_last_records();
+        // Most rounds have at most one record, which is not worth a hash set.
+        if out.records.len() > 1 {
+            out.keep_last_records();
+        }
     }
 }
 
