@@ -1,7 +1,7 @@
 //! OffsetCommit: commits a group's offsets after checking that the partitions exist and that the
 //! metadata is within the size limit.
 
-use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
+use ottla_base::ids::{Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
@@ -93,7 +93,7 @@ pub(super) async fn check_all(
     for topic in asked {
         let found = authorize_topic(call, &mut names, topic, by_id);
         let partitions = topic.partitions.iter().map(|partition| {
-            let checked = check(call, &found, partition).map(|(id, name)| {
+            let checked = check(&found, partition).map(|topic| {
                 let committed = CommittedOffset {
                     offset: Offset(partition.committed_offset),
                     leader_epoch: partition.committed_leader_epoch,
@@ -104,9 +104,13 @@ pub(super) async fn check_all(
                         .unwrap_or_default(),
                     at: now,
                     expires,
-                    topic: Some(id),
+                    topic: Some(topic.id),
                 };
-                offsets.push((name, PartitionIndex(partition.partition_index), committed));
+                offsets.push((
+                    topic.name.clone(),
+                    PartitionIndex(partition.partition_index),
+                    committed,
+                ));
             });
             let error_code = checked.err().unwrap_or(ErrorCode::NONE);
             OffsetCommitResponsePartition {
@@ -144,8 +148,12 @@ fn is_known(call: &Call, topic: &OffsetCommitRequestTopic, by_id: bool) -> bool 
     })
 }
 
-/// A topic's id and name.
-type ResolvedTopic = (TopicId, Text);
+/// The metadata of a requested topic, which is read once for all of its partitions.
+struct ResolvedTopic {
+    id: TopicId,
+    name: Text,
+    partitions: usize,
+}
 
 fn authorize_topic(
     call: &Call,
@@ -158,28 +166,41 @@ fn authorize_topic(
             .of(call, topic.topic_id)
             .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
         call.check_topic(Operation::Read, &name)?;
-        return Ok((topic.topic_id, name));
+        let id = topic.topic_id;
+        let partitions = call.context.controller.read(|controller| {
+            controller
+                .topic_by_id(id)
+                .map_or(0, |it| it.partitions.len())
+        });
+        return Ok(ResolvedTopic {
+            id,
+            name,
+            partitions,
+        });
     }
     call.check_topic(Operation::Read, &topic.name)?;
-    let id = call
+    let (id, partitions) = call
         .context
         .controller
-        .topic_id(&topic.name)
+        .read(|controller| {
+            controller
+                .topic(&topic.name)
+                .map(|it| (it.id, it.partitions.len()))
+        })
         .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-    Ok((id, topic.name.detached()))
+    Ok(ResolvedTopic {
+        id,
+        name: topic.name.detached(),
+        partitions,
+    })
 }
 
-fn check(
-    call: &Call,
-    topic: &Result<ResolvedTopic, ErrorCode>,
+fn check<'a>(
+    topic: &'a Result<ResolvedTopic, ErrorCode>,
     partition: &OffsetCommitRequestPartition,
-) -> Result<ResolvedTopic, ErrorCode> {
-    let (topic, name) = topic.clone()?;
-    let id = PartitionId {
-        topic,
-        partition: PartitionIndex(partition.partition_index),
-    };
-    if !call.context.controller.has_partition(id) {
+) -> Result<&'a ResolvedTopic, ErrorCode> {
+    let topic = topic.as_ref().map_err(|code| *code)?;
+    if !usize::try_from(partition.partition_index).is_ok_and(|index| index < topic.partitions) {
         return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
     let metadata = partition
@@ -189,7 +210,7 @@ fn check(
     if metadata > METADATA_BYTES_MAX {
         Err(ErrorCode::OFFSET_METADATA_TOO_LARGE)
     } else {
-        Ok((topic, name))
+        Ok(topic)
     }
 }
 
@@ -211,4 +232,27 @@ async fn commit(call: &Call, request: &OffsetCommitRequest, offsets: Offsets) ->
         turn.shard.commit_offsets(turn.now, &id, commit, turn.out);
     });
     group::code(asked.await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_existing_partitions_are_accepted() {
+        let topic = Ok(ResolvedTopic {
+            id: TopicId([1; 16]),
+            name: "t".into(),
+            partitions: 2,
+        });
+        let error = |partition_index| {
+            let partition = OffsetCommitRequestPartition {
+                partition_index,
+                ..Default::default()
+            };
+            check(&topic, &partition).err()
+        };
+        let unknown = Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        assert_eq!([-1, 0, 1, 2].map(error), [unknown, None, None, unknown]);
+    }
 }
