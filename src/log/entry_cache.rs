@@ -2,11 +2,13 @@
 //! no file access.
 //!
 //! The cached entries are contiguous and end with the log's last entry. The cache is large only
-//! while entries are waiting to be applied.
+//! while entries are waiting to be applied. While a consumer reads at the tail, it also keeps the
+//! last few small batches after they are applied.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
 use ottla_base::ids::{LogId, Offset, RaftIndex};
@@ -24,6 +26,14 @@ const KEEP: usize = 16;
 const KEEP_MAX: usize = 1024;
 /// The maximum total size of unapplied batches that are cached for replication to followers.
 const BATCH_BYTES_MAX: usize = 8 << 20;
+/// The largest batch that is copied for tail reads. Larger batches are served from the mapped file.
+const TAIL_BATCH_BYTES_MAX: usize = 8 << 10;
+/// The maximum total size of the applied batches that stay cached for tail reads.
+const TAIL_BYTES_MAX: usize = 16 << 10;
+/// The largest read that is served from the cache. Bounds the memory that a slow client can pin.
+const TAIL_READ_BYTES_MAX: usize = 32 << 10;
+/// The number of entries that are cached for tail reads after the last such read.
+const TAIL_APPENDS: u32 = 64;
 
 #[derive(Debug)]
 pub(super) struct RecentEntry {
@@ -34,6 +44,9 @@ pub(super) struct RecentEntry {
     batch: Option<Bytes>,
     /// The complete batch, assembled on first read so that all followers share one copy.
     stamped: Option<Bytes>,
+    /// Whether the batch was cached for tail reads. Such a batch is a copy, so it does not keep the
+    /// producer's whole request in memory.
+    is_for_tail: bool,
     at: SegmentPoint,
     next: SegmentPoint,
 }
@@ -45,6 +58,8 @@ pub(crate) struct EntryCache {
     /// with followers.
     keeps_batches: bool,
     batch_bytes: usize,
+    /// How many more entries to cache for tail reads. Atomic, because readers share the log's lock.
+    tail_appends: AtomicU32,
 }
 
 impl EntryCache {
@@ -60,18 +75,26 @@ impl EntryCache {
             self.entries.pop_front();
         }
         let raft_body = entry.raft_body.clone();
-        let kept = self.keeps_batches && self.batch_bytes < BATCH_BYTES_MAX;
+        let tail_appends = self.tail_appends.get_mut();
+        let is_for_tail = *tail_appends > 0 && entry.header.size_bytes() <= TAIL_BATCH_BYTES_MAX;
+        *tail_appends = tail_appends.saturating_sub(1);
+
+        let kept = (self.keeps_batches || is_for_tail) && self.batch_bytes < BATCH_BYTES_MAX;
         let batch = entry.batch().filter(|_| kept);
         self.batch_bytes += batch.as_ref().map_or(0, Bytes::len);
-        let recent = RecentEntry {
+        let mut recent = RecentEntry {
             id: entry.id,
             header: entry.header,
             raft_body,
             batch,
             stamped: None,
+            is_for_tail,
             at,
             next,
         };
+        if is_for_tail {
+            recent.stamp();
+        }
         self.entries.push_back((Arc::clone(segment), recent));
     }
 
@@ -123,13 +146,21 @@ impl EntryCache {
         self.entries.shrink_to_fit();
     }
 
-    /// Evicts the batch contents of entries before `applied`, and all but a few of those entries.
+    /// Evicts all but a few of the entries before `applied`, and the batch contents of those that
+    /// tail reads do not need.
     pub(super) fn applied(&mut self, applied: RaftIndex) {
         if self.batch_bytes > 0 {
             let below = self
                 .entries
                 .partition_point(|(_, entry)| entry.id.index < applied);
-            (0..below).for_each(|at| self.evict_batch(at));
+            let mut tail_bytes = 0;
+            for at in (0..below).rev() {
+                let entry = &self.entries[at].1;
+                tail_bytes += entry.header.size_bytes();
+                if !entry.is_for_tail || tail_bytes > TAIL_BYTES_MAX {
+                    self.evict_batch(at);
+                }
+            }
         }
         while self.entries.len() > KEEP
             && self
@@ -137,6 +168,7 @@ impl EntryCache {
                 .front()
                 .is_some_and(|(_, entry)| entry.id.index < applied)
         {
+            self.evict_batch(0);
             self.entries.pop_front();
         }
         if self.entries.len() <= KEEP && self.entries.capacity() > 8 * KEEP {
@@ -196,18 +228,60 @@ impl EntryCache {
         (!found.is_empty()).then_some(found)
     }
 
+    /// Returns the batches from the one that contains `offset` up to `visible_end`, and the offset
+    /// after them: at least one batch, and more while they fit in `max_bytes`. Returns `None` if the
+    /// read is large or any of its batches is not cached. A small read also enables caching for
+    /// later appends.
+    pub(super) fn tail(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        visible_end: Offset,
+    ) -> Option<(Vec<Bytes>, Offset)> {
+        let first = self.position_of(offset)?;
+        let (mut batches, mut bytes, mut next_offset) = (Vec::new(), 0, offset);
+        let mut is_complete = true;
+        for (_, entry) in self.entries.range(first..) {
+            match entry.raft_body {
+                Some((RaftEntryKind::Lost, _)) => return None,
+                Some(_) => continue,
+                None => {}
+            }
+            let size = entry.header.size_bytes();
+            if entry.next.offset > visible_end || (bytes > 0 && bytes + size > max_bytes) {
+                break;
+            }
+            (bytes, next_offset) = (bytes + size, entry.next.offset);
+            if bytes > TAIL_READ_BYTES_MAX {
+                return None;
+            }
+            match &entry.stamped {
+                Some(batch) if entry.is_for_tail => batches.push(batch.clone()),
+                _ => is_complete = false,
+            }
+        }
+
+        self.tail_appends.store(TAIL_APPENDS, Ordering::Relaxed);
+        (is_complete && bytes > 0).then_some((batches, next_offset))
+    }
+
     /// Returns the segment, start and end of the cached entry that contains `offset`.
     pub(super) fn find_offset(
         &self,
         offset: Offset,
     ) -> Option<(&Arc<Segment>, SegmentPoint, SegmentPoint)> {
+        let (segment, entry) = &self.entries[self.position_of(offset)?];
+        Some((segment, entry.at, entry.next))
+    }
+
+    /// Returns the position in the cache of the entry that contains `offset`.
+    fn position_of(&self, offset: Offset) -> Option<usize> {
         // Find the first entry that ends after the offset. This skips Raft-internal entries, which
         // consume no offsets.
         let at = self
             .entries
             .partition_point(|(_, entry)| entry.next.offset <= offset);
-        let (segment, entry) = self.entries.get(at)?;
-        (entry.at.offset <= offset).then_some((segment, entry.at, entry.next))
+        (self.entries.get(at)?.1.at.offset <= offset).then_some(at)
     }
 
     /// Returns the id, segment and end position of the cached entry at `index`.
@@ -230,12 +304,16 @@ impl RecentEntry {
                 body: body.clone(),
             });
         }
-        if self.stamped.is_none() {
-            let stamped =
-                Bytes::from([&self.header.encode()[..STAMP_BYTES], self.batch.as_ref()?].concat());
+        self.stamp();
+        self.stamped.clone().map(EntryBody::Records)
+    }
+
+    /// Assembles the batch as it is stored on disk, if its contents are cached.
+    fn stamp(&mut self) {
+        if let (None, Some(batch)) = (&self.stamped, &self.batch) {
+            let stamped = Bytes::from([&self.header.encode()[..STAMP_BYTES], batch].concat());
             (self.batch, self.stamped) = (Some(stamped.slice(STAMP_BYTES..)), Some(stamped));
         }
-        self.stamped.clone().map(EntryBody::Records)
     }
 
     fn summary(&self) -> EntrySummary {
@@ -249,3 +327,6 @@ impl RecentEntry {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,5 @@
-//! Reads committed batches from the page cache, or from disk on a separate thread. A read that hits
-//! corruption waits briefly for a repair from another replica.
+//! Reads committed batches from the entry cache, from the page cache, or from disk on a separate
+//! thread. A read that hits corruption waits briefly for a repair from another replica.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,6 +34,17 @@ pub struct ReadLimit {
     /// Whether to return copies instead of views of the mapped files. Required if the caller
     /// accesses the bytes.
     pub is_copied: bool,
+}
+
+impl ReadLimit {
+    /// Discards an oversized first batch, unless it must be returned.
+    fn enforce(self, fetched: FetchedBatches) -> FetchedBatches {
+        if self.whole_first || fetched.bytes <= self.bytes {
+            fetched
+        } else {
+            FetchedBatches::default()
+        }
+    }
 }
 
 /// Why a read failed.
@@ -74,9 +85,17 @@ impl Replica {
         limit: ReadLimit,
         patience: &mut RepairWait,
     ) -> Result<FetchedBatches, ReadFailure> {
+        let end = marks.high_watermark;
+        if offset >= end || (limit.bytes == 0 && !limit.whole_first) {
+            return Ok(FetchedBatches::default());
+        }
+        if let Some(fetched) = self.log().read_tail(offset, limit.bytes, end) {
+            return Ok(limit.enforce(fetched));
+        }
+
         loop {
             let swaps = self.log().cleaned().swaps;
-            match self.read_once(marks, offset, limit, patience).await {
+            match self.read_once(end, offset, limit, patience).await {
                 // Compaction swapped segments during the read and may have removed a file, so
                 // retry.
                 Err(_) if self.log().cleaned().swaps != swaps => {}
@@ -87,16 +106,11 @@ impl Replica {
 
     async fn read_once(
         &self,
-        marks: Watermarks,
+        end: Offset,
         offset: Offset,
         limit: ReadLimit,
         patience: &mut RepairWait,
     ) -> Result<FetchedBatches, ReadFailure> {
-        let end = marks.high_watermark;
-        if offset >= end || (limit.bytes == 0 && !limit.whole_first) {
-            return Ok(FetchedBatches::default());
-        }
-
         let log = self.log();
         let mut attempts = 0;
         let fetched = loop {
@@ -123,13 +137,7 @@ impl Replica {
             }
             attempts += 1;
         };
-
-        let fits = limit.whole_first || fetched.bytes <= limit.bytes;
-        Ok(if fits {
-            fetched
-        } else {
-            FetchedBatches::default()
-        })
+        Ok(limit.enforce(fetched))
     }
 
     /// Like [`Replica::read`], but stops at the last stable offset. Also returns the aborted

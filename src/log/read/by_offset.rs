@@ -135,6 +135,29 @@ impl Log {
         Ok(LogReadOutcome::Fetched(fetched))
     }
 
+    /// Like [`Log::read`], but serves a small read at the end of the log from memory, without a
+    /// system call. The caller may access the bytes. Returns `None` if the batches must be read from
+    /// the segment files.
+    #[must_use]
+    pub fn read_tail(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        visible_end: Offset,
+    ) -> Option<FetchedBatches> {
+        let shared = self.shared();
+        // The cache still has records that compaction has removed.
+        if offset < shared.cleaned.state.end || offset < shared.first_offset() {
+            return None;
+        }
+        let (slices, next_offset) = shared.recent.tail(offset, max_bytes, visible_end)?;
+        Some(FetchedBatches {
+            bytes: slices.iter().map(Bytes::len).sum(),
+            slices,
+            next_offset,
+        })
+    }
+
     /// Loads a cold range from disk and verifies it, so that [`Log::read`] can serve it. Returns
     /// newly found corrupt ranges, which later reads also report. Blocks, so call it inside
     /// [`crate::disk::Disk::offload`].

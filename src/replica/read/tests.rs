@@ -1,6 +1,9 @@
 use ottla_log::disk::Disk;
 use ottla_log::disk::mem_disk::MemDisk;
 use ottla_log::{CorruptRange, CorruptionHandler, directory};
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::{BatchBuilder, NewRecord};
 use ottla_state::partition::PartitionState;
 
 use super::*;
@@ -147,4 +150,45 @@ async fn a_request_waits_for_repair_only_once_across_several_corrupt_batches() {
             began.elapsed()
         );
     }
+}
+
+#[tokio::test]
+async fn a_reader_at_the_end_of_the_log_does_not_touch_the_segment_file() {
+    let (life, disk, path) = cold().await;
+    let replica = &life.replica;
+    let read = async |offset, limit| {
+        let (marks, mut patience) = (replica.watermarks(), RepairWait::default());
+        let read = replica.read(marks, Offset(offset), limit, &mut patience);
+        read.await.unwrap()
+    };
+    assert_eq!(read(4, ALL).await.next_offset, Offset(5));
+
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(&NewRecord {
+        timestamp: 1000,
+        key: None,
+        value: Some(b"small"),
+        headers: &[],
+    });
+    let small = builder.build();
+    let header = BatchHeader::parse(&small).unwrap();
+    replica.append(small, header).await.outcome(None).await;
+    disk.set_cold(&path).unwrap();
+    let fetched = read(5, ALL).await;
+    let too_small = ReadLimit {
+        bytes: 1,
+        whole_first: false,
+        is_copied: false,
+    };
+    assert_eq!(read(5, too_small).await.bytes, 0);
+
+    let log = replica.log();
+    assert!(
+        matches!(
+            log.read(Offset(5), 1, Offset(6)),
+            Ok(LogReadOutcome::NeedsDevice(_))
+        ),
+        "the segment should not have been loaded"
+    );
+    assert_eq!(fetched, log.read_copy(Offset(5), 1, Offset(6)).unwrap());
 }
