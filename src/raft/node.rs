@@ -4,6 +4,7 @@
 mod awake;
 mod full_disks;
 mod heartbeats;
+mod leases;
 mod peer_log;
 mod served;
 mod serving;
@@ -11,5 +12,6 @@ mod state;
 mod votes;
 mod watchdog;
 
+pub use leases::CachedLease;
 pub use serving::ServingHook;
 pub use state::Node;

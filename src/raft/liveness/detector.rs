@@ -7,6 +7,7 @@ use ottla_base::ids::{BrokerId, PartitionId, Term};
 use ottla_state::metadata::PartitionScope;
 
 use super::claims::Claims;
+use super::lease_inputs::LeaseDeadline;
 use super::messages::{Ack, Beat, Lagging};
 use super::peer::{self, Peer};
 use super::relayed_claims::RelayedClaims;
@@ -148,6 +149,7 @@ pub struct Liveness {
     /// Counts changes that acks and leases depend on, but for time, the peers' answers and the
     /// votes of replicas here.
     pub(super) changes: u64,
+    pub(super) lease_deadline: LeaseDeadline,
 }
 
 impl Liveness {
@@ -171,6 +173,7 @@ impl Liveness {
             last_look: now,
             patient_until: now,
             changes: 0,
+            lease_deadline: LeaseDeadline::default(),
         }
     }
 

@@ -22,7 +22,50 @@ pub struct LeaseInputs {
     gives: Vec<(BrokerId, (bool, u64, u64))>,
 }
 
+/// One deadline for all of this broker's leases, so that an acknowledgment renews them at once.
+#[derive(Debug, Default)]
+pub(super) struct LeaseDeadline {
+    /// The earliest expiry among the acknowledgments that were valid at `computed`.
+    until: Option<Duration>,
+    computed: Duration,
+    /// How often a peer has taken back support for a claim or was dropped from `until`.
+    revocations: u64,
+}
+
 impl Liveness {
+    /// Returns the lease generation and deadline. A lease that was observed in this generation is
+    /// still held, in the same term, at any time before the deadline. The generation only grows.
+    pub(crate) fn lease_validity(&self) -> (u64, Duration) {
+        let deadline = &self.lease_deadline;
+        (
+            self.changes + deadline.revocations,
+            deadline.until.unwrap_or(Duration::MAX),
+        )
+    }
+
+    /// Returns whether [`Liveness::lease_validity`] covers the leases observed at `now`. A lease
+    /// observed at an earlier time may depend on an acknowledgment that the deadline leaves out.
+    pub(crate) fn lease_validity_covers(&self, now: Duration) -> bool {
+        now >= self.lease_deadline.computed
+    }
+
+    /// Recomputes the lease deadline after an acknowledgment.
+    pub(super) fn renew_lease_deadline(&mut self, mut may_revoke: bool, now: Duration) {
+        let mut earliest = None;
+        for peer in self.peers.values_mut() {
+            let until = peer.fresh_until(now);
+            // An unreachable peer must not hold the deadline back, but leases may depend on it.
+            may_revoke |= peer.bounds_leases && until.is_none();
+            peer.bounds_leases = until.is_some();
+            earliest = earliest.into_iter().chain(until).min();
+        }
+        self.lease_deadline = LeaseDeadline {
+            until: earliest,
+            computed: now,
+            revocations: self.lease_deadline.revocations + u64::from(may_revoke),
+        };
+    }
+
     /// Returns what this broker's leases depend on at `now`.
     #[must_use]
     pub fn inputs(&self, now: Duration) -> LeaseInputs {

@@ -76,6 +76,8 @@ pub(super) struct Peer {
     pub(super) acked_version: u64,
     pub(super) refusals: u64,
     refused: BTreeSet<PartitionId>,
+    /// Whether its last acknowledgment is included in the shared lease deadline.
+    pub(super) bounds_leases: bool,
     pub(super) suspected: bool,
     /// Since when it has been heard without a restart or a break.
     pub(super) steady_since: Option<Duration>,
@@ -108,6 +110,7 @@ impl Peer {
             acked_version: 0,
             refusals: 0,
             refused: BTreeSet::new(),
+            bounds_leases: false,
             suspected: false,
             steady_since: None,
             doubted: None,
@@ -276,7 +279,19 @@ impl Peer {
 
     /// Whether its last ack still counts.
     fn is_fresh(&self, now: Duration) -> bool {
-        self.acked_sent.is_some_and(|sent| now < sent + LEASE)
+        self.fresh_until(now).is_some()
+    }
+
+    /// Returns when its last acknowledgment expires, or `None` if it has already expired.
+    pub(super) fn fresh_until(&self, now: Duration) -> Option<Duration> {
+        let until = self.acked_sent? + LEASE;
+        (now < until).then_some(until)
+    }
+
+    /// Returns whether `ack` may take back support for a claim that this peer has acknowledged.
+    pub(super) fn may_revoke(&self, ack: &Ack) -> bool {
+        let mut refused = ack.refused.iter().flatten();
+        ack.version < self.acked_version || refused.any(|group| !self.refused.contains(group))
     }
 
     /// All that [`Peer::gives_lease`] depends on.

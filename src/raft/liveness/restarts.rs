@@ -68,11 +68,12 @@ impl Liveness {
         let Some(peer) = self.peers.get_mut(&from) else {
             return Reached::default();
         };
-        let version = ack.version;
+        let (version, may_revoke) = (ack.version, peer.may_revoke(&ack));
         let Reached {
             is_back,
             mut opened,
         } = peer.acked(ack);
+        self.renew_lease_deadline(may_revoke, now);
         // It has not agreed to a claim that it does not know yet.
         opened.retain(|group| {
             self.claims

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::awake::AwakeGroups;
 use super::full_disks::FullDisks;
+use super::leases::{CachedLease, LivenessGuard, SharedLiveness};
 use super::served::{self, ServingHook};
 use super::watchdog::Watchdog;
 use crate::lag::Lag;
@@ -41,7 +42,9 @@ pub struct Node {
     pub(super) me: BrokerId,
     pub(super) flaws: Flaws,
     born: Instant,
-    liveness: Mutex<Liveness, order::Liveness>,
+    liveness: SharedLiveness,
+    /// Whether the failure detector has peers. Written under its lock.
+    has_peers: AtomicBool,
     pub(super) serving: Mutex<served::Serving, order::Serving>,
     pub(super) hook: OnceLock<ServingHook>,
     /// Triggers immediate heartbeats after a new claim or a lost peer connection.
@@ -90,7 +93,7 @@ impl Node {
     pub fn new(me: BrokerId, peers: Arc<Peers>, seed: u64, flaws: Flaws) -> Arc<Self> {
         peers.flaws.get_or_init(|| flaws);
         let mut random = StdRng::seed_from_u64(seed);
-        let liveness = Mutex::new(Liveness::new(me, random.random(), Duration::ZERO));
+        let liveness = SharedLiveness::new(Liveness::new(me, random.random(), Duration::ZERO));
         let (groups, began, lag, random) = (
             Groups::default(),
             Mutex::default(),
@@ -109,6 +112,7 @@ impl Node {
             flaws,
             born: Instant::now(),
             liveness,
+            has_peers: AtomicBool::new(false),
             serving,
             hook,
             news,
@@ -165,6 +169,28 @@ impl Node {
     #[must_use]
     pub fn serving(&self, group: PartitionId) -> Option<Term> {
         self.serving_now(&self.liveness(), group)
+    }
+
+    /// Like [`Node::serving`], but takes no lock while the cached lease is valid. `now` must not be
+    /// earlier than the arrival of the request that is being served.
+    #[must_use]
+    pub fn serving_cached(&self, lease: &CachedLease, now: Instant) -> Option<Term> {
+        let now = now.saturating_duration_since(self.born);
+        self.liveness.cached_term(lease, now).or_else(|| {
+            let liveness = self.liveness();
+            let now = self.now();
+            let term = self.serving_now(&liveness, lease.group)?;
+            liveness.cache(lease, term, now);
+            Some(term)
+        })
+    }
+
+    /// Returns the lease generation, or `None` if a lease may have expired. If two calls return the
+    /// same generation, every group that was served between them is still served in the same term.
+    #[must_use]
+    pub fn lease_generation(&self, now: Instant) -> Option<u64> {
+        self.liveness
+            .generation(now.saturating_duration_since(self.born))
     }
 
     pub(super) fn serving_now(&self, liveness: &Liveness, group: PartitionId) -> Option<Term> {
@@ -231,7 +257,7 @@ impl Node {
     /// Returns whether the cluster has other brokers, reachable or not.
     #[must_use]
     pub fn has_peers(&self) -> bool {
-        self.liveness().peers().next().is_some()
+        self.has_peers.load(Ordering::SeqCst)
     }
 
     /// Returns the peers that this broker can reach directly.
@@ -264,8 +290,16 @@ impl Node {
 
     /// Removes a broker that has left the cluster.
     pub fn remove_peer(&self, broker: BrokerId) {
-        self.liveness().remove_peer(broker);
+        let mut liveness = self.liveness();
+        liveness.remove_peer(broker);
+        self.publish_has_peers(&liveness);
+        drop(liveness);
         self.peers.remove(broker);
+    }
+
+    fn publish_has_peers(&self, liveness: &Liveness) {
+        let has_peers = liveness.peers().next().is_some();
+        self.has_peers.store(has_peers, Ordering::SeqCst);
     }
 
     /// Returns the replicas that are open on this broker.
@@ -284,7 +318,7 @@ impl Node {
         self.born.elapsed()
     }
 
-    pub(super) fn liveness(&self) -> MutexGuard<'_, Liveness, order::Liveness> {
+    pub(super) fn liveness(&self) -> LivenessGuard<'_> {
         self.liveness.lock()
     }
 
@@ -303,6 +337,7 @@ impl Node {
             let mut liveness = self.liveness();
             let was_alone = liveness.peers().next().is_none();
             liveness.add_peer(broker, now);
+            self.publish_has_peers(&liveness);
             was_alone
         };
         if was_alone {

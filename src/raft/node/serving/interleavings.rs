@@ -1,5 +1,5 @@
 //! Tests under thread interleavings that the serving hook is called with no lock held and receives
-//! the current state last.
+//! the current state last, and that a cached lease ends before other brokers can act on its end.
 
 #![allow(clippy::unwrap_used)]
 
@@ -13,11 +13,15 @@ use ottla_base::sync::{Mutex, explore};
 use ottla_log::{Checkpoint, LogError};
 use ottla_net::{BoxFuture, TokioNetwork};
 use shuttle::thread;
+use tokio::time::Instant;
 
 use super::*;
 use crate::Peers;
+use crate::node::CachedLease;
 use crate::reserve::Purpose;
-use crate::transport::groups::{Answers, Behind, ReplicaHandle, ReplicaState};
+use crate::transport::groups::{
+    Answers, Behind, ReplicaHandle, ReplicaState, VoteKind, VotePolicy,
+};
 use crate::types::{RaftVote, TypeConfig};
 
 const ME: ReplicaId = ReplicaId {
@@ -137,5 +141,56 @@ fn interleaved_leadership_changes_notify_the_hook_of_the_current_state_last() {
             node.serving(GROUP),
             "the last notification should match the current state"
         );
+    });
+}
+
+/// Ends the lease with `revoke` while two readers share a cached lease. A reader must not serve once
+/// the failure detector shows that the lease has ended, because a peer can learn of it from then on.
+fn explore_revocation(revoke: fn(&Node)) {
+    explore(move || {
+        let peers = Peers::new(Arc::new(TokioNetwork), "test");
+        let node = Node::new(ME.broker, peers, 1, Flaws::NONE);
+        let voters = [BTreeSet::from([ME])];
+        node.open(GROUP, Arc::new(Elected), &voters, &[ME.broker]);
+        node.began_term(GROUP, Term(1));
+        let lease = Arc::new(CachedLease::new(GROUP));
+        assert_eq!(node.serving_cached(&lease, Instant::now()), Some(Term(1)));
+
+        let readers = [(); 2].map(|()| {
+            let (node, lease) = (Arc::clone(&node), Arc::clone(&lease));
+            thread::spawn(move || {
+                for _ in 0..2 {
+                    let before = node.serving(GROUP);
+                    let cached = node.serving_cached(&lease, Instant::now());
+                    let after = node.serving(GROUP);
+                    assert!(cached == before || cached == after, "stale-read");
+                }
+            })
+        });
+        // Start a new generation, so that the readers refill the cache during the revocation.
+        node.set_voters(GROUP, &voters);
+        revoke(&node);
+        assert_eq!(node.serving_cached(&lease, Instant::now()), None);
+        for reader in readers {
+            reader.join().unwrap();
+        }
+        assert_eq!(node.serving_cached(&lease, Instant::now()), None);
+    });
+}
+
+#[test]
+fn interleaved_readers_do_not_use_a_cached_lease_after_a_withdrawal() {
+    explore_revocation(|node| node.withdraw(GROUP));
+}
+
+#[test]
+fn interleaved_readers_do_not_use_a_cached_lease_after_a_vote() {
+    explore_revocation(|node| {
+        let candidate = ReplicaId {
+            broker: BrokerId(2),
+            ..ME
+        };
+        let vote = node.may_vote(GROUP, candidate, Term(2), VoteKind::Transfer);
+        assert_eq!(vote, Ok(()));
     });
 }
