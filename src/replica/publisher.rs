@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_base::ids::{PartitionId, ReplicaId, Term};
 use ottla_base::sync::Mutex;
+use ottla_raft::node::CachedLease;
 use ottla_raft::{AppliedState, Node, Observer};
 use tokio::sync::Notify;
 
@@ -18,6 +19,7 @@ pub struct Publisher {
     pub(super) id: PartitionId,
     /// The broker's node, which determines the term in which this replica serves.
     pub(super) node: Arc<Node>,
+    pub(super) lease: CachedLease,
     blank: Mutex<Option<Term>>,
     /// Set when entries are applied or the config changes. Housekeeping clears the flag and uses it
     /// to skip idle partitions.
@@ -39,6 +41,7 @@ impl Publisher {
             marks,
             id,
             node,
+            lease: CachedLease::new(id),
             blank,
             touched,
             purgeable,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::RwLock;
@@ -29,6 +30,7 @@ impl HostedPartition {
 #[derive(Default)]
 pub struct ReplicaSet {
     set: RwLock<Set>,
+    version: AtomicU64,
 }
 
 #[derive(Default)]
@@ -51,6 +53,12 @@ impl Set {
 }
 
 impl ReplicaSet {
+    /// Returns a number that changes whenever a partition is added, replaced or removed.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::SeqCst)
+    }
+
     /// Returns a partition's replica, if it is open.
     #[must_use]
     pub fn get(&self, id: PartitionId) -> Option<Arc<Replica>> {
@@ -110,13 +118,13 @@ impl ReplicaSet {
     /// Adds or replaces a partition.
     pub fn insert(&self, id: PartitionId, held: HostedPartition) {
         // The old replica is dropped after the lock is released, since it may take other locks.
-        let _before = self.set.write().put(id, Some(held));
+        let _before = self.write().put(id, Some(held));
     }
 
     /// Marks a partition as offline if `replica` is still its open replica. Returns whether the
     /// partition was marked.
     pub fn take_offline(&self, replica: &Arc<Replica>, reason: &Arc<str>) -> bool {
-        let mut set = self.set.write();
+        let mut set = self.write();
         let known = set.held.get(&replica.id());
         let serves = known.is_some_and(
             |held| matches!(held, HostedPartition::Online(open) if Arc::ptr_eq(open, replica)),
@@ -132,7 +140,14 @@ impl ReplicaSet {
 
     /// Removes a partition and returns it.
     pub fn remove(&self, id: PartitionId) -> Option<HostedPartition> {
-        self.set.write().put(id, None)
+        self.write().put(id, None)
+    }
+
+    fn write(&self) -> ottla_base::sync::WriteGuard<'_, Set> {
+        let set = self.set.write();
+        // Incremented under the lock, so that a lookup after reading the new version sees the change.
+        self.version.fetch_add(1, Ordering::SeqCst);
+        set
     }
 
     fn read(&self) -> ottla_base::sync::ReadGuard<'_, Set> {

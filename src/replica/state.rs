@@ -110,10 +110,26 @@ impl Replica {
     /// serving or a sync has failed.
     #[must_use]
     pub fn watermarks(&self) -> Watermarks {
+        self.watermarks_at(Instant::now(), None)
+    }
+
+    /// Like [`Replica::watermarks`], but checks the lease at `now`, which must not be earlier than
+    /// the arrival of the request. If `subscriber` is given, its token is added to its list on the
+    /// next change of the watermarks.
+    #[must_use]
+    pub fn watermarks_at(
+        &self,
+        now: Instant,
+        subscriber: Option<(&Arc<watermarks::ReadyList>, usize)>,
+    ) -> Watermarks {
+        let published = &self.published;
         // Check the lease first, so that the watermarks read afterward include everything committed
         // while the lease was valid.
-        let serving = self.published.node.serving(self.id);
-        let mut marks = self.published.marks.get();
+        let serving = published.node.serving_cached(&published.lease, now);
+        let mut marks = match subscriber {
+            Some((list, token)) => published.marks.subscribe_once(list, token),
+            None => published.marks.get(),
+        };
         if self.flusher.is_dead() || serving != marks.term {
             marks.term = None;
         }
@@ -154,7 +170,7 @@ impl Replica {
     /// Returns whether the replica was opened very recently in a multi-broker cluster. The replica
     /// has no record of batches that were rejected before it opened.
     pub(super) fn is_new(&self) -> bool {
-        self.opened.elapsed() < NEW_FOR && self.published.node.has_peers()
+        self.published.node.has_peers() && self.opened.elapsed() < NEW_FOR
     }
 
     /// Submits a batch to the partition. Waits while the queue is full, so that a connection's

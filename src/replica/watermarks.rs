@@ -77,6 +77,8 @@ pub struct PublishedWatermarks {
 struct State {
     marks: Watermarks,
     subscribers: Vec<(Weak<ReadyList>, usize)>,
+    /// The subscribers that are only notified of the next change.
+    one_time: Vec<(Weak<ReadyList>, usize)>,
 }
 
 impl PublishedWatermarks {
@@ -113,7 +115,12 @@ impl PublishedWatermarks {
         let moved = after.high_watermark != before.high_watermark
             || after.log_start != before.log_start
             || after.term != before.term;
-        if moved && !state.subscribers.is_empty() {
+        if moved {
+            for (list, token) in state.one_time.drain(..) {
+                if let Some(list) = list.upgrade() {
+                    list.push(token);
+                }
+            }
             state
                 .subscribers
                 .retain(|(list, token)| list.upgrade().map(|list| list.push(*token)).is_some());
@@ -129,6 +136,19 @@ impl PublishedWatermarks {
             .subscribers
             .retain(|(list, _)| list.strong_count() > 0);
         state.subscribers.push((Arc::downgrade(list), token));
+        state.marks
+    }
+
+    /// Like [`PublishedWatermarks::subscribe`], but only for the next change, so that an abandoned
+    /// fetch session does not slow down every append. Replaces an earlier such subscription of
+    /// `list`.
+    #[must_use]
+    pub fn subscribe_once(&self, list: &Arc<ReadyList>, token: usize) -> Watermarks {
+        let mut state = self.lock();
+        state
+            .one_time
+            .retain(|(other, _)| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(list));
+        state.one_time.push((Arc::downgrade(list), token));
         state.marks
     }
 }
@@ -149,6 +169,19 @@ mod tests {
         two.update(|marks| marks.high_watermark = Offset(5));
         two.update(|marks| marks.applied = Some(LogId::default()));
         assert_eq!(list.take(), BTreeSet::from([2]));
+        assert!(list.take().is_empty());
+    }
+
+    #[test]
+    fn a_one_time_subscriber_is_notified_once_under_its_latest_token() {
+        let (published, list) = (PublishedWatermarks::default(), ReadyList::new());
+        let _ = published.subscribe_once(&list, 1);
+        let _ = published.subscribe_once(&list, 2);
+        published.update(|marks| marks.applied = Some(LogId::default()));
+        assert!(list.take().is_empty());
+        published.update(|marks| marks.high_watermark = Offset(5));
+        assert_eq!(list.take(), BTreeSet::from([2]));
+        published.update(|marks| marks.high_watermark = Offset(6));
         assert!(list.take().is_empty());
     }
 
