@@ -3,14 +3,14 @@
 //!
 //! Partitions are read in the order of the request or fetch session. The first partition with
 //! records returns at least one complete batch; otherwise the response stays within the request's
-//! size limit. A waiting request subscribes to its partitions once and then re-reads only those
-//! that changed.
+//! size limit. Reading a partition also subscribes to its next change, so a waiting request re-reads
+//! only the partitions that changed. In a fetch session, so does the next request.
 //!
 //! Reads never go past the high watermark (`read-past-hw`), and records are never parsed. With
 //! `read_committed`, reads stop at the last stable offset and the response lists the aborted
 //! transactions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +33,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::fetch_session::{
-    CLOSE_EPOCH, FetchPosition, PartitionFetchResult, PartitionKey, SessionRequest, TopicKey,
+    CLOSE_EPOCH, ChangeTracker, FetchPosition, IdleConditions, PartitionFetchResult, PartitionKey,
+    PendingFetch, SessionRequest, TopicKey,
 };
 use crate::brokers::BrokerEndpoint;
 use crate::call::Call;
@@ -104,7 +105,7 @@ async fn execute_fetch(
     let context = Arc::clone(&call.context);
     let (ticket, wanted) = match context
         .sessions
-        .begin(to_session_request(&call, request), now)
+        .start(to_session_request(&call, request), now)
     {
         Ok(begun) => begun,
         Err(error_code) => {
@@ -116,32 +117,39 @@ async fn execute_fetch(
         }
     };
 
-    let (parts, bytes, patience) = (resolve(&call, wanted, as_replica), 0, RepairWait::default());
     let mut fetch = Fetch {
-        parts,
+        parts: resolve(&call, wanted, as_replica),
         call,
         read_committed,
         is_throttled,
         max_bytes,
         min_bytes,
-        bytes,
-        patience,
+        bytes: 0,
+        patience: RepairWait::default(),
+        now,
+        list: None,
+        session: None,
+        has_known_partition: false,
+        has_failure: false,
     };
+    fetch.add_changed_partitions(&ticket, as_replica);
     fetch
-        .run(now + Duration::from_millis(max_wait), closed)
+        .run(&ticket, now + Duration::from_millis(max_wait), closed)
         .await;
     context
         .metrics
         .fetched(u64::try_from(fetch.bytes).expect("a length fits in a u64"));
     fetch.parts.iter().for_each(PartitionRead::count_traffic);
+    let tracker = fetch.finish_session();
     let Fetch {
         call, parts, bytes, ..
     } = fetch;
     call.charge(Quota::FetchedBytes, bytes);
 
-    let finished = context
-        .sessions
-        .finish(ticket, into_results(parts), Instant::now());
+    let finished =
+        context
+            .sessions
+            .finish_tracked(ticket, into_results(parts), tracker, Instant::now());
     for answer in finished
         .answers
         .iter()
@@ -244,13 +252,17 @@ enum PartitionLocation {
     Unknown,
     /// The partition exists, but this broker cannot serve it now.
     Unserved,
-    /// The partition has a replica on this broker. Holds the replica and the watermarks from the
-    /// last read.
-    Here(Arc<Replica>, Watermarks),
+    /// The partition has a replica on this broker.
+    Here(Arc<Replica>),
 }
 
 /// One partition of a fetch request, with the data read from it so far.
 struct PartitionRead {
+    /// Identifies the partition in notifications: its place in the session if the request is
+    /// incremental, and otherwise its index in the request.
+    token: usize,
+    /// Whether the last read succeeded and found the client at the end of the log.
+    is_idle: bool,
     key: PartitionKey,
     want: FetchPosition,
     place: PartitionLocation,
@@ -261,10 +273,39 @@ struct PartitionRead {
 }
 
 impl PartitionRead {
+    /// Locates a partition, given the result of authorizing and looking up its topic.
+    fn new(
+        call: &Call,
+        token: usize,
+        key: PartitionKey,
+        want: FetchPosition,
+        topic: Result<TopicId, ErrorCode>,
+    ) -> Self {
+        let (place, error_code) = locate(call, &key, topic);
+        let mut data = empty(key.partition, error_code);
+        match (&place, topic) {
+            (PartitionLocation::Unknown, _) => data.aborted_transactions = Some(Vec::new()),
+            (PartitionLocation::Unserved, Ok(topic)) => {
+                data.current_leader = current_leader(call, partition_id(topic, &key));
+            }
+            _ => {}
+        }
+        Self {
+            token,
+            is_idle: false,
+            key,
+            want,
+            place,
+            bytes: 0,
+            next_offset: Offset(0),
+            data,
+        }
+    }
+
     /// Adds the batches that were read to the topic's metrics. Records are counted by their
     /// offsets, because the batches are not parsed.
     fn count_traffic(&self) {
-        if let PartitionLocation::Here(replica, _) = &self.place
+        if let PartitionLocation::Here(replica) = &self.place
             && self.bytes > 0
         {
             let offsets = u64::try_from(self.next_offset.0 - self.want.offset).unwrap_or(0);
@@ -283,6 +324,37 @@ fn empty(partition: i32, error_code: ErrorCode) -> PartitionData {
     }
 }
 
+/// Returns the result for a partition whose replica could not be read.
+fn failed(call: &Call, id: PartitionId, code: ErrorCode) -> PartitionData {
+    // The topic may have been deleted while this request waited.
+    let is_gone =
+        code == ErrorCode::NOT_LEADER_OR_FOLLOWER && !call.context.controller.has_partition(id);
+    let code = if is_gone {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+    } else {
+        code
+    };
+    PartitionData {
+        current_leader: current_leader(call, id),
+        ..empty(id.partition.0, code)
+    }
+}
+
+fn current_leader(call: &Call, id: PartitionId) -> LeaderIdAndEpoch {
+    let (leader_id, leader_epoch) = call.context.leader_hint(id);
+    LeaderIdAndEpoch {
+        leader_id,
+        leader_epoch,
+    }
+}
+
+fn partition_id(topic: TopicId, key: &PartitionKey) -> PartitionId {
+    PartitionId {
+        topic,
+        partition: PartitionIndex(key.partition),
+    }
+}
+
 /// Authorizes and locates each requested partition. If the client claims to be a replica,
 /// `as_replica` is the result of its `ClusterAction` check. As in Kafka, a replica needs no other
 /// permission.
@@ -295,7 +367,7 @@ fn resolve(
     // lookup.
     let mut last: Option<(TopicKey, Result<TopicId, ErrorCode>)> = None;
     let mut parts = Vec::with_capacity(wanted.len());
-    for (key, want) in wanted {
+    for (index, (key, want)) in wanted.into_iter().enumerate() {
         let topic = match &last {
             Some((topic, id)) if *topic == key.topic => *id,
             _ => {
@@ -304,31 +376,7 @@ fn resolve(
                 id
             }
         };
-        let (place, error_code) = locate(call, &key, topic);
-        let mut data = empty(key.partition, error_code);
-        match (&place, topic) {
-            (PartitionLocation::Unknown, _) => data.aborted_transactions = Some(Vec::new()),
-            (PartitionLocation::Unserved, Ok(topic)) => {
-                let id = PartitionId {
-                    topic,
-                    partition: PartitionIndex(key.partition),
-                };
-                let (leader_id, leader_epoch) = call.context.leader_hint(id);
-                data.current_leader = LeaderIdAndEpoch {
-                    leader_id,
-                    leader_epoch,
-                };
-            }
-            _ => {}
-        }
-        parts.push(PartitionRead {
-            key,
-            want,
-            place,
-            bytes: 0,
-            next_offset: Offset(0),
-            data,
-        });
+        parts.push(PartitionRead::new(call, index, key, want, topic));
     }
     parts
 }
@@ -362,14 +410,9 @@ fn locate(
         Ok(topic) => topic,
         Err(code) => return (PartitionLocation::Unknown, code),
     };
-    let id = PartitionId {
-        topic,
-        partition: PartitionIndex(key.partition),
-    };
+    let id = partition_id(topic, key);
     if let Some(replica) = call.context.replicas.get(id) {
-        // The first read sets the watermarks. Getting them here too would check the lease twice.
-        let location = PartitionLocation::Here(replica, Watermarks::default());
-        return (location, ErrorCode::NONE);
+        return (PartitionLocation::Here(replica), ErrorCode::NONE);
     }
     if !call.context.controller.has_partition(id) {
         let is_unknown_id = matches!(key.topic, TopicKey::Id(_))
@@ -406,78 +449,157 @@ struct Fetch {
     /// The time budget for waiting on repairs of corrupt ranges, shared by all partitions of the
     /// request.
     patience: RepairWait,
+    /// The time at which leases are checked. Idle partitions share one reading of the clock.
+    now: Instant,
+    /// The list that each read subscribes to, or `None` if later changes are of no interest.
+    list: Option<Arc<ReadyList>>,
+    /// Set if the request is incremental.
+    session: Option<SessionReads>,
+    /// Whether the request or its session has a partition that is not unknown.
+    has_known_partition: bool,
+    /// Whether such a partition has an error or a diverging epoch, which ends the wait.
+    has_failure: bool,
+}
+
+/// The state of an incremental request, which reads only some of its session's partitions.
+struct SessionReads {
+    tracker: ChangeTracker,
+    /// The index in [`Fetch::parts`] of each partition that has been read, by token.
+    indexes: BTreeMap<usize, usize>,
 }
 
 impl Fetch {
-    /// Reads all partitions, then waits until there is enough data, a partition has an error, the
+    /// If the request is incremental, adds the partitions of its session that may have changed.
+    fn add_changed_partitions(
+        &mut self,
+        ticket: &PendingFetch,
+        as_replica: Option<Result<(), ErrorCode>>,
+    ) {
+        let call = &self.call;
+        let authorize = |topic: TopicKey| {
+            let id = authorize_topic(call, &topic, as_replica);
+            (topic, id)
+        };
+        let capture = |topics: Vec<TopicKey>| IdleConditions {
+            lease_generation: call.context.node.lease_generation(self.now),
+            replicas_version: call.context.replicas.version(),
+            read_committed: self.read_committed,
+            topics: topics.into_iter().map(authorize).collect(),
+        };
+        let Some(changed) = ticket.changed_partitions(capture) else {
+            return;
+        };
+
+        let (tracker, mut indexes) = (changed.tracker, BTreeMap::new());
+        self.parts.reserve_exact(changed.partitions.len());
+        for (token, key, want) in changed.partitions {
+            let topic = tracker.topic(&key.topic);
+            indexes.insert(token, self.parts.len());
+            self.parts
+                .push(PartitionRead::new(call, token, key, want, topic));
+        }
+        self.has_known_partition = changed.has_idle;
+        self.list = Some(Arc::clone(&tracker.list));
+        self.session = Some(SessionReads { tracker, indexes });
+    }
+
+    /// Reads the partitions, then waits until there is enough data, a partition has an error, the
     /// client disconnects or the deadline passes.
-    async fn run(&mut self, deadline: Instant, mut closed: watch::Receiver<bool>) {
+    async fn run(
+        &mut self,
+        ticket: &PendingFetch,
+        deadline: Instant,
+        mut closed: watch::Receiver<bool>,
+    ) {
+        let is_known = |part: &PartitionRead| !matches!(part.place, PartitionLocation::Unknown);
+        self.has_known_partition |= self.parts.iter().any(is_known);
+        if self.list.is_none() && deadline > self.now {
+            self.list = Some(ReadyList::new());
+        }
         for index in 0..self.parts.len() {
+            if self.session.is_none() && self.can_respond() {
+                self.list = None;
+            }
             self.read(index).await;
         }
-        if self.can_respond() || deadline <= Instant::now() {
+        if self.can_respond() || deadline <= self.now {
             return;
         }
+        let Some(list) = self.list.clone() else {
+            return;
+        };
 
-        let list = ReadyList::new();
-        let mut moved = self.subscribe(&list);
         let time_is_up = tokio::time::sleep_until(deadline);
-        tokio::pin!(time_is_up);
-        loop {
-            for index in std::mem::take(&mut moved) {
-                self.read(index).await;
-            }
-            if self.can_respond() {
-                return;
-            }
+        let is_closed = async { drop(closed.wait_for(|closed| *closed).await) };
+        tokio::pin!(time_is_up, is_closed);
+        while !self.can_respond() {
             tokio::select! {
                 biased;
-                _ = closed.wait_for(|closed| *closed) => return,
-                () = list.wait() => moved.extend(list.take()),
+                () = &mut is_closed => return,
+                () = list.wait() => {}
                 () = &mut time_is_up => return,
+            }
+            self.now = Instant::now();
+            for token in list.take() {
+                if let Some(index) = self.index_of(ticket, token) {
+                    self.read(index).await;
+                }
             }
         }
     }
 
-    /// Subscribes to every partition, and returns the indexes of those whose watermarks have
-    /// changed since they were read.
-    fn subscribe(&self, list: &Arc<ReadyList>) -> Vec<usize> {
-        let mut moved = Vec::new();
-        for (index, part) in self.parts.iter().enumerate() {
-            if let PartitionLocation::Here(replica, seen) = &part.place {
-                let marks = replica.subscribe(list, index);
-                if (marks.high_watermark, marks.log_start, marks.term)
-                    != (seen.high_watermark, seen.log_start, seen.term)
-                {
-                    moved.push(index);
-                }
-            }
+    /// Returns the index of the partition that a notification refers to. Adds the partition to the
+    /// request if it was idle in the session until now.
+    fn index_of(&mut self, ticket: &PendingFetch, token: usize) -> Option<usize> {
+        let Some(session) = &mut self.session else {
+            return Some(token);
+        };
+        if let Some(index) = session.indexes.get(&token) {
+            return Some(*index);
         }
-        moved
+
+        let (key, want) = ticket.partition_at(token)?;
+        let topic = session.tracker.topic(&key.topic);
+        let mut part = PartitionRead::new(&self.call, token, key, want, topic);
+        if let Ok(topic) = topic
+            && !matches!(part.place, PartitionLocation::Here(_))
+        {
+            // The replica was closed during the wait, so end the wait as a failed read would.
+            let id = partition_id(topic, &part.key);
+            part.place = PartitionLocation::Unserved;
+            part.data = failed(&self.call, id, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        let index = self.parts.len();
+        session.indexes.insert(token, index);
+        self.parts.push(part);
+        Some(index)
+    }
+
+    /// If the request is incremental, restores the session's order of the partitions and returns
+    /// the tracker for the next request.
+    fn finish_session(&mut self) -> Option<ChangeTracker> {
+        let mut tracker = self.session.take()?.tracker;
+        self.parts.sort_unstable_by_key(|part| part.token);
+        for part in self.parts.iter().filter(|part| !part.is_idle) {
+            tracker.mark_unread(part.token);
+        }
+        Some(tracker)
     }
 
     /// Returns whether the response can be sent without waiting any longer.
     fn can_respond(&self) -> bool {
-        if self.bytes >= self.min_bytes || self.is_throttled {
-            return true;
-        }
-        let can_wait = |part: &PartitionRead| {
-            part.data.error_code == ErrorCode::NONE && part.data.diverging_epoch.epoch < 0
-        };
-        let is_waiting = |part: &PartitionRead| !matches!(part.place, PartitionLocation::Unknown);
-        !self.parts.iter().any(is_waiting)
-            || !self
-                .parts
-                .iter()
-                .filter(|part| is_waiting(part))
-                .all(can_wait)
+        self.bytes >= self.min_bytes
+            || self.is_throttled
+            || self.has_failure
+            || !self.has_known_partition
     }
 
     /// Reads the partition at `index` from its fetch offset, replacing the result of any earlier
     /// read.
     async fn read(&mut self, index: usize) {
         let part = &mut self.parts[index];
-        let PartitionLocation::Here(replica, seen) = &mut part.place else {
+        let PartitionLocation::Here(replica) = &part.place else {
+            self.has_failure |= matches!(part.place, PartitionLocation::Unserved);
             return;
         };
         self.bytes -= std::mem::take(&mut part.bytes);
@@ -503,10 +625,18 @@ impl Fetch {
             is_copied,
         };
 
-        *seen = replica.watermarks();
-        let marks = *seen;
+        let subscriber = self.list.as_ref().map(|list| (list, part.token));
+        let marks = replica.watermarks_at(self.now, subscriber);
         let (offset, mut aborted) = (Offset(part.want.offset), Vec::new());
-        let read = match validate_position(replica, marks, &part.want) {
+        let visible_end = if self.read_committed {
+            marks.last_stable()
+        } else {
+            marks.high_watermark
+        };
+        let position = validate_position(replica, marks, &part.want);
+        part.is_idle = matches!(position, Ok(None)) && offset >= visible_end;
+        let read = match position {
+            Ok(None) if part.is_idle => Ok((FetchedBatches::default(), EpochEndOffset::default())),
             Ok(None) => {
                 let read = if self.read_committed {
                     let read = replica
@@ -522,6 +652,8 @@ impl Fetch {
                 } else {
                     replica.read(marks, offset, limit, &mut self.patience).await
                 };
+                // The read may have waited for the disk.
+                self.now = Instant::now();
                 read.map(|fetched| (fetched, EpochEndOffset::default()))
                     .map_err(|failure| read_error_code(&self.call, replica, &failure))
             }
@@ -547,24 +679,10 @@ impl Fetch {
                     ..Default::default()
                 }
             }
-            Err(code) => {
-                // The topic may have been deleted while this request waited.
-                let is_gone = code == ErrorCode::NOT_LEADER_OR_FOLLOWER
-                    && !self.call.context.controller.has_partition(replica.id());
-                let code = if is_gone {
-                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-                } else {
-                    code
-                };
-                let mut data = empty(part.key.partition, code);
-                let (leader_id, leader_epoch) = self.call.context.leader_hint(replica.id());
-                data.current_leader = LeaderIdAndEpoch {
-                    leader_id,
-                    leader_epoch,
-                };
-                data
-            }
+            Err(code) => failed(&self.call, replica.id(), code),
         };
+        self.has_failure |=
+            part.data.error_code != ErrorCode::NONE || part.data.diverging_epoch.epoch >= 0;
     }
 }
 
@@ -661,7 +779,9 @@ fn add_results(call: &Call, answers: Vec<PartitionFetchResult>, response: &mut F
         if version < LEADER_FROM || !moved {
             data.current_leader = LeaderIdAndEpoch::default();
         }
-        leaders.insert(data.current_leader.leader_id);
+        if data.current_leader.leader_id >= 0 {
+            leaders.insert(data.current_leader.leader_id);
+        }
         if version <= NO_STORAGE_ERROR_UPTO && data.error_code == ErrorCode::KAFKA_STORAGE_ERROR {
             data.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
         }

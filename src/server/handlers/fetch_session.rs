@@ -26,6 +26,10 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
+pub(super) use self::changes::{ChangeTracker, IdleConditions};
+
+mod changes;
+
 /// The idle time after which a session may be evicted. Also the minimum age at which a session may
 /// be evicted in favor of a larger one.
 pub const EVICTION_AGE: Duration = Duration::from_secs(120);
@@ -42,7 +46,7 @@ pub(super) const CLOSE_EPOCH: i32 = -1;
 const NOT_SENT: i64 = -1;
 
 /// A topic in a fetch request, identified by name up to version 12 and by id from version 13.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TopicKey {
     /// The topic name.
     Name(Text),
@@ -51,7 +55,7 @@ pub enum TopicKey {
 }
 
 /// A topic partition in a fetch request.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionKey {
     /// The topic.
     pub topic: TopicKey,
@@ -156,9 +160,13 @@ struct FetchSession {
     /// The epoch that the next request must have.
     epoch: i32,
     uses_ids: bool,
-    places: HashMap<PartitionKey, u64>,
-    in_order: BTreeMap<u64, CachedPartition>,
-    next_place: u64,
+    places: HashMap<PartitionKey, usize>,
+    in_order: BTreeMap<usize, CachedPartition>,
+    next_place: usize,
+    /// The number of partitions of each topic.
+    topics: BTreeMap<TopicKey, usize>,
+    /// Absent while a request uses it. Without it, the next request reads every partition.
+    tracker: Option<ChangeTracker>,
 }
 
 #[derive(Debug)]
@@ -205,6 +213,20 @@ impl FetchSessionCache {
         ask: SessionRequest,
         now: Instant,
     ) -> Result<(PendingFetch, Vec<(PartitionKey, FetchPosition)>), ErrorCode> {
+        let (ticket, mut wanted) = self.start(ask, now)?;
+        if let Some(session) = ticket.session() {
+            wanted = session.lock().wanted();
+        }
+        Ok((ticket, wanted))
+    }
+
+    /// Like [`FetchSessionCache::begin`], but returns no partitions for an incremental request. The
+    /// caller gets those from [`PendingFetch::changed_partitions`].
+    pub(super) fn start(
+        &self,
+        ask: SessionRequest,
+        now: Instant,
+    ) -> Result<(PendingFetch, Vec<(PartitionKey, FetchPosition)>), ErrorCode> {
         if ask.session_epoch == OPEN_EPOCH || ask.session_epoch == CLOSE_EPOCH {
             if ask.session_id != NO_SESSION {
                 self.cache.lock().remove(ask.session_id);
@@ -224,13 +246,10 @@ impl FetchSessionCache {
                 PendingFetch(FetchKind::Sessionless),
                 without_duplicates(wanted),
             )),
-            SessionUpdate::Next { id, epoch, session } => {
-                let wanted = session.lock().wanted();
-                Ok((
-                    PendingFetch(FetchKind::Incremental { id, epoch, session }),
-                    wanted,
-                ))
-            }
+            SessionUpdate::Next { id, epoch, session } => Ok((
+                PendingFetch(FetchKind::Incremental { id, epoch, session }),
+                Vec::new(),
+            )),
         }
     }
 
@@ -241,6 +260,17 @@ impl FetchSessionCache {
         &self,
         ticket: PendingFetch,
         answers: Vec<PartitionFetchResult>,
+        now: Instant,
+    ) -> SessionResponse {
+        self.finish_tracked(ticket, answers, None, now)
+    }
+
+    /// Like [`FetchSessionCache::finish`], but keeps `tracker` for the session's next request.
+    pub(super) fn finish_tracked(
+        &self,
+        ticket: PendingFetch,
+        answers: Vec<PartitionFetchResult>,
+        tracker: Option<ChangeTracker>,
         now: Instant,
     ) -> SessionResponse {
         let done = |session_id, answers| SessionResponse {
@@ -263,6 +293,7 @@ impl FetchSessionCache {
                         answers: Vec::new(),
                     };
                 }
+                session.tracker = tracker;
                 done(
                     id,
                     answers
@@ -406,6 +437,8 @@ impl FetchSession {
             places: HashMap::new(),
             in_order: BTreeMap::new(),
             next_place: 0,
+            topics: BTreeMap::new(),
+            tracker: None,
         }
     }
 
@@ -429,6 +462,7 @@ impl FetchSession {
                 _ => name.detached(),
             };
         }
+        *self.topics.entry(key.topic.clone()).or_default() += 1;
         self.append(CachedPartition {
             key,
             want,
@@ -440,19 +474,35 @@ impl FetchSession {
     fn append(&mut self, cached: CachedPartition) {
         self.places.insert(cached.key.clone(), self.next_place);
         self.in_order.insert(self.next_place, cached);
+        self.mark_unread(self.next_place);
         self.next_place += 1;
+    }
+
+    fn mark_unread(&mut self, place: usize) {
+        if let Some(tracker) = &mut self.tracker {
+            tracker.mark_unread(place);
+        }
     }
 
     fn update(&mut self, wanted: &[(PartitionKey, FetchPosition)], forgotten: &[PartitionKey]) {
         for (key, want) in wanted {
-            match self.find(key) {
-                Some(cached) => cached.want = *want,
+            match self.places.get(key).copied() {
+                Some(place) => {
+                    self.in_order
+                        .entry(place)
+                        .and_modify(|cached| cached.want = *want);
+                    self.mark_unread(place);
+                }
                 None => self.insert(key.clone(), *want, NOT_SENT, NOT_SENT),
             }
         }
         for key in forgotten {
             if let Some(place) = self.places.remove(key) {
                 self.in_order.remove(&place);
+                match self.topics.get_mut(&key.topic) {
+                    Some(count) if *count > 1 => *count -= 1,
+                    _ => drop(self.topics.remove(&key.topic)),
+                }
             }
         }
     }
@@ -512,8 +562,12 @@ impl FetchSession {
 fn without_duplicates(
     mut wanted: Vec<(PartitionKey, FetchPosition)>,
 ) -> Vec<(PartitionKey, FetchPosition)> {
+    // Most clients list their partitions in order, which is cheaper to check than hashing them.
+    if wanted.is_sorted_by(|(one, _), (next, _)| one < next) {
+        return wanted;
+    }
     let mut seen = HashSet::with_capacity(wanted.len());
-    if wanted.len() < 2 || wanted.iter().all(|(key, _)| seen.insert(key)) {
+    if wanted.iter().all(|(key, _)| seen.insert(key)) {
         return wanted;
     }
     let last: HashMap<PartitionKey, FetchPosition> = wanted.iter().cloned().collect();

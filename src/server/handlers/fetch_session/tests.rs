@@ -1,5 +1,6 @@
 use bytes::Bytes;
 use ottla_protocol::value::Records;
+use ottla_replica::watermarks::PublishedWatermarks;
 
 use super::*;
 
@@ -335,10 +336,152 @@ fn topic_names_in_a_session_do_not_pin_the_request_buffer() {
             NOT_SENT,
         );
     }
-    let kept = |place: u64| match &session.in_order[&place].key.topic {
+    let kept = |place: usize| match &session.in_order[&place].key.topic {
         TopicKey::Name(kept) => kept.as_ptr(),
         TopicKey::Id(_) => panic!("expected a topic name"),
     };
     assert_ne!(kept(0), name.as_ptr());
     assert_eq!(kept(0), kept(1));
+}
+
+/// A session of three partitions, whose requests are handled the way the Fetch handler does.
+struct TrackedSession {
+    sessions: FetchSessionCache,
+    id: i32,
+    epoch: i32,
+    marks: [PublishedWatermarks; 4],
+    conditions: IdleConditions,
+    /// The partition that is not idle after it is read, and the records that it returns.
+    busy: Option<(i32, &'static [u8])>,
+}
+
+impl TrackedSession {
+    fn new() -> Self {
+        let sessions = FetchSessionCache::new(10, 1);
+        let mut session = Self {
+            id: open(&sessions, &[0, 1, 2], Instant::now()),
+            sessions,
+            epoch: 0,
+            marks: Default::default(),
+            conditions: IdleConditions {
+                lease_generation: Some(1),
+                replicas_version: 1,
+                read_committed: false,
+                topics: BTreeMap::from([(key(0).topic, Ok(TopicId([7; 16])))]),
+            },
+            busy: None,
+        };
+        assert_eq!(session.fetch(&[], &[]), [0, 1, 2]);
+        assert!(session.fetch(&[], &[]).is_empty());
+        session
+    }
+
+    fn start(&mut self, listed: &[i32], forgotten: &[i32]) -> PendingFetch {
+        self.epoch += 1;
+        let request = session_request(self.id, self.epoch, listed, forgotten);
+        self.sessions.start(request, Instant::now()).unwrap().0
+    }
+
+    /// Runs one request and returns the partitions that it read.
+    fn fetch(&mut self, listed: &[i32], forgotten: &[i32]) -> Vec<i32> {
+        let ticket = self.start(listed, forgotten);
+        let capture = |topics| {
+            assert_eq!(topics, [key(0).topic]);
+            self.conditions.clone()
+        };
+        let changed = ticket.changed_partitions(capture).unwrap();
+        let (mut tracker, mut results) = (changed.tracker, Vec::new());
+        for (place, key, want) in changed.partitions {
+            let marks = &self.marks[usize::try_from(key.partition).unwrap()];
+            let high_watermark = marks.subscribe_once(&tracker.list, place).high_watermark;
+            let busy = self.busy.filter(|(busy, _)| *busy == key.partition);
+            if busy.is_some() {
+                tracker.mark_unread(place);
+            }
+            let data = data(high_watermark.0, busy.map_or(b"", |(_, records)| records));
+            results.push(PartitionFetchResult { key, want, data });
+        }
+        let read = partitions(&results);
+        let response = self
+            .sessions
+            .finish_tracked(ticket, results, Some(tracker), Instant::now());
+        assert_eq!(response.error, ErrorCode::NONE);
+        read
+    }
+
+    fn append(&self, partition: usize) {
+        self.marks[partition].update(|marks| marks.high_watermark.0 += 1);
+    }
+}
+
+#[test]
+fn an_incremental_request_reads_only_the_partitions_that_changed() {
+    let mut session = TrackedSession::new();
+    session.append(2);
+    assert_eq!(session.fetch(&[0, 3], &[]), [0, 2, 3]);
+    assert!(session.fetch(&[], &[]).is_empty());
+
+    session.append(1);
+    session.append(2);
+    assert_eq!(session.fetch(&[], &[1]), [2]);
+    assert_eq!(session.fetch(&[1], &[]), [1]);
+}
+
+#[test]
+fn a_partition_that_is_not_idle_is_read_again_and_tracked_at_its_new_place() {
+    for (records, order) in [(&b""[..], [0, 1]), (b"records", [1, 0])] {
+        let mut session = TrackedSession::new();
+        session.busy = Some((0, records));
+        assert_eq!(session.fetch(&[0], &[]), [0]);
+        session.busy = None;
+        assert_eq!(session.fetch(&[], &[]), [0]);
+        assert!(session.fetch(&[], &[]).is_empty());
+        session.append(0);
+        session.append(1);
+        assert_eq!(session.fetch(&[], &[]), order);
+    }
+}
+
+#[test]
+fn a_change_of_leases_replicas_isolation_or_permissions_reads_every_partition() {
+    let changes: [fn(&mut IdleConditions); 4] = [
+        |conditions| conditions.lease_generation = Some(2),
+        |conditions| conditions.replicas_version = 2,
+        |conditions| conditions.read_committed = true,
+        |conditions| {
+            let denied = Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+            conditions.topics.insert(key(0).topic, denied);
+        },
+    ];
+    for change in changes {
+        let mut session = TrackedSession::new();
+        change(&mut session.conditions);
+        assert_eq!(session.fetch(&[], &[]), [0, 1, 2]);
+    }
+
+    let mut session = TrackedSession::new();
+    session.conditions.lease_generation = None;
+    for _ in 0..2 {
+        assert_eq!(session.fetch(&[], &[]), [0, 1, 2]);
+    }
+}
+
+#[test]
+fn changes_are_not_lost_with_a_superseded_request() {
+    let mut session = TrackedSession::new();
+    session.append(1);
+    let ticket = session.start(&[], &[]);
+    let changed = ticket
+        .changed_partitions(|_| session.conditions.clone())
+        .unwrap();
+    assert!(changed.has_idle);
+    assert_eq!(session.fetch(&[], &[]), [0, 1, 2]);
+
+    let late =
+        session
+            .sessions
+            .finish_tracked(ticket, Vec::new(), Some(changed.tracker), Instant::now());
+    assert_eq!(late.error, ErrorCode::INVALID_FETCH_SESSION_EPOCH);
+    session.append(1);
+    assert_eq!(session.fetch(&[], &[]), [1]);
 }
