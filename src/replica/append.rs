@@ -9,6 +9,7 @@ use ottla_protocol::batch::BatchHeader;
 use ottla_raft::reserve::Purpose;
 use ottla_state::transaction_state::Admission;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::state::Replica;
@@ -93,6 +94,14 @@ impl PendingAppend {
     /// Waits for the append's outcome. May be called repeatedly until it returns
     /// [`AppendWaitResult::Outcome`], but not after that.
     pub async fn outcome(&mut self, deadline: Option<Instant>) -> AppendWaitResult {
+        // The batches of a request usually commit together, so only the first one needs a timer.
+        match self.outcome.try_recv() {
+            Ok(outcome) => return AppendWaitResult::Outcome(outcome),
+            Err(TryRecvError::Closed) => {
+                return AppendWaitResult::Outcome(Err(SubmitError::Unknown));
+            }
+            Err(TryRecvError::Empty) => {}
+        }
         loop {
             let look = Instant::now() + LEASE_POLL_INTERVAL;
             let until = deadline.map_or(look, |deadline| deadline.min(look));

@@ -12,7 +12,7 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -29,7 +29,7 @@ use ottla_protocol::frame::SIZE_BYTES;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
 use crate::admission::AdmittedConnection;
 use crate::authentication::SaslState;
@@ -268,6 +268,8 @@ struct FrameReader {
     reader: Reader,
     buffer: BytesMut,
     last_frame_bytes: usize,
+    /// Reused for every frame, because postponing a timer does not take the runtime's timer lock.
+    idle_timer: Pin<Box<Sleep>>,
 }
 
 impl FrameReader {
@@ -276,6 +278,7 @@ impl FrameReader {
             reader,
             buffer: BytesMut::new(),
             last_frame_bytes: 0,
+            idle_timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
         }
     }
 
@@ -301,13 +304,15 @@ impl FrameReader {
             tokio::time::sleep(time).await;
         }
 
-        let (limit, began, progress) = (
-            context.limits.frame,
-            Instant::now(),
-            FrameProgress::default(),
-        );
+        let progress = FrameProgress::default();
         let frame = self.frame(context, &progress);
         tokio::pin!(frame);
+        // A small frame has usually arrived in full, and needs no timer.
+        if let Some(outcome) = poll_immediate(&mut frame).await {
+            return outcome.map(Some);
+        }
+
+        let (limit, began) = (context.limits.frame, Instant::now());
         let (mut look, mut before) = (began, 0);
         loop {
             look = (look + PACE_PERIOD).min(began + limit);
@@ -348,13 +353,16 @@ impl FrameReader {
             } else {
                 idle
             };
-            match tokio::time::timeout_at(began + until, self.reader.read_buf(&mut self.buffer))
-                .await
-            {
-                Ok(read) => return Ok(read?),
-                Err(_) if until == idle => return Err(ConnectionError::Idle),
-                Err(_) => room = IDLE_BUFFER_BYTES,
+            self.idle_timer.as_mut().reset(began + until);
+            tokio::select! {
+                biased;
+                read = self.reader.read_buf(&mut self.buffer) => return Ok(read?),
+                () = &mut self.idle_timer => {}
             }
+            if until == idle {
+                return Err(ConnectionError::Idle);
+            }
+            room = IDLE_BUFFER_BYTES;
         }
     }
 
@@ -509,11 +517,7 @@ async fn write_all(
             );
             writer.write_vectored(&parts).await
         };
-        let Ok(written) = tokio::time::timeout(patience, write).await else {
-            return Err(ConnectionError::Unread(patience));
-        };
-
-        let mut written = written?;
+        let mut written = finish_write(patience, write).await?;
         context.metrics.sent(written);
         if written == 0 && slices[first..end].iter().any(|slice| !slice.is_empty()) {
             return Err(io::Error::from(io::ErrorKind::WriteZero).into());
@@ -526,9 +530,18 @@ async fn write_all(
     }
 
     // Flush, because TLS may still be buffering the last bytes.
-    match poll_immediate(writer.flush()).await {
-        Some(flushed) => Ok(flushed?),
-        None => Ok(tokio::time::timeout(patience, writer.flush())
+    finish_write(patience, writer.flush()).await
+}
+
+/// Waits up to `patience` for a write. Creates no timer if the write completes at once.
+async fn finish_write<T>(
+    patience: Duration,
+    write: impl Future<Output = io::Result<T>>,
+) -> Result<T, ConnectionError> {
+    let mut write = pin!(write);
+    match poll_immediate(&mut write).await {
+        Some(written) => Ok(written?),
+        None => Ok(tokio::time::timeout(patience, write)
             .await
             .map_err(|_| ConnectionError::Unread(patience))??),
     }
@@ -537,6 +550,27 @@ async fn write_all(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_idle_timeout_restarts_with_every_frame() {
+        const IDLE: Duration = Duration::from_secs(10);
+        let (mut client, server) = tokio::io::duplex(64);
+        let mut frames = FrameReader::new(Box::new(server));
+        for last_frame_bytes in [0, 2 * IDLE_BUFFER_BYTES, 0] {
+            frames.last_frame_bytes = last_frame_bytes;
+            let send = async {
+                tokio::time::advance(IDLE * 3 / 4).await;
+                client.write_all(b"x").await.unwrap();
+            };
+            let (read, ()) = futures::future::join(frames.first_bytes(IDLE), send).await;
+            assert_eq!(read.unwrap(), 1);
+        }
+
+        let began = Instant::now();
+        let read = frames.first_bytes(IDLE).await;
+        assert!(matches!(read, Err(ConnectionError::Idle)));
+        assert_eq!(began.elapsed().as_secs(), IDLE.as_secs());
+    }
 
     #[test]
     fn http_and_tls_prefixes_are_detected_and_are_not_valid_frames() {
