@@ -33,6 +33,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant};
 
 use crate::disk_full::DiskFull;
+use crate::round;
 use crate::small_flushes::{DirtyLog, Flush, SmallFlushes};
 
 /// Called once per completed append, with the outcome of the sync that covers it.
@@ -524,7 +525,7 @@ impl LogFlusher {
         let (durable, late): (Waiting, Waiting) = captured
             .into_iter()
             .partition(|(index, _)| is_covered(*index));
-        durable.into_iter().for_each(|(_, done)| done(Ok(())));
+        round::run(|| durable.into_iter().for_each(|(_, done)| done(Ok(()))));
 
         {
             let mut queue = self.lock();

@@ -4,6 +4,7 @@
 pub mod blocking;
 mod disk_full;
 pub mod flusher;
+pub mod round;
 mod small_flushes;
 
 pub use flusher::{Fatal, FatalHook, Flusher};

@@ -18,6 +18,7 @@ use ottla_metrics::Metrics;
 use tokio::time::Instant;
 
 use crate::blocking::on_disk;
+use crate::round;
 
 /// No more logs are added to a frame once it reaches this size, because every log in a frame waits
 /// for the whole frame.
@@ -99,7 +100,8 @@ impl<L: DirtyLog> SmallFlushes<L> {
         queue.logs.push_back(log);
         if !std::mem::replace(&mut queue.running, true) {
             drop(queue);
-            self.offload(Self::run);
+            let this = Arc::clone(self);
+            round::at_end(move || this.offload(Self::run));
         }
     }
 
@@ -153,13 +155,15 @@ impl<L: DirtyLog> SmallFlushes<L> {
             self.metrics.flushed_to_wal(began.elapsed(), bytes);
         }
 
-        for (log, flush) in flushes {
-            match &written {
-                Ok(true) => log.written(flush, Ok(())),
-                Ok(false) => log.sync_alone(flush),
-                Err(error) => log.written(flush, Err(io::Error::other(error.to_string()))),
+        round::run(|| {
+            for (log, flush) in flushes {
+                match &written {
+                    Ok(true) => log.written(flush, Ok(())),
+                    Ok(false) => log.sync_alone(flush),
+                    Err(error) => log.written(flush, Err(io::Error::other(error.to_string()))),
+                }
             }
-        }
+        });
     }
 
     fn or_die<T>(&self, work: impl FnOnce(&Wal) -> io::Result<T>) -> io::Result<T> {
