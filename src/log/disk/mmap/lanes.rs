@@ -1,13 +1,14 @@
 //! The disk's I/O threads: one queue and one thread pool for each [`Lane`].
 //!
 //! A pool starts with one thread and adds another, up to its limit, whenever a job arrives and no
-//! thread is idle. It never shrinks. Each job wakes exactly one idle thread. A panic aborts the job
-//! but not its thread, except in the flush lane, where it stops the broker.
+//! thread is idle. It never shrinks. Each job wakes the thread that became idle last, whose stack is
+//! most likely to be cached. A panic aborts the job but not its thread, except in the flush lane,
+//! where it stops the broker.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle, Thread};
 use std::{fmt, io};
 
 use crate::disk::mmap::options::MmapOptions;
@@ -16,8 +17,8 @@ use crate::disk::{Job, Lane};
 /// The maximum number of threads that create files and allocate space.
 const WRITE_THREADS: usize = 4;
 
-/// Locks a mutex, ignoring poisoning. This module uses `std` mutexes because [`Condvar`] requires
-/// them. No other lock is acquired while one of them is held.
+/// Locks a mutex, ignoring poisoning. These mutexes are outside the lock order, because jobs are
+/// queued under any lock. No other lock is acquired while one of them is held.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -43,15 +44,13 @@ struct PoolShared {
     /// Whether a panic in a job of this pool stops the broker.
     is_vital: bool,
     queue: Mutex<Queue>,
-    wake: Condvar,
 }
 
 #[derive(Default)]
 struct Queue {
     jobs: VecDeque<Job>,
-    /// The number of threads waiting for a job, including those that have been woken but have not
-    /// taken a job yet.
-    idle: usize,
+    /// The threads that are waiting for a job and have not been woken.
+    idle: Vec<Thread>,
     threads: usize,
     stop: bool,
 }
@@ -104,9 +103,9 @@ impl Pool {
     fn push(&self, job: Job) {
         let mut queue = lock(&self.shared.queue);
         queue.jobs.push_back(job);
-        if queue.jobs.len() <= queue.idle {
+        if let Some(thread) = queue.idle.pop() {
             drop(queue);
-            self.shared.wake.notify_one();
+            thread.unpark();
         } else if queue.threads < self.limit {
             let number = queue.threads;
             queue.threads += 1;
@@ -121,6 +120,7 @@ impl Pool {
 
 impl PoolShared {
     fn work(&self) {
+        let me = thread::current();
         let mut queue = lock(&self.queue);
         loop {
             if let Some(job) = queue.jobs.pop_front() {
@@ -134,12 +134,12 @@ impl PoolShared {
             } else if queue.stop {
                 return;
             } else {
-                queue.idle += 1;
-                queue = self
-                    .wake
-                    .wait(queue)
-                    .unwrap_or_else(PoisonError::into_inner);
-                queue.idle -= 1;
+                queue.idle.push(me.clone());
+                drop(queue);
+                thread::park();
+                queue = lock(&self.queue);
+                // After a spurious wakeup, this thread is still listed.
+                queue.idle.retain(|idle| idle.id() != me.id());
             }
         }
     }
@@ -147,8 +147,12 @@ impl PoolShared {
 
 impl Drop for Pool {
     fn drop(&mut self) {
-        lock(&self.shared.queue).stop = true;
-        self.shared.wake.notify_all();
+        let idle = {
+            let mut queue = lock(&self.shared.queue);
+            queue.stop = true;
+            std::mem::take(&mut queue.idle)
+        };
+        idle.iter().for_each(Thread::unpark);
         let threads = std::mem::take(&mut *lock(&self.threads));
         let own = thread::current().id();
         // A job may drop the last reference to the pool. Its thread cannot join itself, and exits
