@@ -100,6 +100,12 @@ pub enum Flaw {
     LastCommitDeferred,
     /// Every Raft heartbeat is answered locally, not only those that renew openraft's lease.
     HeartbeatsAnsweredLocally,
+    /// A follower votes without handing its direct appends over to its Raft core.
+    DirectAppendsHidden,
+    /// A follower keeps appending its former leader's entries directly after it has voted.
+    DirectAppendsAfterVote,
+    /// A wakeup that was held back is only delivered by the group's next event.
+    HeldWakeupsNotSwept,
 }
 
 /// The bug that is planted in a broker, if any.

@@ -74,6 +74,8 @@ pub mod order {
         Controller,
         /// The failure detector.
         Liveness,
+        /// The entries that a follower appends without its Raft core (`raft/direct`).
+        Direct,
         /// The state of a log's single writer.
         Writer,
         /// Background work on a log's files (`log/background`).
@@ -105,8 +107,12 @@ pub mod order {
         Watermarks,
         /// The fetch sessions.
         Sessions,
-        /// Any other lock. A thread that holds a leaf lock must not acquire another lock.
+        /// The append streams to a peer (`raft/transport/link`).
+        Streams,
+        /// Any other lock. A thread that holds a leaf lock may only wake tasks.
         Leaf,
+        /// The locks that waking a task takes (`raft/shard`).
+        Wakeup,
     }
 }
 

@@ -225,7 +225,7 @@ struct FlushQueue {
     wanted: bool,
     dirty_bytes: u64,
     dirty_records: u64,
-    /// The last entry that was acknowledged from the page cache.
+    /// The highest index that was acknowledged from the page cache.
     unsynced_ack: Option<RaftIndex>,
     /// Set while a timer runs for the topic's `flush.ms`.
     timed: bool,
@@ -339,7 +339,7 @@ impl LogFlusher {
             return self.start(queue);
         }
 
-        queue.unsynced_ack = Some(last);
+        queue.unsynced_ack = queue.unsynced_ack.max(Some(last));
         queue.wanted |= queue.dirty_bytes >= PAGE_CACHE_DIRTY_BYTES_MAX;
         if queue.wanted {
             self.start(queue);
@@ -347,6 +347,20 @@ impl LogFlusher {
             self.start_flush_timer(queue);
         }
         done(Ok(()));
+    }
+
+    /// Like [`LogFlusher::appended`], for entries that were registered before. Calls `done`
+    /// immediately if they are durable and no other append is waiting.
+    pub fn appended_again(self: &Arc<Self>, last: RaftIndex, must_sync: bool, done: FlushCallback) {
+        let is_flushed = self.log.state().flushed.is_some_and(|id| id.index >= last);
+        let is_idle = {
+            let queue = self.lock();
+            queue.pending.is_empty() && !queue.awaited && !queue.ended
+        };
+        if is_flushed && is_idle && !self.flusher.is_dead() {
+            return done(Ok(()));
+        }
+        self.appended(last, (0, 0), must_sync, done);
     }
 
     /// Waits until all appends that are waiting for a sync are durable. Returns immediately if

@@ -27,6 +27,12 @@ pub fn at_end(action: impl FnOnce() + 'static) {
     DEFERRED.with_borrow_mut(|deferred| deferred.push_back(Box::new(action)));
 }
 
+/// Identifies the calling thread's rounds.
+#[must_use]
+pub fn thread_key() -> usize {
+    DEPTH.with(|depth| std::ptr::from_ref(depth).addr())
+}
+
 /// A guard, because other threads wait for the deferred actions even if the round panics.
 struct EndOfRound;
 

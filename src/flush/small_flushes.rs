@@ -98,10 +98,20 @@ impl<L: DirtyLog> SmallFlushes<L> {
     pub(super) fn push(self: &Arc<Self>, log: Arc<L>) {
         let mut queue = self.queue.lock();
         queue.logs.push_back(log);
-        if !std::mem::replace(&mut queue.running, true) {
+        if !queue.running {
             drop(queue);
             let this = Arc::clone(self);
-            round::at_end(move || this.offload(Self::run));
+            round::at_end(move || this.start());
+        }
+    }
+
+    /// Starts the job unless it is running. The first round to end does so, so that a slow round on
+    /// one thread does not delay the logs of another.
+    fn start(self: &Arc<Self>) {
+        let mut queue = self.queue.lock();
+        if !queue.logs.is_empty() && !std::mem::replace(&mut queue.running, true) {
+            drop(queue);
+            self.offload(Self::run);
         }
     }
 

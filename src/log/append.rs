@@ -558,7 +558,7 @@ fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
 
     let ahead = needed.max(
         (end + allocation_step(end))
-            .min(limit)
+            .min(limit.saturating_add(SLACK_BYTES))
             .min(allocated.saturating_add(room)),
     );
     let to = match segment.file.allocate(allocated, ahead - allocated) {

@@ -33,6 +33,7 @@ use ottla_state::transaction_state::TransactionOffsets;
 use ottla_state::{CommittedEntry, Payload};
 use tokio::sync::oneshot;
 
+use crate::shard;
 use crate::shared_machine::SharedMachine;
 use crate::types::{
     Applied, Command, RaftLogId, RaftStoredMembership, TypeConfig, decode_membership,
@@ -646,9 +647,12 @@ impl RaftStateMachine<TypeConfig> for Applier {
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         let mut replies = Vec::new();
-        let mut unpublished = 0;
+        let (mut unpublished, mut is_proposed_records) = (0, true);
+        shard::hold_wakeups(false);
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            is_proposed_records &= responder.is_some()
+                && matches!(&entry.payload, EntryPayload::Normal(Command::Stored(summary)) if summary.raft_body.is_none());
             let id = log_id(&entry.log_id);
             if matches!(&entry.payload, EntryPayload::Normal(Command::Stored(summary)) if self.needs_batch(summary))
             {
@@ -663,6 +667,8 @@ impl RaftStateMachine<TypeConfig> for Applier {
             }
         }
         self.publish(&mut replies);
+        // openraft notifies the core next, which has nothing left to do for these proposals.
+        shard::hold_wakeups(is_proposed_records);
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 //! - A replica has at most one core at a time, and its successive cores share one applier.
 //! - A core hibernates only when no caller holds a reference to it. Its last metrics are reported
 //!   in its place until the next core reaches the same state.
+//! - A core has seen all [direct appends](crate::direct) before it handles another request.
 //! - A core is restored as the leader only if it was the leader when it was shut down.
 
 use std::collections::BTreeMap;
@@ -17,12 +18,13 @@ use openraft::errors::Fatal;
 use openraft::{RaftMetrics, ServerState};
 use ottla_base::ids::{BrokerId, ReplicaId, Term};
 use ottla_base::sync::RwLock;
-use tokio::task::JoinHandle;
 
 use crate::applier::Applier;
+use crate::commit_wakeups::CommitWakeups;
+use crate::direct::{CorePermit, DirectAppends};
 use crate::log_store::LogStore;
 use crate::node::Node;
-use crate::runtime::Health;
+use crate::runtime::{GroupScope, JoinHandle};
 use crate::settings::raft_config;
 use crate::transport::client::GroupNetwork;
 use crate::transport::heartbeats::HeartbeatRequests;
@@ -44,7 +46,8 @@ pub(super) struct CoreParts {
     pub(super) network: GroupNetwork,
     pub(super) node: Arc<Node>,
     pub(super) seed: u64,
-    pub(super) health: Arc<Health>,
+    pub(super) scope: Arc<GroupScope>,
+    pub(super) wakeups: Arc<CommitWakeups>,
     /// The applier, parked while the replica hibernates. The lock is held while a core shuts down
     /// or starts.
     pub(super) parked: tokio::sync::Mutex<Option<Box<Applier>>>,
@@ -53,7 +56,8 @@ pub(super) struct CoreParts {
 pub(super) struct Core {
     parts: Weak<CoreParts>,
     seed: u64,
-    health: Arc<Health>,
+    scope: Arc<GroupScope>,
+    pub(super) direct: Arc<DirectAppends>,
     state: RwLock<State>,
     heartbeats: Arc<HeartbeatRequests>,
     /// Whether this replica asks its leader for prompt commit notices.
@@ -63,6 +67,20 @@ pub(super) struct Core {
     /// Whether the applier is parked. This is an atomic so that polling thousands of replicas is
     /// cheap.
     is_resting: AtomicBool,
+}
+
+/// A core that is awake and knows the whole log, for as long as this is held.
+pub(super) struct CoreGuard {
+    raft: Arc<Raft>,
+    _permit: CorePermit,
+}
+
+impl std::ops::Deref for CoreGuard {
+    type Target = Raft;
+
+    fn deref(&self) -> &Raft {
+        &self.raft
+    }
 }
 
 enum State {
@@ -120,7 +138,7 @@ impl CoreParts {
             store,
             applier,
         ));
-        Runtime::scope(self.seed, Arc::clone(&self.health).watch(core)).await
+        Runtime::scope(self.seed, Arc::clone(&self.scope).enter(core)).await
     }
 
     /// Starts a core and waits until it reaches the state of the previous core.
@@ -167,11 +185,13 @@ impl Core {
             parts.start(applier, restores_leader).await?,
         )));
         let heartbeats = Arc::clone(&parts.network.heartbeats);
-        let (seed, health, parts) = (parts.seed, Arc::clone(&parts.health), Arc::downgrade(parts));
+        let direct = Arc::clone(&parts.store.direct);
+        let (seed, scope, parts) = (parts.seed, Arc::clone(&parts.scope), Arc::downgrade(parts));
         Ok(Arc::new(Self {
             parts,
             seed,
-            health,
+            scope,
+            direct,
             state,
             heartbeats,
             wants_prompt_commits: false.into(),
@@ -190,7 +210,7 @@ impl Core {
 
     /// Returns `true` if none of the core's tasks has panicked.
     pub(super) fn is_healthy(&self) -> bool {
-        self.health.is_healthy()
+        self.scope.is_healthy()
     }
 
     pub(super) fn is_hibernating(&self) -> bool {
@@ -209,34 +229,75 @@ impl Core {
         }
     }
 
-    /// Returns the core, waking it if it is hibernating. The core stays awake while the caller
-    /// holds the reference.
-    pub(super) async fn awake(self: &Arc<Self>) -> Result<Arc<Raft>, Stopped> {
+    /// Returns the core, waking it if it is hibernating.
+    pub(super) async fn awake(self: &Arc<Self>) -> Result<CoreGuard, Stopped> {
+        let raft = self.keep_awake().await?;
+        let _permit = self.direct.permit();
+        self.hand_over().await?;
+        Ok(CoreGuard { raft, _permit })
+    }
+
+    /// Like [`Core::awake`], but the caller needs a [`CorePermit`] for each use of the core.
+    pub(super) async fn keep_awake(self: &Arc<Self>) -> Result<Arc<Raft>, Stopped> {
         self.is_used.store(true, Ordering::Relaxed);
         if let Some(raft) = self.if_awake() {
             return Ok(raft);
         }
-        self.spawn_wake().await.unwrap_or(Err(Fatal::Stopped))
+        // Wake the core in a separate task, so that a canceled caller cannot leave it partially
+        // started.
+        let this = Arc::clone(self);
+        let woken = self.spawn(async move { this.wake().await });
+        woken.await.unwrap_or(Err(Fatal::Stopped))
     }
 
-    /// Wakes the core in a separate task, so that a canceled caller cannot leave it partially
-    /// started.
-    fn spawn_wake(self: &Arc<Self>) -> JoinHandle<Result<Arc<Raft>, Stopped>> {
-        let this = Arc::clone(self);
-        let wake = async move { Runtime::scope(this.seed, this.wake()).await };
-        tokio::spawn(Arc::clone(&self.health).guard(wake))
+    /// Gives the core the entries that were appended directly, and waits until it has them.
+    pub(super) async fn hand_over(&self) -> Result<(), Stopped> {
+        let Some(request) = self.direct.unseen_request() else {
+            return Ok(());
+        };
+        let raft = self.if_awake().ok_or(Fatal::Stopped)?;
+        // The core only rejects the request if another caller has handed the entries over first.
+        let appended = Box::pin(raft.append_entries(request)).await;
+        appended
+            .map(drop)
+            .map_err(|error| error.into_fatal().unwrap_or(Fatal::Stopped))
+    }
+
+    /// Like [`Core::hand_over`], but does not wait.
+    pub(super) fn start_hand_over(self: &Arc<Self>) {
+        if self.direct.has_unseen() {
+            let this = Arc::clone(self);
+            self.spawn(async move {
+                if this.hand_over().await.is_err() {
+                    this.direct.close();
+                }
+            });
+        }
+    }
+
+    /// Spawns a task of this group, which uses the group's seeded random number generator.
+    pub(super) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.scope.spawn(Box::pin(Runtime::scope(self.seed, work)))
     }
 
     /// Runs `work` on the core, using the group's seeded random number generator.
     pub(super) async fn run<T, F>(
         self: &Arc<Self>,
-        work: impl FnOnce(Arc<Raft>) -> F,
+        work: impl FnOnce(CoreGuard) -> F,
     ) -> Result<T, Stopped>
     where
         F: Future<Output = Result<T, Stopped>>,
     {
         let raft = self.awake().await?;
         Runtime::scope(self.seed, work(raft)).await
+    }
+
+    /// Runs `work` as part of this group, so that openraft spawns its tasks on the group's shard.
+    pub(super) async fn enter<T>(&self, work: impl Future<Output = T>) -> T {
+        Runtime::scope(self.seed, Arc::clone(&self.scope).enter(work)).await
     }
 
     /// Returns whether the follower on `broker` may have missed the last commit notice.
@@ -271,6 +332,11 @@ impl Core {
     /// [`Core::take_used`]. Returns whether the replica is now hibernating.
     pub(super) async fn hibernate(&self, parts: &CoreParts) -> bool {
         let mut parked = parts.parked.lock().await;
+        self.scope.tasks.release();
+        let _permit = self.direct.permit();
+        if self.hand_over().await.is_err() {
+            return false;
+        }
         let Some((raft, before)) = self.take_if_settled() else {
             return false;
         };
@@ -400,6 +466,7 @@ impl Core {
 
     /// Shuts the core down permanently.
     pub(super) async fn stop(&self, parts: &CoreParts) {
+        self.direct.close();
         let mut parked = parts.parked.lock().await;
         *parked = None;
         self.is_resting.store(false, Ordering::Relaxed);

@@ -19,7 +19,7 @@ pub(super) fn header(batch: &[u8]) -> io::Result<BatchHeader> {
 
 /// Checks that a replicated batch gets the same offset on this replica as on the leader. An index
 /// must map to the same offset on every replica.
-pub(super) fn check_offset(entry: &RaftEntry, next_offset: Offset) -> io::Result<()> {
+fn check_offset(entry: &RaftEntry, next_offset: Offset) -> io::Result<()> {
     let EntryPayload::Normal(Command::Replicated(batch)) = &entry.payload else {
         return Ok(());
     };
@@ -139,4 +139,57 @@ pub(super) fn stored_entry(stored: StoredEntry) -> io::Result<RaftEntry> {
         }
     };
     Ok(entry(stored.id, payload))
+}
+
+/// Entries that are ready to be appended to a log.
+pub(super) struct PreparedAppend {
+    pub(super) entries: Vec<NewEntry>,
+    pub(super) records: u64,
+    pub(super) bytes: u64,
+    /// Whether the entries must be synced even with page-cache durability.
+    pub(super) must_sync: bool,
+    /// Whether all entries are record batches that this replica has proposed.
+    pub(super) is_proposed_records: bool,
+}
+
+/// Converts entries for a log that ends at `first_offset`.
+pub(super) fn prepare_append(
+    entries: impl IntoIterator<Item = RaftEntry>,
+    first_offset: Offset,
+) -> io::Result<PreparedAppend> {
+    let entries = entries.into_iter();
+    let mut append = PreparedAppend {
+        entries: Vec::with_capacity(entries.size_hint().0),
+        records: 0,
+        bytes: 0,
+        must_sync: false,
+        is_proposed_records: true,
+    };
+    let mut next_offset = first_offset;
+    for entry in entries {
+        check_offset(&entry, next_offset)?;
+        append.is_proposed_records &= !is_replicated(&entry);
+        let entry = new_entry(entry, next_offset)?;
+        match &entry.body {
+            EntryBody::Records(batch) => {
+                let header = header(batch)?;
+                next_offset = next_offset.plus(i64::from(header.last_offset_delta) + 1);
+                // A transaction would lose atomicity if a power loss dropped its records or its
+                // marker from one partition.
+                append.must_sync |= header.is_transactional();
+            }
+            EntryBody::Raft { .. } => {
+                (append.must_sync, append.is_proposed_records) = (true, false)
+            }
+        }
+        append.bytes += body_bytes(&entry.body);
+        append.entries.push(entry);
+    }
+    append.records = u64::try_from(next_offset.0 - first_offset.0).expect("offsets do not fall");
+    Ok(append)
+}
+
+/// Returns whether an entry is a record batch that was received from a leader.
+pub(super) fn is_replicated(entry: &RaftEntry) -> bool {
+    matches!(entry.payload, EntryPayload::Normal(Command::Replicated(_)))
 }

@@ -21,10 +21,12 @@ use ottla_log::{Checkpoint, Log};
 use ottla_net::BoxFuture;
 
 use crate::applier::{Applier, ApplierConfig, Observer, SnapshotSource};
-use crate::core::{Core, CoreParts, Metrics, Raft, led_term};
+use crate::commit_wakeups::CommitWakeups;
+use crate::core::{Core, CoreGuard, CoreParts, Metrics, Raft, led_term};
 use crate::log_store::LogStore;
 use crate::member::GroupMember;
 use crate::node::Node;
+use crate::runtime::GroupScope;
 use crate::settings::RENEW_AFTER;
 use crate::shared_machine::SharedMachine;
 use crate::transport::ReplicaHandle;
@@ -167,17 +169,16 @@ fn is_held_by(metrics: &Metrics, count: usize, index: RaftIndex) -> bool {
     metrics.membership_config.voter_ids().filter(holds).count() >= count
 }
 
+fn has_other_voters(metrics: &Metrics) -> bool {
+    let voters = metrics.membership_config.membership().get_joint_config();
+    voters.iter().flatten().any(|voter| *voter != metrics.id)
+}
+
 /// Returns whether the leader must renew openraft's lease before proposing. openraft rejects
 /// proposals once no majority has responded for the lease duration, and an idle group sends no
 /// requests that would renew the lease.
 fn must_renew_lease(metrics: &Metrics) -> bool {
-    metrics
-        .membership_config
-        .membership()
-        .get_joint_config()
-        .iter()
-        .flatten()
-        .any(|voter| *voter != metrics.id)
+    has_other_voters(metrics)
         && metrics
             .last_quorum_acked
             .is_none_or(|acked| acked.into_inner().elapsed() > RENEW_AFTER)
@@ -308,20 +309,24 @@ impl Group {
             flaws,
         })?;
 
+        let tasks = config.node.peers().shard_of(id).task_group();
+        let wakeups = CommitWakeups::new(Arc::clone(&tasks));
         let network = GroupNetwork::new(
             Arc::clone(config.node.peers()),
             Arc::clone(&config.node) as _,
             id,
         )
-        .with_log(&log);
+        .with_log(&log)
+        .with_wakeups(&wakeups);
         let (me, machine, order, seed) = (config.me, config.machine, config.order, config.seed);
         let parts = Arc::new(CoreParts {
             me,
-            store,
+            store: store.with_wakeups(&wakeups),
             network,
             node: config.node,
             seed,
-            health: Arc::default(),
+            scope: GroupScope::new(tasks),
+            wakeups,
             parked: None.into(),
         });
         let core = Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored)).await;
@@ -356,6 +361,14 @@ impl Group {
             log,
             voted: self.voted,
         })
+    }
+
+    /// Starts `task` on this group's shard, where it exchanges messages with the Raft core without
+    /// waking a thread. The task must not block. The returned future completes or panics with the
+    /// task, and cancels it when dropped.
+    #[must_use]
+    pub fn run_on_shard(&self, task: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        Box::pin(self.parts.scope.tasks.run(task))
     }
 
     /// Returns whether the Raft core is running or hibernating, as opposed to stopped or failed.
@@ -623,6 +636,7 @@ impl Group {
         let Ok(raft) = self.core.awake().await else {
             return false;
         };
+        let _watch = self.parts.wakeups.watch_progress();
         let mut metrics = raft.metrics();
         loop {
             {
@@ -672,7 +686,11 @@ impl Group {
         let Ok(raft) = self.core.awake().await else {
             return;
         };
-        if self.core.metrics(must_renew_lease) {
+        let (needs_followers, must_renew) = self
+            .core
+            .metrics(|metrics| (has_other_voters(metrics), must_renew_lease(metrics)));
+        self.parts.wakeups.set_needs_followers(needs_followers);
+        if must_renew {
             self.renew_lease(&raft, self.may_renew_locally(term)).await;
         }
         let leader = leader_id_std::LeaderId::new(term.0, self.me).to_committed();
@@ -686,7 +704,7 @@ impl Group {
 
     /// Returns the core, after renewing the leader's lease with the followers if necessary. A
     /// failed renewal is ignored here and surfaces as an error on the next proposal.
-    async fn core_with_lease(&self) -> Result<Arc<Raft>, ProposeError> {
+    async fn core_with_lease(&self) -> Result<CoreGuard, ProposeError> {
         let raft = self.core.awake().await.map_err(|_| ProposeError::Stopped)?;
         if self.core.metrics(must_renew_lease) {
             self.renew_lease(&raft, false).await;
@@ -711,7 +729,7 @@ impl Group {
             } else {
                 heartbeats.expect_remote();
             }
-            drop(Runtime::scope(self.seed, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await);
+            drop(Runtime::scope(self.seed, raft.get_read_linearizer(ReadPolicy::ReadIndex)).await);
         })
     }
 
@@ -737,7 +755,7 @@ impl Group {
     /// for [`SnapshotSource::Latest`].
     pub fn purge(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let purge = |raft: Arc<Raft>| async move {
+            let purge = |raft: CoreGuard| async move {
                 // A core purges automatically when it gets a newer snapshot, but not for the snapshot
                 // that it started with.
                 let present = raft.metrics().borrow_watched().snapshot;

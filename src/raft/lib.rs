@@ -10,8 +10,10 @@
 //! blocking lock across an await.
 
 pub mod applier;
+mod commit_wakeups;
 mod core;
 mod deprecated;
+mod direct;
 mod entries;
 pub mod group;
 mod lag;
@@ -22,6 +24,8 @@ pub mod node;
 pub mod reserve;
 mod runtime;
 mod settings;
+mod shard;
+mod shards;
 pub mod shared_machine;
 pub mod transport;
 pub mod types;
@@ -40,6 +44,8 @@ mod cluster_kit;
 mod cluster_tests;
 #[cfg(test)]
 mod commit_tests;
+#[cfg(test)]
+mod direct_tests;
 #[cfg(test)]
 mod rest_tests;
 

@@ -21,16 +21,19 @@ use ottla_base::flaws::Flaw;
 use ottla_base::ids::{LogId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
 use ottla_flush::blocking::on_disk;
 use ottla_flush::flusher;
-use ottla_flush::flusher::LogFlusher;
+use ottla_flush::flusher::{FlushCallback, LogFlusher};
 use ottla_log::disk::Lane;
-use ottla_log::entry::{EntryBody, NewEntry, StoredEntry};
+use ottla_log::entry::{NewEntry, StoredEntry};
 use ottla_log::journal::Journal;
 use ottla_log::{Checkpoint, Log, LogError};
 use tokio::time::Instant;
 
 use crate::applier::decode_stored_membership;
+use crate::commit_wakeups::CommitWakeups;
+use crate::direct::DirectAppends;
 use crate::entries::{
-    body_bytes, check_offset, entry, header, is_lost, new_entry, stored_entry, summary_entry,
+    PreparedAppend, body_bytes, entry, is_lost, new_entry, prepare_append, stored_entry,
+    summary_entry,
 };
 use crate::settings::ENTRIES_PER_REQUEST;
 use crate::transport::read_budget;
@@ -62,6 +65,8 @@ pub struct LogStore {
     said_unsent: Arc<AtomicBool>,
     /// The last entry that was applied when the core started.
     applied: Option<RaftIndex>,
+    pub(super) direct: Arc<DirectAppends>,
+    wakeups: Option<Arc<CommitWakeups>>,
 }
 
 impl LogStore {
@@ -70,12 +75,40 @@ impl LogStore {
     pub fn new(log: Arc<Log>, journal: Arc<Journal>, flusher: Arc<LogFlusher>) -> Self {
         Self {
             id: log.id(),
+            direct: DirectAppends::new(Arc::clone(&log), Arc::clone(&flusher)),
+            wakeups: None,
             log,
             journal,
             flusher,
             said_unsent: Arc::default(),
             applied: None,
         }
+    }
+
+    pub(super) fn with_wakeups(self, wakeups: &Arc<CommitWakeups>) -> Self {
+        Self {
+            wakeups: Some(Arc::clone(wakeups)),
+            ..self
+        }
+    }
+
+    /// Returns a callback that reports a flush to the core. See [`CommitWakeups::flushed`].
+    fn report_flush(
+        &self,
+        callback: IOFlushed<TypeConfig>,
+        proposed: Option<u64>,
+    ) -> FlushCallback {
+        let wakeups = self.wakeups.clone();
+        Box::new(move |outcome| match (outcome, wakeups) {
+            // The log was closed after the core stopped. Do not pass this on, because openraft
+            // would report a storage failure.
+            (Err(error), _) if flusher::is_log_closed(&error) => {}
+            (outcome, Some(wakeups)) => {
+                let proposed = proposed.filter(|_| outcome.is_ok());
+                wakeups.flushed(proposed, || callback.io_completed(outcome));
+            }
+            (outcome, None) => callback.io_completed(outcome),
+        })
     }
 
     pub(super) fn id(&self) -> PartitionId {
@@ -620,6 +653,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> Result<(), io::Error> {
+        self.direct.before_change()?;
         if self.flusher.flaws.has(Flaw::VoteNotStored) && self.id != PartitionId::CONTROLLER {
             return Ok(());
         }
@@ -639,6 +673,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // min(committed, flushed) along with its flushed marks.
         if let Some(committed) = committed {
             self.log.save_committed(log_id(&committed));
+            if let Some(wakeups) = &self.wakeups {
+                wakeups.set_committed(committed.index());
+            }
         }
         Ok(())
     }
@@ -662,27 +699,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut must_sync = false;
-        let mut bytes = 0u64;
-        let first_offset = self.log.state().log_end_offset;
-        let mut next_offset = first_offset;
-        let entries: Vec<NewEntry> = entries
-            .into_iter()
-            .map(|entry| {
-                check_offset(&entry, next_offset)?;
-                let entry = new_entry(entry, next_offset)?;
-                if let EntryBody::Records(batch) = &entry.body {
-                    let header = header(batch)?;
-                    next_offset = next_offset.plus(i64::from(header.last_offset_delta) + 1);
-                    // A transaction would lose atomicity if a power loss dropped its records or its
-                    // marker from one partition.
-                    must_sync |= header.is_transactional();
-                }
-                must_sync |= matches!(entry.body, EntryBody::Raft { .. });
-                bytes += body_bytes(&entry.body);
-                Ok(entry)
-            })
-            .collect::<io::Result<_>>()?;
+        let entries: Vec<RaftEntry> = entries.into_iter().collect();
+        if let Some(known) = self.direct.before_append(&entries)? {
+            let done = self.report_flush(callback, None);
+            self.flusher
+                .appended_again(known.last, known.must_sync, done);
+            return Ok(());
+        }
+
+        let PreparedAppend {
+            entries,
+            records,
+            bytes,
+            must_sync,
+            is_proposed_records,
+        } = prepare_append(entries, self.log.state().log_end_offset)?;
         let Some(last) = entries.last().map(|entry| entry.id.index) else {
             callback.io_completed(Ok(()));
             return Ok(());
@@ -700,19 +731,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
         };
 
-        let records = u64::try_from(next_offset.0 - first_offset.0).expect("offsets do not fall");
-        let done = Box::new(move |outcome: io::Result<()>| match outcome {
-            // The log was closed after the core stopped. Do not pass this on, because openraft
-            // would report a storage failure.
-            Err(error) if flusher::is_log_closed(&error) => {}
-            outcome => callback.io_completed(outcome),
-        });
+        let done = self.report_flush(callback, is_proposed_records.then_some(last.0));
         self.flusher
             .appended(last, (records, bytes), must_sync, done);
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<RaftLogId>) -> Result<(), io::Error> {
+        self.direct.before_change()?;
         let from = last.map_or(0, |last| last.index() + 1);
         self.run_blocking(Lane::Write, move |store| {
             store.log.truncate_from(RaftIndex(from)).map_err(to_io)

@@ -9,11 +9,14 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use ottla_base::ids::{BrokerId, RaftIndex, ReplicaId, Term};
+use ottla_base::sync::Mutex;
+use ottla_flush::flusher::FlushCallback;
 use ottla_log::{Checkpoint, Log, LogError};
 use ottla_net::BoxFuture;
 
 use crate::applier::decode_stored_membership;
-use crate::core::{Core, Metrics, Raft, Stopped};
+use crate::core::{Core, CoreGuard, Metrics, Raft, Stopped};
+use crate::direct::CorePermit;
 use crate::reserve::{Purpose, reserve, reserve_for_coordinator};
 use crate::settings::VOTE_TIMEOUT;
 use crate::shared_machine::SharedMachine;
@@ -94,7 +97,7 @@ impl GroupMember {
     /// Runs `work` on the Raft core, waking the core if it is hibernating.
     fn on_core<'a, T: Send + 'a, F>(
         &'a self,
-        work: impl FnOnce(Arc<Raft>) -> F + Send + 'a,
+        work: impl FnOnce(CoreGuard) -> F + Send + 'a,
     ) -> BoxFuture<'a, Result<T, String>>
     where
         F: Future<Output = Result<T, Stopped>> + Send + 'a,
@@ -202,22 +205,31 @@ impl ReplicaHandle for GroupMember {
     }
 
     fn append(&self, requests: BoxStream<'static, AppendRequest>) -> BoxFuture<'_, Answers> {
-        let core = Arc::clone(&self.core);
+        let (core, in_core) = (Arc::clone(&self.core), Arc::<RequestsInCore>::default());
+        let requests = requests.then({
+            let (core, in_core) = (Arc::clone(&core), Arc::clone(&in_core));
+            move |request| {
+                let (core, in_core) = (Arc::clone(&core), Arc::clone(&in_core));
+                async move {
+                    in_core.add(&core, request.vote).await;
+                    request
+                }
+            }
+        });
         // Wake the core lazily, when the first response is awaited, so that the caller can keep
         // serving other groups' sessions.
         let answers = async move {
-            match core
-                .run(|raft| async move { Ok((raft.stream_append(requests).boxed(), raft)) })
-                .await
-            {
-                // Hold a reference to keep the core awake for the whole session.
-                Ok((answers, raft)) => answers
-                    .inspect(move |_| {
-                        let _held = &raft;
-                    })
-                    .boxed(),
-                Err(stopped) => futures::stream::iter([Err(stopped)]).boxed(),
-            }
+            let raft = match core.keep_awake().await {
+                Ok(raft) => raft,
+                Err(stopped) => return futures::stream::iter([Err(stopped)]).boxed(),
+            };
+            let answers = core.enter(async { raft.stream_append(requests).boxed() });
+            let answers = answers.await.inspect(move |answer| {
+                // Keep the core awake for the whole session.
+                let _held = &raft;
+                in_core.remove(matches!(answer, Ok(Ok(_))));
+            });
+            answers.boxed()
         };
         Box::pin(std::future::ready(
             answers
@@ -225,6 +237,18 @@ impl ReplicaHandle for GroupMember {
                 .map(|answer| answer.map_err(|error| error.to_string()))
                 .boxed(),
         ))
+    }
+
+    fn append_directly(&self, request: &AppendRequest, done: FlushCallback) -> bool {
+        self.core.direct.try_append(request, done)
+    }
+
+    fn hand_over(&self) {
+        self.core.start_hand_over();
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.core.spawn(task);
     }
 
     fn vote(
@@ -294,9 +318,57 @@ impl ReplicaHandle for GroupMember {
                 last_membership,
             };
             let snapshot = SnapshotOf::<TypeConfig, Checkpoint> { meta, snapshot };
-            let installed = self
-                .on_core(|raft| async move { raft.install_full_snapshot(vote, snapshot).await });
-            installed.await.map(|response| response.vote)
+            // In a separate task, so that the permit outlasts the installation even if the leader
+            // cancels the call.
+            let core = Arc::clone(&self.core);
+            let installed = self.core.spawn(async move {
+                let raft = core.awake().await?;
+                raft.install_full_snapshot(vote, snapshot).await
+            });
+            match installed.await.unwrap_or(Err(Stopped::Stopped)) {
+                Ok(response) => Ok(response.vote),
+                Err(stopped) => Err(stopped.to_string()),
+            }
         })
+    }
+}
+
+/// A session's requests that await the core's response. They share one permit.
+#[derive(Default)]
+struct RequestsInCore(Mutex<Option<Burst>>);
+
+struct Burst {
+    permit: CorePermit,
+    requests: usize,
+    /// The vote in the latest request.
+    vote: RaftVote,
+}
+
+impl RequestsInCore {
+    /// Prepares the core for another request. Calls must not overlap.
+    async fn add(&self, core: &Core, vote: RaftVote) {
+        if let Some(burst) = &mut *self.0.lock() {
+            (burst.requests, burst.vote) = (burst.requests + 1, vote);
+            return;
+        }
+        let permit = core.direct.permit();
+        *self.0.lock() = Some(Burst {
+            permit,
+            requests: 1,
+            vote,
+        });
+        // This fails only if the core has stopped, which the request's response reports.
+        drop(core.hand_over().await);
+    }
+
+    /// Records a response. If the core has accepted the last request, later ones may bypass it.
+    fn remove(&self, is_accepted: bool) {
+        let finished = self.0.lock().take_if(|burst| {
+            burst.requests -= 1;
+            burst.requests == 0
+        });
+        if let Some(burst) = finished.filter(|_| is_accepted) {
+            burst.permit.allow_direct_appends(burst.vote);
+        }
     }
 }

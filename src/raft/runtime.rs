@@ -1,79 +1,144 @@
-//! The async runtime that openraft runs on: tokio with custom channels and per-group panic
-//! tracking.
+//! The async runtime that openraft runs on: a group's [shard](crate::shard), with tokio's timers,
+//! custom channels and per-group panic tracking.
 
 mod mpsc;
 mod watch;
 
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use ottla_base::sync::end_broker_on_panic;
 use ottla_net::BoxFuture;
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
+
+use crate::shard::TaskGroup;
 
 tokio::task_local! {
-    /// The health of the Raft group that the current task belongs to.
-    static HEALTH: Arc<Health>;
+    /// The Raft group that the current task belongs to.
+    static SCOPE: Arc<GroupScope>;
 }
 
-/// Records whether any task of a Raft group has panicked. The core does not always notice a panic,
-/// and the metrics of a panicked core still show it as running.
-#[derive(Debug, Default)]
-pub struct Health(AtomicBool);
+/// Spawns the tasks of a Raft group and records whether any has panicked. The core does not always
+/// notice a panic, and the metrics of a panicked core still show it as running.
+#[derive(Debug)]
+pub struct GroupScope {
+    pub(crate) tasks: Arc<TaskGroup>,
+    has_panicked: AtomicBool,
+}
 
-impl Health {
+impl GroupScope {
+    pub(crate) fn new(tasks: Arc<TaskGroup>) -> Arc<Self> {
+        Arc::new(Self {
+            tasks,
+            has_panicked: AtomicBool::new(false),
+        })
+    }
+
     /// Returns `true` if none of the group's tasks has panicked.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
-        !self.0.load(Ordering::Relaxed)
+        !self.has_panicked.load(Ordering::Relaxed)
     }
 
-    /// Runs `work` and records a panic in any task that it spawns, directly or indirectly.
-    pub async fn watch<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
-        HEALTH.scope(self, work).await
+    /// Runs `work`. The tasks that it makes openraft spawn belong to this group.
+    pub async fn enter<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
+        SCOPE.scope(self, work).await
     }
 
-    /// Like [`Health::watch`], but also records a panic in `work` itself. Use this to wrap a whole
-    /// task.
-    pub async fn guard<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
-        let _breaks = PanicGuard(Arc::clone(&self));
-        self.watch(work).await
+    /// Spawns a task of this group on its shard.
+    pub fn spawn<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: BoxFuture<'static, T>,
+    ) -> JoinHandle<T> {
+        let (task, handle) = joinable(work, Some(Arc::clone(self)));
+        self.tasks
+            .spawn(Box::pin(SCOPE.scope(Arc::clone(self), task)));
+        handle
     }
 }
 
-/// Marks the group as unhealthy if it is dropped during a panic.
-struct PanicGuard(Arc<Health>);
+/// Why a task ended without an output.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinError {
+    #[error("the task panicked")]
+    Panicked,
+    #[error("the runtime has shut down")]
+    Canceled,
+}
 
-impl Drop for PanicGuard {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.0.0.store(true, Ordering::Relaxed);
+/// The output of a task. Dropping the handle detaches the task.
+pub struct JoinHandle<T>(oneshot::Receiver<Result<T, JoinError>>);
+
+impl<T> Future for JoinHandle<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let received = Pin::new(&mut self.0).poll(context);
+        received.map(|output| output.unwrap_or(Err(JoinError::Canceled)))
+    }
+}
+
+/// Reports a task's panic to its group and to its [`JoinHandle`].
+struct PanicGuard<T> {
+    output: Option<oneshot::Sender<Result<T, JoinError>>>,
+    scope: Option<Arc<GroupScope>>,
+}
+
+impl<T> PanicGuard<T> {
+    fn finish(&mut self, output: Result<T, JoinError>) {
+        if let Some(sender) = self.output.take() {
+            drop(sender.send(output));
         }
     }
+}
+
+impl<T> Drop for PanicGuard<T> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            if let Some(scope) = &self.scope {
+                scope.has_panicked.store(true, Ordering::Relaxed);
+            }
+            self.finish(Err(JoinError::Panicked));
+        }
+    }
+}
+
+fn joinable<T: Send + 'static>(
+    work: BoxFuture<'static, T>,
+    scope: Option<Arc<GroupScope>>,
+) -> (impl Future<Output = ()> + Send, JoinHandle<T>) {
+    let (sender, receiver) = oneshot::channel();
+    let task = async move {
+        let output = Some(sender);
+        let mut guard = PanicGuard { output, scope };
+        guard.finish(Ok(work.await));
+    };
+    (task, JoinHandle(receiver))
 }
 
 /// The tokio runtime with boxed mpsc channels and deterministic watch channels.
 #[derive(Debug)]
 pub struct OrderedRuntime(TokioRuntime);
 
-/// Spawns a task of a Raft core, whose panic is reported to the core's [`Health`].
-fn spawn_guarded<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHandle<T> {
-    let health = HEALTH.try_with(Arc::clone).ok();
-    tokio::spawn(async move {
-        let Some(health) = health else {
-            return end_broker_on_panic("a Raft core", future).await;
-        };
-        health.guard(future).await
-    })
+/// Spawns a task of a Raft core in the caller's group.
+fn spawn_in_scope<T: Send + 'static>(work: BoxFuture<'static, T>) -> JoinHandle<T> {
+    if let Ok(scope) = SCOPE.try_with(Arc::clone) {
+        return scope.spawn(work);
+    }
+    let (task, handle) = joinable(work, None);
+    tokio::spawn(end_broker_on_panic("a Raft core", task));
+    handle
 }
 
 impl AsyncRuntime for OrderedRuntime {
-    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = JoinError;
+    type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
@@ -92,7 +157,7 @@ impl AsyncRuntime for OrderedRuntime {
     {
         // Box the future, because each enclosing async block would reserve space for another copy
         // of it and a Raft core's future is large.
-        spawn_guarded(Box::pin(future))
+        spawn_in_scope(Box::pin(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -118,7 +183,7 @@ impl AsyncRuntime for OrderedRuntime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        TokioRuntime::is_panic(join_error)
+        *join_error == JoinError::Panicked
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
@@ -161,10 +226,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_in_a_nested_task_marks_the_group_unhealthy() {
-        let health = Arc::new(Health::default());
+        let shard = crate::shard::Shard::new(tokio::runtime::Handle::current(), Default::default());
+        let health = GroupScope::new(shard.task_group());
         let fails = || OrderedRuntime::spawn(async { panic!("a planted bug") });
         let works = async { OrderedRuntime::spawn(async { 7 }).await.unwrap() };
-        assert_eq!(Arc::clone(&health).watch(works).await, 7);
+        assert_eq!(Arc::clone(&health).enter(works).await, 7);
         assert!(health.is_healthy());
         // Panic in a nested task, such as a task that replicates to a follower.
         let within = async {
@@ -172,7 +238,10 @@ mod tests {
                 .await
                 .unwrap()
         };
-        assert!(Arc::clone(&health).watch(within).await.is_err());
+        assert_eq!(
+            Arc::clone(&health).enter(within).await,
+            Err::<(), _>(JoinError::Panicked)
+        );
         assert!(!health.is_healthy());
     }
 }

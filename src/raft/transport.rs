@@ -1,23 +1,27 @@
-//! The gRPC transport that connects the Raft groups of different brokers.
+//! The transport that connects the Raft groups of different brokers.
 //!
-//! A broker opens up to five connections to each peer, each on its first use, so that one kind of
-//! traffic cannot delay another:
+//! A broker opens up to five gRPC connections to each peer, each on its first use, so that one kind
+//! of traffic cannot delay another:
 //! - *Heartbeats* between brokers.
 //! - *Control*: small requests with strict deadlines, such as votes, and cluster membership calls.
-//! - *Data*: `AppendEntries` requests, snapshots and repairs.
+//! - *Data*: snapshots, repairs and the controller's `AppendEntries` requests.
 //! - *Coordinators*: calls to transaction coordinators, which wait for commits.
 //! - *Markers*: writes of transaction markers, which coordinator calls wait for.
 //!
-//! On the data connection, one bidirectional stream carries the pipelined sessions of all groups
-//! ([`link`]). The bytes in flight to a peer are bounded, and so are the bytes read from disk for
+//! An *append stream* carries the pipelined replication sessions of many groups. Partitions use one
+//! framed connection per shard (`framed`), or the data connection below cluster version 5.
+//!
+//! The bytes in flight to a peer are bounded ([`link`]), and so are the bytes read from disk for
 //! it (`read_budget`). Sessions that are catching up have their own budget, so that they do not
 //! delay live traffic.
 //!
 //! # Modules
+//! - `append_stream` and `incoming`: the leader's and the follower's side of an append stream.
 //! - [`beats`]: the dedicated heartbeat thread, which other work cannot delay.
 //! - `channel`: a single connection, which verifies that it has reached the intended broker.
 //! - [`client`]: openraft's network interface, over a [`link`] to each peer ([`Peers`]).
 //! - `commits`: decides when a follower learns of new commits and when it applies them.
+//! - `framed`, `frames` and `outbox`: a framed connection, its encoding and its write queue.
 //! - `heartbeats`: decides which of openraft's heartbeats get a local response instead of being
 //!   sent to the follower.
 //! - [`service`]: the server side, which dispatches messages to the open local replicas
@@ -31,17 +35,22 @@
 
 use std::time::Duration;
 
+mod append_stream;
 pub mod beats;
 pub mod channel;
 pub mod cleaned;
 pub mod client;
 mod commits;
 mod disconnects;
+mod framed;
+mod frames;
 pub mod groups;
 pub(crate) mod heartbeats;
+mod incoming;
 pub mod lending;
 pub mod link;
 pub mod offsets;
+mod outbox;
 pub mod peers;
 mod rate_limit;
 pub(crate) mod read_budget;
@@ -87,6 +96,8 @@ const FRAME_BYTES_MAX: u32 = 1 << 20;
 /// would take minutes to detect that.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a new connection may take to identify the peer.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size of the chunks in which a snapshot is sent.
 const CHUNK_BYTES: usize = 1 << 20;
 /// The maximum size of an incoming snapshot.

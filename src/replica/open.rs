@@ -66,12 +66,12 @@ impl Replica {
             coordinates,
         });
 
-        spawn(submit::run(
+        spawn(replica.group.run_on_shard(submit::run(
             Arc::downgrade(&replica),
             Arc::clone(&replica.leader),
             flaws,
             queue,
-        ));
+        )));
         let node = &replica.published.node;
         node.open(
             id,

@@ -1,5 +1,5 @@
-//! The inter-broker listener. Each connection serves all inter-broker gRPC services, which are
-//! routed by request path.
+//! The inter-broker listener. A connection is either a framed append stream or serves all
+//! inter-broker gRPC services, which are routed by request path.
 
 use std::io;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::messages::MembershipHandler;
 
 /// The backoff after a failed accept, such as when the process is out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-/// The maximum number of concurrent inter-broker connections. Each peer opens up to five, plus
+/// The maximum number of concurrent inter-broker connections. Each peer opens up to nine, plus
 /// short-lived connections for Hello requests.
 const CONNECTIONS_MAX: usize = 4_096;
 

@@ -79,8 +79,8 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
         "tests: aborted with the broker that they play",
     ),
     (
-        "raft/core.rs",
-        "wakes a core, whether or not a caller waits; a stop waits for it",
+        "raft/transport/groups.rs",
+        "serves a session of a replica that has no shard, and ends with the session",
     ),
     (
         "client/pipeline.rs",
@@ -103,12 +103,12 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
         "makes a connection within a timeout, and drives it until it closes",
     ),
     (
-        "raft/transport/link.rs",
+        "raft/transport/append_stream.rs",
         "carries a stream, and is aborted with it",
     ),
     (
         "raft/transport/service.rs",
-        "ends with the peer's stream or the answer of the group's core",
+        "ends with the peer's stream or the vote of the group's core",
     ),
     (
         "controller/handle.rs",

@@ -4,6 +4,7 @@
 //! A new connection therefore sends a Hello request first, and carries other calls only if it has
 //! reached the intended broker.
 
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -23,11 +24,13 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Status};
 
 use super::disconnects::{Ended, Watched};
+use super::framed::FramedConnection;
 use super::proto::membership_client::MembershipClient;
-use super::{CLUSTER, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, PROTOCOL, WINDOW_BYTES, proto};
+use super::{
+    CLUSTER, HELLO_TIMEOUT, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, PROTOCOL, WINDOW_BYTES, proto,
+};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a connection reaches the wrong broker, calls fail for this long before the name is
 /// resolved again.
 const WRONG_BROKER_BACKOFF: Duration = Duration::from_millis(100);
@@ -157,6 +160,27 @@ impl Channel {
 }
 
 impl Destination {
+    /// Wraps a message in a request that carries the cluster id.
+    pub(super) fn request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert(CLUSTER, self.cluster.clone());
+        request
+    }
+
+    /// Opens a framed append stream to the intended broker.
+    pub(super) async fn connect_framed(&self) -> io::Result<FramedConnection> {
+        let connection = timeout(CONNECT_TIMEOUT, self.network.connect(&self.address)).await??;
+        let (connection, found) =
+            FramedConnection::open(connection, self.cluster.as_bytes()).await?;
+        if self.broker == Some(found) || self.flaws.has(Flaw::PeerNotVerified) {
+            return Ok(connection);
+        }
+        drop(connection);
+        let failed = self.wrong_broker(found);
+        tokio::time::sleep_until(failed.retry_at).await;
+        Err(io::Error::other(failed.status.message()))
+    }
+
     async fn connect(&self, stream_window_bytes: u32) -> Result<Sender, Failed> {
         let connected = timeout(CONNECT_TIMEOUT, self.network.connect(&self.address)).await;
         let connected = connected
@@ -206,8 +230,7 @@ impl Destination {
             directory: vec![0; 16].into(),
             ..Default::default()
         };
-        let mut request = tonic::Request::new(proto::HelloRequest { me: Some(me) });
-        request.metadata_mut().insert(CLUSTER, self.cluster.clone());
+        let request = self.request(proto::HelloRequest { me: Some(me) });
 
         let reply = timeout(HELLO_TIMEOUT, MembershipClient::new(sender).hello(request)).await;
         let found = match reply

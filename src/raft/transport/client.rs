@@ -34,6 +34,7 @@ use super::route::Route;
 use super::session::{self, Answer};
 use super::wire::{self, Malformed, Target};
 use super::{CHUNK_BYTES, proto};
+use crate::commit_wakeups::CommitWakeups;
 use crate::types::{RaftLogId, TypeConfig, encode_vote};
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
@@ -48,6 +49,7 @@ pub struct GroupNetwork {
     pub(crate) heartbeats: Arc<HeartbeatRequests>,
     commits: Arc<Mutex<BTreeMap<BrokerId, Arc<CommitDelivery>>>>,
     log: Option<Arc<Log>>,
+    wakeups: Option<Arc<CommitWakeups>>,
 }
 
 /// The last log id that each follower acknowledged before the leader hibernated. An entry is
@@ -66,6 +68,7 @@ impl GroupNetwork {
             heartbeats: Arc::default(),
             commits: Arc::default(),
             log: None,
+            wakeups: None,
         }
     }
 
@@ -73,6 +76,13 @@ impl GroupNetwork {
     pub(crate) fn with_log(self, log: &Arc<Log>) -> Self {
         Self {
             log: Some(Arc::clone(log)),
+            ..self
+        }
+    }
+
+    pub(crate) fn with_wakeups(self, wakeups: &Arc<CommitWakeups>) -> Self {
+        Self {
+            wakeups: Some(Arc::clone(wakeups)),
             ..self
         }
     }
@@ -107,6 +117,7 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
             heartbeats: None,
             commits: Arc::clone(self.commits.lock().entry(replica.broker).or_default()),
             log: self.log.clone(),
+            wakeups: self.wakeups.clone(),
         }
     }
 
@@ -133,6 +144,7 @@ pub struct Peer {
     heartbeats: Option<HeartbeatCursor>,
     commits: Arc<CommitDelivery>,
     log: Option<Arc<Log>>,
+    wakeups: Option<Arc<CommitWakeups>>,
 }
 
 impl Peer {
@@ -151,6 +163,7 @@ impl Peer {
             votes,
             is_refused: Arc::clone(&self.is_refused),
             commits: Arc::clone(&self.commits),
+            wakeups: self.wakeups.clone(),
         }
     }
 

@@ -11,7 +11,7 @@ use openraft::EntryPayload;
 use ottla_base::flaws::{Flaw, Flaws};
 use tokio::time::Instant;
 
-use crate::types::{AppendRequest, Command, RaftLogId};
+use crate::types::{AppendRequest, Command, RaftEntry, RaftLogId};
 
 /// How long a commit notice waits for the next entries, which would carry the commit index anyway.
 pub(super) const NOTICE_DELAY: Duration = Duration::from_millis(1_500);
@@ -20,6 +20,13 @@ pub(super) const NOTICE_DELAY: Duration = Duration::from_millis(1_500);
 const APPLY_DELAY: Duration = Duration::from_millis(400);
 const APPLY_REQUESTS: u32 = 32;
 const APPLY_BYTES: u64 = 256 << 10;
+
+fn is_records(entry: &RaftEntry) -> bool {
+    matches!(
+        entry.payload,
+        EntryPayload::Normal(Command::Records(_) | Command::Replicated(_))
+    )
+}
 
 /// Tracks whether a session has carried an entry that must be applied promptly and whose commit the
 /// follower has not been shown yet.
@@ -35,12 +42,7 @@ impl UrgentEntry {
             // An earlier session may have carried such an entry.
             self.index = request.prev_log_id.as_ref().map(RaftLogId::index);
         }
-        let last = request.entries.iter().rfind(|entry| {
-            !matches!(
-                entry.payload,
-                EntryPayload::Normal(Command::Records(_) | Command::Replicated(_))
-            )
-        });
+        let last = request.entries.iter().rfind(|entry| !is_records(entry));
         self.index = last.map(|entry| entry.log_id.index()).or(self.index);
     }
 
@@ -95,6 +97,15 @@ impl NoticePolicy {
             && !self.urgent.is_pending()
     }
 
+    /// Returns whether `request` only has new records, in a session that is already replicating.
+    /// Nothing but their commit waits for the response to such a request.
+    pub(super) fn is_routine(&self, request: &AppendRequest) -> bool {
+        let last = request.entries.last().map(|entry| entry.log_id);
+        self.has_sent_entries
+            && last > request.leader_commit
+            && request.entries.iter().all(is_records)
+    }
+
     /// Records a request that is about to be sent.
     pub(super) fn sending(&mut self, request: &AppendRequest) {
         self.has_sent_entries |= !request.entries.is_empty();
@@ -127,7 +138,13 @@ impl ApplyBatch {
     }
 
     /// Replaces the request's commit index with the previous one, unless the batch is complete.
-    pub(super) fn defer_commit(&mut self, request: &mut AppendRequest, bytes: u64, now: Instant) {
+    /// Returns whether it did.
+    pub(super) fn defer_commit(
+        &mut self,
+        request: &mut AppendRequest,
+        bytes: u64,
+        now: Instant,
+    ) -> bool {
         self.urgent.observe(request);
         self.requests += 1;
         self.bytes += bytes;
@@ -147,11 +164,13 @@ impl ApplyBatch {
                     && now - at < APPLY_DELAY =>
             {
                 request.leader_commit = shown;
+                true
             }
             _ => {
                 self.urgent.shown(request.leader_commit.as_ref());
                 self.shown = Some((request.leader_commit, now));
                 (self.requests, self.bytes) = (0, 0);
+                false
             }
         }
     }

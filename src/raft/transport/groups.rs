@@ -11,6 +11,7 @@ use openraft::raft::{
 };
 use ottla_base::ids::{BrokerId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
 use ottla_base::sync::RwLock;
+use ottla_flush::flusher::FlushCallback;
 use ottla_log::{Checkpoint, Log, LogError};
 use ottla_net::BoxFuture;
 
@@ -85,6 +86,24 @@ pub trait ReplicaHandle: Send + Sync {
         &self,
         requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
     ) -> BoxFuture<'_, Answers>;
+    /// Tries to append a request's records without the core, and calls `done` when they are
+    /// durable. Returns `false` if the request must go through [`ReplicaHandle::append`] instead.
+    fn append_directly(
+        &self,
+        _request: &AppendEntriesRequest<TypeConfig>,
+        _done: FlushCallback,
+    ) -> bool {
+        false
+    }
+
+    /// Starts handing the direct appends over to the core, which then applies the committed ones.
+    fn hand_over(&self) {}
+
+    /// Runs a task that serves this replica, on the same shard as its core.
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        tokio::spawn(task);
+    }
+
     /// Handles a vote request, or a pre-vote request if `pre` is set. Ignores openraft's leases for
     /// terms up to `over`, even if this replica is the leader that holds the lease.
     fn vote(

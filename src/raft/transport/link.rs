@@ -1,57 +1,31 @@
-//! The link to one peer: its connections, and the stream that multiplexes the sessions of all
-//! groups.
+//! The link to one peer: its connections, its append streams and its memory budgets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures::StreamExt;
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::BrokerId;
-use ottla_base::sync::{Mutex, MutexGuard};
+use ottla_base::sync::{Mutex, order};
 use ottla_net::Network;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
-use tokio::task::AbortHandle;
+use tokio::sync::Semaphore;
 use tonic::transport::Endpoint;
 
+use super::append_stream::AppendStream;
+pub use super::append_stream::Replies;
 use super::channel::{Channel, Destination};
 use super::disconnects::Ended;
 use super::proto::liveness_client::LivenessClient;
 use super::proto::membership_client::MembershipClient;
 use super::proto::replication_client::ReplicationClient;
-use super::proto::{AppendFrame, AppendReply};
-use super::{CLUSTER, MESSAGE_BYTES_MAX, WINDOW_BYTES, beats};
+use super::{MESSAGE_BYTES_MAX, WINDOW_BYTES, beats};
+use crate::shard::Shard;
 
 /// The limit on data in flight to a peer, in KiB. One semaphore permit is one KiB.
 const UNDER_WAY_KIB: u32 = 64 << 10;
 /// The part of the in-flight limit that sessions may use while they are catching up.
 const CATCH_UP_KIB: u32 = 16 << 10;
-
-/// A session's responses. The channel closes when the stream breaks.
-pub type Replies = mpsc::UnboundedReceiver<AppendReply>;
-
-/// The state of one open append stream.
-struct AppendStream {
-    number: u64,
-    frames: mpsc::UnboundedSender<Queued>,
-    /// The task that drives the stream. Queued frames are dropped when it ends.
-    task: AbortHandle,
-    sessions: BTreeMap<u64, mpsc::UnboundedSender<AppendReply>>,
-}
-
-impl Drop for AppendStream {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-/// A queued frame and its budget. The budget is held until the frame has left the queue and is no
-/// longer awaiting a response.
-struct Queued {
-    frame: AppendFrame,
-    _budget: Option<Arc<Budget>>,
-}
 
 /// The link to one peer.
 pub struct Link {
@@ -62,8 +36,8 @@ pub struct Link {
     data: Channel,
     coordinators: Channel,
     markers: Channel,
-    lane: Mutex<Option<AppendStream>>,
-    numbers: AtomicU64,
+    /// The framed streams by their numbers, and the gRPC stream under `None`.
+    streams: Mutex<BTreeMap<Option<usize>, Arc<AppendStream>>, order::Streams>,
     append_messages: Arc<AtomicU64>,
     under_way: Arc<Semaphore>,
     catching_up: Arc<Semaphore>,
@@ -126,8 +100,7 @@ impl Link {
             coordinators: channel(),
             markers: channel(),
             destination,
-            lane: Mutex::default(),
-            numbers: AtomicU64::new(1),
+            streams: Mutex::default(),
             append_messages: Arc::default(),
             under_way: Arc::new(Semaphore::new(UNDER_WAY_KIB as usize)),
             catching_up: Arc::new(Semaphore::new(CATCH_UP_KIB as usize)),
@@ -202,11 +175,7 @@ impl Link {
 
     /// Wraps a message in a request that carries the cluster id.
     pub fn request<T>(&self, message: T) -> tonic::Request<T> {
-        let mut request = tonic::Request::new(message);
-        request
-            .metadata_mut()
-            .insert(CLUSTER, self.destination.cluster.clone());
-        request
+        self.destination.request(message)
     }
 
     /// Waits until another `bytes` may be in flight. `catches_up` is set for a session that already
@@ -238,87 +207,33 @@ impl Link {
         &self.reads
     }
 
-    fn lane(&self) -> MutexGuard<'_, Option<AppendStream>> {
-        self.lane.lock()
-    }
-
-    /// Opens a session, and opens the stream first if necessary.
-    pub(super) fn session(self: &Arc<Self>) -> Session {
-        let number = self.numbers.fetch_add(1, Ordering::Relaxed);
-        let (tell, replies) = mpsc::unbounded_channel();
-        let mut guard = self.lane();
-        let lane = guard.get_or_insert_with(|| self.open());
-        lane.sessions.insert(number, tell);
-        Session {
-            number,
-            frames: lane.frames.clone(),
-            replies,
-            link: Arc::clone(self),
-            lane: lane.number,
+    /// Returns an append stream, which is opened if necessary. `framed` is the number of a framed
+    /// stream and the shard that reads it, or `None` for the gRPC stream.
+    pub(super) fn append_stream(&self, framed: Option<(usize, &Arc<Shard>)>) -> Arc<AppendStream> {
+        let (key, mut streams) = (framed.map(|(number, _)| number), self.streams.lock());
+        if let Some(stream) = streams.get(&key).filter(|stream| !stream.is_closed()) {
+            return Arc::clone(stream);
         }
-    }
-
-    fn open(self: &Arc<Self>) -> AppendStream {
-        let number = self.numbers.fetch_add(1, Ordering::Relaxed);
-        let (frames, queue) = mpsc::unbounded_channel();
-        let task = tokio::spawn(Arc::clone(self).carry(number, queue)).abort_handle();
-        AppendStream {
-            number,
-            frames,
-            task,
-            sessions: BTreeMap::new(),
-        }
-    }
-
-    /// Sends frames to the peer and dispatches its responses until the stream breaks.
-    async fn carry(self: Arc<Self>, number: u64, mut queue: mpsc::UnboundedReceiver<Queued>) {
-        let sent = Arc::clone(&self.append_messages);
-        let frames =
-            futures::stream::poll_fn(move |context| queue.poll_recv(context)).map(move |queued| {
-                sent.fetch_add(1, Ordering::Relaxed);
-                queued.frame
-            });
-        match self.data().append(self.request(frames)).await {
-            Ok(response) => {
-                let mut replies = response.into_inner();
-                loop {
-                    match replies.next().await {
-                        Some(Ok(reply)) => self.hand_out(number, reply),
-                        Some(Err(status)) => break self.say(&status),
-                        None => break,
-                    }
-                }
+        let stream = match framed {
+            Some((_, shard)) => {
+                AppendStream::framed(&self.destination, shard, &self.append_messages)
             }
-            Err(status) => self.say(&status),
-        }
-        self.drop_lane(number);
+            None => AppendStream::grpc(&self.destination, self.data(), &self.append_messages),
+        };
+        streams.insert(key, Arc::clone(&stream));
+        stream
     }
 
-    fn say(&self, status: &tonic::Status) {
-        tracing::debug!(peer = self.broker.0, address = self.address(), %status, "the stream to a peer broke");
-    }
-
-    fn hand_out(&self, number: u64, reply: AppendReply) {
-        self.append_messages.fetch_add(1, Ordering::Relaxed);
-        if let Some(lane) = self.lane().as_ref().filter(|lane| lane.number == number)
-            && let Some(session) = lane.sessions.get(&reply.session)
-        {
-            // If the session was dropped, it has already notified the peer.
-            drop(session.send(reply));
-        }
-    }
-
-    /// Drops a stream that has ended or stalled, which closes its sessions' response channels.
-    fn drop_lane(&self, number: u64) {
-        let mut lane = self.lane();
-        if lane.as_ref().is_some_and(|lane| lane.number == number) {
-            *lane = None;
-        }
-    }
-
-    /// Aborts the append stream and discards its in-flight requests.
+    /// Aborts the append streams and discards their in-flight requests.
     pub fn break_off(&self) {
-        *self.lane() = None;
+        let streams = std::mem::take(&mut *self.streams.lock());
+        streams.values().for_each(|stream| stream.close());
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.break_off();
     }
 }
 
@@ -327,69 +242,6 @@ impl Link {
 pub(super) struct Budget {
     _all: Option<tokio::sync::OwnedSemaphorePermit>,
     _bulk: Option<tokio::sync::OwnedSemaphorePermit>,
-}
-
-/// One group's replication session on the shared stream.
-pub(super) struct Session {
-    number: u64,
-    frames: mpsc::UnboundedSender<Queued>,
-    /// The peer's responses. The channel closes when the stream breaks.
-    pub(super) replies: Replies,
-    link: Arc<Link>,
-    lane: u64,
-}
-
-impl Session {
-    pub(super) fn number(&self) -> u64 {
-        self.number
-    }
-
-    /// Returns whether the stream has broken or the peer has ended the session. With no request in
-    /// flight, the peer sends a response only to end the session.
-    pub(super) fn is_over(&self) -> bool {
-        self.replies.is_closed() || !self.replies.is_empty()
-    }
-
-    pub(super) fn link(&self) -> &Link {
-        &self.link
-    }
-
-    /// Queues a frame for sending. Returns `false` if the stream has closed.
-    pub(super) fn send(&self, frame: AppendFrame, budget: &Arc<Budget>) -> bool {
-        self.frames
-            .send(Queued {
-                frame,
-                _budget: Some(Arc::clone(budget)),
-            })
-            .is_ok()
-    }
-
-    /// Aborts the stream for all sessions, because the peer has timed out on it.
-    pub(super) fn give_up(&self) {
-        self.link.drop_lane(self.lane);
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        if let Some(lane) = self
-            .link
-            .lane()
-            .as_mut()
-            .filter(|lane| lane.number == self.lane)
-        {
-            lane.sessions.remove(&self.number);
-            let frame = AppendFrame {
-                session: self.number,
-                closes: true,
-                ..AppendFrame::default()
-            };
-            drop(lane.frames.send(Queued {
-                frame,
-                _budget: None,
-            }));
-        }
-    }
 }
 
 /// The limit of each budget for data that has been read for a peer but not yet sent, in KiB. One

@@ -5,14 +5,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_base::flaws::Flaws;
-use ottla_base::ids::BrokerId;
+use ottla_base::ids::{BrokerId, PartitionId};
 use ottla_base::sync::RwLock;
 use ottla_net::Network;
 use tokio::runtime::Handle;
 
+use super::append_stream::AppendStream;
 use super::disconnects::{Ended, EndedHook};
 use super::link::Link;
 use super::rate_limit::RateLimit;
+use crate::shard::Shard;
+use crate::shards::Shards;
+
+/// The maximum number of framed append streams to one peer. More shards share streams.
+const STREAMS_MAX: usize = 4;
 
 /// The links to all peers. Each link connects on first use.
 pub struct Peers {
@@ -22,10 +28,9 @@ pub struct Peers {
     ended: Ended,
     pace: RateLimit,
     beats: Option<Handle>,
-    /// Whether the cluster version allows this broker to open framed append streams.
-    is_framed: Arc<AtomicBool>,
-    /// The configured number of shards, where 0 means automatic.
     shard_count: OnceLock<usize>,
+    shards: OnceLock<Shards>,
+    is_framed: AtomicBool,
     /// Set by the node.
     pub(crate) flaws: OnceLock<Flaws>,
 }
@@ -60,8 +65,9 @@ impl Peers {
             ended: Ended::default(),
             pace,
             beats,
-            is_framed: Arc::default(),
             shard_count: OnceLock::new(),
+            shards: OnceLock::new(),
+            is_framed: AtomicBool::new(false),
             flaws: OnceLock::new(),
         })
     }
@@ -77,16 +83,54 @@ impl Peers {
         self.pace.bound(bytes_per_second);
     }
 
-    /// Switches appends from gRPC to the framed stream. Call this only once the cluster version
-    /// guarantees that every broker accepts that stream.
+    /// Sets the number of shards that run the partitions' Raft groups. With 0, the default, there
+    /// is one for every two worker threads. Has no effect once a group has started.
+    pub fn set_shards(&self, count: usize) {
+        self.shard_count.get_or_init(|| count);
+    }
+
+    /// Replicates partitions over framed append streams from now on. All brokers in the cluster
+    /// must support them.
     pub fn use_framed_appends(&self) {
         self.is_framed.store(true, Ordering::Relaxed);
     }
 
-    /// Sets the number of shards that run the Raft groups, where 0 means automatic. Call this
-    /// before any group starts. Only the first call has an effect.
-    pub fn set_shards(&self, count: usize) {
-        self.shard_count.get_or_init(|| count);
+    /// Returns the number of task polls on all shards.
+    #[must_use]
+    pub fn shard_polls(&self) -> u64 {
+        let all = self.shards.get().into_iter().flat_map(Shards::all);
+        all.map(|shard| shard.polls()).sum()
+    }
+
+    /// Completes once every shard has run a task, which shows that none is stuck.
+    pub async fn probe_shards(&self) {
+        for shard in self.shards().all() {
+            shard.task_group().run(async {}).await;
+        }
+    }
+
+    fn shards(&self) -> &Shards {
+        let count = || self.shard_count.get().copied().unwrap_or(0);
+        self.shards
+            .get_or_init(|| Shards::new(count(), self.flaws()))
+    }
+
+    pub(crate) fn shard_of(&self, group: PartitionId) -> &Arc<Shard> {
+        self.shards().of(group)
+    }
+
+    /// Returns whether a group replicates over a framed stream. The controller never does, so that
+    /// it does not depend on the partitions' shards.
+    pub(super) fn is_framed(&self, group: PartitionId) -> bool {
+        self.is_framed.load(Ordering::Relaxed) && group != PartitionId::CONTROLLER
+    }
+
+    /// Returns the stream on `link` that carries a group's sessions.
+    pub(super) fn append_stream(&self, link: &Link, group: PartitionId) -> Arc<AppendStream> {
+        link.append_stream(self.is_framed(group).then(|| {
+            let number = self.shards().number_of(group) % STREAMS_MAX;
+            (number, self.shards().get(number))
+        }))
     }
 
     pub(super) fn flaws(&self) -> Flaws {

@@ -9,6 +9,7 @@ use super::commits::CommitDelivery;
 use super::groups::VotePolicy;
 use super::peers::Peers;
 use super::wire::Target;
+use crate::commit_wakeups::CommitWakeups;
 use crate::types::TypeConfig;
 
 /// Replication to a new replica is throttled while it lags by more than this many entries. A
@@ -23,6 +24,7 @@ pub(super) struct Route {
     /// Whether the last request failed or was rejected. This outlives the session.
     pub(super) is_refused: Arc<AtomicBool>,
     pub(super) commits: Arc<CommitDelivery>,
+    pub(super) wakeups: Option<Arc<CommitWakeups>>,
 }
 
 impl Route {

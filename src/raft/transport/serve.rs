@@ -7,8 +7,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use ottla_net::Connection;
+use tokio::task::JoinSet;
 use tonic::server::NamedService;
 
+use super::framed::{FramedConnection, is_framed};
+use super::outbox::Outbox;
 use super::proto::liveness_server::LivenessServer;
 use super::proto::replication_server::ReplicationServer;
 use super::service::Service;
@@ -17,6 +20,7 @@ use super::{CLUSTER, FRAME_BYTES_MAX, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, WINDOW_BY
 /// The maximum number of calls that a peer may cancel before the server has accepted them.
 const RESETS_MAX: usize = 16_384;
 
+const NOT_JOINED: &str = "this broker has not joined a cluster yet";
 const HELLO: &str = "/ottla.broker.v1.Membership/Hello";
 
 type Call = tonic::codegen::http::Request<hyper::body::Incoming>;
@@ -42,7 +46,54 @@ where
     O: tower::Service<Call, Response = Answer, Error = Infallible, Future = Answering>,
     O: NamedService + Clone + Send + Unpin + 'static,
 {
-    serve(ByPath::new(groups, other, heard, false), connection).await
+    match is_framed(connection).await? {
+        (connection, true) => serve_framed(groups, heard, connection).await,
+        (connection, false) => serve(ByPath::new(groups, other, heard, false), connection).await,
+    }
+}
+
+/// Closes an outbox, which pending responses would otherwise keep open.
+struct CloseOnDrop(Arc<Outbox>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+/// Serves a framed append stream until it closes.
+async fn serve_framed(
+    groups: Option<Service>,
+    heard: Option<Heard>,
+    connection: Connection,
+) -> io::Result<()> {
+    let check = |cluster: &[u8]| {
+        let Some(service) = &groups else {
+            if let (Some(heard), Ok(cluster)) = (&heard, str::from_utf8(cluster)) {
+                heard(cluster);
+            }
+            return Err(NOT_JOINED.to_owned());
+        };
+        let checked = service.check_id(Some(cluster));
+        checked.map_err(|status| status.message().to_owned())?;
+        Ok(service.broker())
+    };
+    let connection = FramedConnection::accept(connection, check).await?;
+    let service = groups.expect("the handshake has checked this");
+
+    let outbox = Arc::<Outbox>::default();
+    let (_closes, responses) = (CloseOnDrop(Arc::clone(&outbox)), Arc::clone(&outbox));
+    let respond = move |reply| responses.push(None, |frames| frames.put_reply(&reply));
+    let mut incoming = service.incoming(Arc::new(respond));
+    let (reading, writing) = connection.run(outbox, move |frame| incoming.receive(frame));
+    // A separate task keeps sending keep-alives while an append blocks the reader.
+    let mut writer = JoinSet::new();
+    writer.spawn(writing);
+    Err(tokio::select! {
+        biased;
+        error = reading => error,
+        Some(ended) = writer.join_next() => ended.unwrap_or_else(io::Error::other),
+    })
 }
 
 /// Serves only heartbeats on a connection, until it closes.
@@ -182,12 +233,7 @@ where
                 {
                     heard(cluster);
                 }
-                Box::pin(async {
-                    Ok(
-                        tonic::Status::unavailable("this broker has not joined a cluster yet")
-                            .into_http(),
-                    )
-                })
+                Box::pin(async { Ok(tonic::Status::unavailable(NOT_JOINED).into_http()) })
             }
         }
     }

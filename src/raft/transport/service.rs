@@ -1,24 +1,23 @@
 //! The inter-broker gRPC service, which dispatches peers' messages to the open local replicas.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, Incarnation, Offset, PartitionId, ReplicaId, Term};
-use ottla_base::sync::{Mutex, MutexGuard};
-use ottla_log::{Checkpoint, LogError};
+use ottla_base::sync::Mutex;
+use ottla_flush::round;
+use ottla_log::Checkpoint;
 use ottla_protocol::batch::crc32c;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::commits::ApplyBatch;
-use super::groups::{Answers, ReplicaHandle, VoteKind, VotePolicy};
+use super::groups::{ReplicaHandle, VoteKind, VotePolicy};
+use super::incoming::{self, Incoming, Responder};
 use super::proto::liveness_server::{Liveness, LivenessServer};
 use super::proto::refusal::Reason;
 use super::proto::replication_server::{Replication, ReplicationServer};
@@ -26,10 +25,8 @@ use super::proto::vote_request::Kind;
 use super::proto::{self};
 use super::wire::{self, Malformed};
 use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX, cleaned, lending, offsets};
-use crate::liveness::BUSY_FOR;
 use crate::node::Node;
-use crate::reserve::Purpose;
-use crate::types::{AppendRequest, TypeConfig, encode_vote};
+use crate::types::{TypeConfig, encode_vote};
 
 /// The minimum interval between log messages about calls from another cluster.
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(30);
@@ -58,6 +55,15 @@ impl Service {
     #[must_use]
     pub fn cluster(&self) -> &str {
         &self.cluster
+    }
+
+    pub(super) fn broker(&self) -> BrokerId {
+        self.node.me()
+    }
+
+    /// Creates the receiving side of an append stream.
+    pub(super) fn incoming(&self, respond: Responder) -> Incoming {
+        Incoming::new(Arc::clone(&self.node), respond)
     }
 
     /// Wraps the service in tonic servers.
@@ -92,18 +98,7 @@ impl Service {
         &self,
         target: Option<proto::Target>,
     ) -> Result<Arc<dyn ReplicaHandle>, (Reason, String)> {
-        let target =
-            wire::target(target).map_err(|error| (Reason::Malformed, error.to_string()))?;
-        self.node
-            .groups()
-            .get(target.group, target.replica)
-            .ok_or_else(|| {
-                let text = format!(
-                    "replica {} of {} is not open on this broker",
-                    target.replica, target.group
-                );
-                (Reason::NoReplica, text)
-            })
+        incoming::replica(&self.node, target).map(|(_, replica)| replica)
     }
 }
 
@@ -143,12 +138,17 @@ impl Replication for Service {
     ) -> Result<Response<Replies>, Status> {
         self.check(&request)?;
         let (tell, mut replies) = mpsc::unbounded_channel();
-        let stream = Incoming {
-            service: self.clone(),
-            tell,
-            sessions: BTreeMap::new(),
-        };
-        tokio::spawn(stream.run(request.into_inner()));
+        let respond = Arc::new(move |reply| tell.send(reply).is_ok());
+        let (mut incoming, mut frames) = (self.incoming(respond), request.into_inner());
+        tokio::spawn(async move {
+            loop {
+                match frames.message().await {
+                    Ok(Some(frame)) => round::run(|| incoming.receive(frame)),
+                    Ok(None) => return,
+                    Err(status) => return tracing::debug!(%status, "a peer's append stream failed"),
+                }
+            }
+        });
         let replies = futures::stream::poll_fn(move |context| replies.poll_recv(context)).map(Ok);
         Ok(Response::new(replies.boxed()))
     }
@@ -355,227 +355,5 @@ impl Liveness for Service {
         })?;
         self.node.full_disks.set(from, is_disk_full);
         Ok(Response::new(wire::put_ack(ack)))
-    }
-}
-
-/// A request from the leader, with its size and whether it contains client records.
-struct Received {
-    request: AppendRequest,
-    bytes: u64,
-    has_records: bool,
-}
-
-/// The sizes of the requests that were passed to the core and await a response. Disk space is
-/// reserved for them.
-#[derive(Debug, Default)]
-struct UnderWay {
-    sizes: VecDeque<u64>,
-    total: u64,
-}
-
-/// The follower's side of a session.
-struct Open {
-    requests: mpsc::UnboundedSender<Received>,
-    /// Set when the session ends, so that queued requests no longer reach the core.
-    is_over: Arc<AtomicBool>,
-    group: PartitionId,
-    /// When records were last reported to the failure detector. Reporting takes the detector's
-    /// lock, so it is not done for every request.
-    noted: Option<Instant>,
-}
-
-impl Drop for Open {
-    fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Passes each of a session's requests to the core once disk space is reserved for it. Waiting for
-/// space does not block other sessions.
-struct Admission {
-    session: u64,
-    member: Arc<dyn ReplicaHandle>,
-    queue: mpsc::UnboundedReceiver<Received>,
-    is_over: Arc<AtomicBool>,
-    under_way: Arc<Mutex<UnderWay>>,
-    tell: mpsc::UnboundedSender<proto::AppendReply>,
-    batch: ApplyBatch,
-}
-
-impl Admission {
-    async fn next(&mut self) -> Option<AppendRequest> {
-        let mut received = self.queue.recv().await.filter(|_| !self.is_over())?;
-        self.make_room(received.bytes, received.has_records).await;
-        if !self.member.wants_prompt_commits() {
-            self.batch
-                .defer_commit(&mut received.request, received.bytes, Instant::now());
-        }
-        // The session may have ended during the reservation.
-        (!self.is_over()).then_some(received.request)
-    }
-
-    fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Relaxed)
-    }
-
-    /// Reserves disk space for a request and for earlier requests that are not yet appended. Ends
-    /// the session if that fails.
-    async fn make_room(&self, bytes: u64, has_records: bool) {
-        let total = {
-            let mut under_way = lock(&self.under_way);
-            under_way.sizes.push_back(bytes);
-            under_way.total += bytes;
-            under_way.total
-        };
-        if bytes == 0 {
-            return;
-        }
-        let what = if has_records {
-            Purpose::Records
-        } else {
-            Purpose::Commands
-        };
-        if let Err(error) = self.member.reserve(total, what).await {
-            let reason = if matches!(error, LogError::Full) {
-                Reason::Full
-            } else {
-                Reason::Stopped
-            };
-            self.is_over.store(true, Ordering::Relaxed);
-            // This fails only when the peer has closed the stream.
-            drop(
-                self.tell
-                    .send(wire::refuse(self.session, reason, error.to_string())),
-            );
-        }
-    }
-}
-
-/// The receiving side of a peer's append stream.
-struct Incoming {
-    service: Service,
-    tell: mpsc::UnboundedSender<proto::AppendReply>,
-    sessions: BTreeMap<u64, Open>,
-}
-
-fn lock(under_way: &Mutex<UnderWay>) -> MutexGuard<'_, UnderWay> {
-    under_way.lock()
-}
-
-impl Incoming {
-    async fn run(mut self, mut frames: Streaming<proto::AppendFrame>) {
-        loop {
-            match frames.message().await {
-                Ok(Some(frame)) => self.take(frame).await,
-                Ok(None) => return,
-                Err(status) => return tracing::debug!(%status, "the stream of a peer broke"),
-            }
-        }
-    }
-
-    async fn take(&mut self, mut frame: proto::AppendFrame) {
-        let session = frame.session;
-        if frame.closes {
-            self.sessions.remove(&session);
-            return;
-        }
-        let target = frame.target.take();
-        let taken = match target {
-            Some(target) => self.open(session, target).await,
-            None => Ok(()),
-        };
-        if let Err((reason, text)) = taken.and_then(|()| self.hand_on(frame)) {
-            self.sessions.remove(&session);
-            // This fails only when the peer has closed the stream.
-            drop(self.tell.send(wire::refuse(session, reason, text)));
-        }
-    }
-
-    async fn open(&mut self, session: u64, target: proto::Target) -> Result<(), (Reason, String)> {
-        let group = wire::target(Some(target.clone()))
-            .map_err(|error| (Reason::Malformed, error.to_string()))?
-            .group;
-        let member = self.service.member(Some(target))?;
-        let (requests, queue) = mpsc::unbounded_channel();
-        let (is_over, under_way, tell) = (
-            Arc::<AtomicBool>::default(),
-            Arc::default(),
-            self.tell.clone(),
-        );
-        let admission = Admission {
-            session,
-            member: Arc::clone(&member),
-            queue,
-            is_over: Arc::clone(&is_over),
-            under_way: Arc::clone(&under_way),
-            tell,
-            batch: ApplyBatch::new(self.service.node.flaws()),
-        };
-        let admitted = futures::stream::unfold(admission, |mut admission| async move {
-            let request = admission.next().await?;
-            Some((request, admission))
-        });
-        let answers = member.append(admitted.boxed()).await;
-        let tell = self.tell.clone();
-        tokio::spawn(answer(session, member, answers, under_way, tell));
-        self.sessions.insert(
-            session,
-            Open {
-                requests,
-                is_over,
-                group,
-                noted: None,
-            },
-        );
-        Ok(())
-    }
-
-    fn hand_on(&mut self, frame: proto::AppendFrame) -> Result<(), (Reason, String)> {
-        // Ignore a frame that was in flight when its session ended.
-        let Some(open) = self.sessions.get_mut(&frame.session) else {
-            return Ok(());
-        };
-        let bytes = u64::try_from(wire::size_bytes(&frame)).expect("a length fits");
-        let has_records = wire::has_records(&frame);
-        if has_records && open.noted.is_none_or(|at| at.elapsed() > BUSY_FOR / 4) {
-            open.noted = Some(Instant::now());
-            self.service.node.note_records(open.group);
-        }
-        let request =
-            wire::append(frame).map_err(|error| (Reason::Malformed, error.to_string()))?;
-        // A stopped core reports the failure in its response stream.
-        drop(open.requests.send(Received {
-            request,
-            bytes,
-            has_records,
-        }));
-        Ok(())
-    }
-}
-
-/// Forwards a follower's responses to the leader until the response stream ends.
-async fn answer(
-    session: u64,
-    member: Arc<dyn ReplicaHandle>,
-    mut answers: Answers,
-    under_way: Arc<Mutex<UnderWay>>,
-    tell: mpsc::UnboundedSender<proto::AppendReply>,
-) {
-    while let Some(answer) = answers.next().await {
-        {
-            let mut under_way = lock(&under_way);
-            let bytes = under_way.sizes.pop_front().unwrap_or_default();
-            under_way.total -= bytes;
-        }
-        let reply = match answer {
-            Ok(result) => proto::AppendReply {
-                wants_prompt_commits: member.wants_prompt_commits(),
-                ..wire::put_result(session, result)
-            },
-            Err(stopped) => wire::refuse(session, Reason::Stopped, stopped),
-        };
-        if tell.send(reply).is_err() {
-            return;
-        }
     }
 }

@@ -16,8 +16,9 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use ottla_base::flaws::Flaw;
 use tokio::time::{Instant, Sleep};
 
+use super::append_stream::Session;
 use super::commits::{NOTICE_DELAY, NoticePolicy};
-use super::link::{Budget, Session};
+use super::link::{Budget, Link};
 use super::proto::AppendFrame;
 use super::read_budget::reading_for;
 use super::route::Route;
@@ -30,6 +31,8 @@ use crate::types::TypeConfig;
 const REQUESTS_MAX: usize = 64;
 /// A session with more bytes than this in flight is considered to be catching up.
 const LIVE_BYTES_MAX: usize = 1 << 20;
+/// The response to a larger request is always handled immediately.
+const ROUTINE_BYTES_MAX: usize = 16 << 10;
 /// The limit on in-flight bytes per session.
 const BYTES_MAX: usize = 8 << 20;
 /// A peer is considered unreachable if it does not respond to a request within this time, which is
@@ -53,12 +56,16 @@ struct State<S> {
     /// Reopened when the previous session can no longer carry requests, so that a peer that has
     /// recovered is retried on a new connection.
     session: Option<Session>,
+    /// The link that `session` uses.
+    link: Option<Arc<Link>>,
     requests: Option<S>,
     route: Arc<Route>,
     /// The target, which is sent only in the first frame of a session.
     target: Option<Target>,
     /// The next request, while it waits for the throttle and the in-flight budget.
     next: Option<(AppendFrame, usize, Waiting)>,
+    /// Whether the session can continue without the response to that request.
+    is_next_routine: bool,
     sent: VecDeque<Sent>,
     sent_bytes: usize,
     /// The timer for response timeouts. It is reset when it fires rather than for every request.
@@ -86,10 +93,12 @@ where
 {
     let state = State {
         session: None,
+        link: None,
         requests: Some(requests),
         target: None,
         route: Arc::new(route),
         next: None,
+        is_next_routine: false,
         sent: VecDeque::new(),
         sent_bytes: 0,
         watch: Box::pin(tokio::time::sleep(PATIENCE)),
@@ -149,18 +158,16 @@ where
                 }
                 Event::Reply(None) => return Some(self.end("the connection was lost")),
                 Event::Silence => {
-                    self.session.iter().for_each(Session::give_up);
+                    self.session.iter().for_each(Session::close_stream);
                     return Some(self.end("timed out waiting for a response"));
                 }
                 Event::Allowed(budget) => {
                     let (frame, bytes, _) = self.next.take().expect("it was waited for");
                     let budget = Arc::new(budget);
                     let committed = frame.committed.as_ref().map_or(0, |id| id.index);
-                    if !self
-                        .session
-                        .as_ref()
-                        .is_some_and(|session| session.send(frame, &budget))
-                    {
+                    let is_waiting = !self.is_next_routine || !self.sent.is_empty();
+                    let send = |session: &Session| session.send(frame, budget.clone(), is_waiting);
+                    if !self.session.as_ref().is_some_and(send) {
                         return Some(self.end("the connection was lost"));
                     }
                     self.sent.push_back(Sent {
@@ -201,11 +208,12 @@ where
     /// Stages a request to be sent next, or returns the reason why it cannot be sent.
     fn prepare(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), &'static str> {
         let fills = self.route.fills(&request);
-        if !self.is_on_its_way() {
+        self.reopen_if_needed();
+        let (Some(session), Some(link)) = (&self.session, &self.link) else {
             return Err("the broker's address is unknown");
-        }
+        };
+        let is_routine = self.notices.is_routine(&request);
         self.notices.sending(&request);
-        let session = self.session.as_ref().expect("it is on its way");
         let mut frame = wire::put_append(session.number(), request);
         frame.target = self.target.take().map(Into::into);
         let bytes = wire::size_bytes(&frame);
@@ -214,9 +222,11 @@ where
             // written.
             return Err("an entry is too large to be sent");
         }
+        // A response that is held back also holds its request's budget.
+        self.is_next_routine = is_routine && bytes <= ROUTINE_BYTES_MAX;
         let catches_up = self.sent_bytes + bytes > LIVE_BYTES_MAX;
         let pace = fills.then(|| self.route.peers.pace().take(bytes));
-        let budget = session.link().budget(bytes, catches_up);
+        let budget = link.budget(bytes, catches_up);
         let waiting = async move {
             if let Some(turn) = pace {
                 turn.await;
@@ -227,15 +237,21 @@ where
         Ok(())
     }
 
-    /// Returns whether a session is available for the next request. Opens a new one if there is
-    /// none, or if the previous one ended with no requests in flight.
-    fn is_on_its_way(&mut self) -> bool {
-        if self.sent.is_empty() && self.session.as_ref().is_none_or(Session::is_over) {
-            let link = self.route.peers.link(self.route.target.replica.broker);
-            self.session = link.map(|link| link.session());
-            self.target = Some(self.route.target);
+    /// Opens a session if there is none. With no requests in flight, also replaces a session that
+    /// has ended, or that predates the switch to framed streams.
+    fn reopen_if_needed(&mut self) {
+        let Route { peers, target, .. } = &*self.route;
+        let is_outdated = |session: &Session| {
+            session.is_over() || session.is_framed() != peers.is_framed(target.group)
+        };
+        if self.sent.is_empty() && self.session.as_ref().is_none_or(is_outdated) {
+            self.link = peers.link(target.replica.broker);
+            self.session = self.link.as_ref().map(|link| {
+                let stream = peers.append_stream(link, target.group);
+                stream.session(self.route.wakeups.clone())
+            });
+            self.target = Some(*target);
         }
-        self.session.is_some()
     }
 
     async fn event(&mut self) -> Event {
@@ -304,9 +320,9 @@ where
         self.over = true;
         self.route.is_refused.store(true, Ordering::Relaxed);
         let at = self
-            .session
+            .link
             .as_ref()
-            .map(|session| format!(" at {}", session.link().address()));
+            .map(|link| format!(" at {}", link.address()));
         let why = format!(
             "broker {}{}: {why}",
             self.route.target.replica.broker.0,

@@ -1,7 +1,7 @@
-//! Counts the replication messages and WAL syncs that a single record costs with three replicas.
+//! Counts the replication messages, WAL syncs and task polls that a single record costs with three
+//! replicas.
 //!
-//! The counts must not depend on the time between a partition's records. They are exact in the
-//! simulation, so any change to them has to be deliberate.
+//! The counts are exact in the simulation, so any change to them has to be deliberate.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -22,18 +22,24 @@ struct Cost {
     /// AppendEntries requests and responses, and the messages that close a session.
     messages: u64,
     wal_syncs: u64,
+    /// The polls of tasks on shards, which excludes the tasks of incoming connections.
+    polls: u64,
 }
 
 /// A request and a response for each follower.
 const MESSAGES: u64 = 4;
 /// The pauses after each record. After the longest one, openraft's lease has to be renewed.
 const PAUSES_MS: [u64; 3] = [5, 120, 900];
+/// The most polls per record at each pause. With longer pauses, fewer records share a hand-over to
+/// a follower's core, and held wakeups are delivered on their own.
+const POLLS_MAX: [u64; 3] = [13, 18, 38];
 
 fn total(cluster: &SimCluster) -> Cost {
-    let mut messages = 0;
+    let (mut messages, mut polls) = (0, 0);
     for broker in cluster.brokers.iter() {
         let running = broker.running().expect("no broker is stopped");
         let peers = running.node.peers();
+        polls += peers.shard_polls();
         let links = peers
             .addresses()
             .into_iter()
@@ -42,6 +48,7 @@ fn total(cluster: &SimCluster) -> Cost {
     }
     Cost {
         messages,
+        polls,
         wal_syncs: cluster.activity().frames,
     }
 }
@@ -67,6 +74,7 @@ async fn measure(context: ClientContext, mut seed: u64, costs: Arc<Mutex<Vec<Cos
             .unwrap_or_else(PoisonError::into_inner)
             .push(Cost {
                 messages: totals[1].messages - totals[0].messages,
+                polls: totals[1].polls - totals[0].polls,
                 wal_syncs: totals[1].wal_syncs - totals[0].wal_syncs,
             });
     }
@@ -96,12 +104,14 @@ fn run(seed: u64) -> Vec<Cost> {
 #[test]
 fn a_single_record_costs_a_fixed_number_of_messages_and_one_wal_sync_per_replica() {
     own_process!();
-    let expected = PAUSES_MS.map(|_| Cost {
-        messages: MESSAGES * RECORDS,
-        wal_syncs: 3 * RECORDS,
-    });
     for seed in crate::seeds(1) {
         let costs = crate::deterministic_thread::run(seed, || run(seed));
-        assert_eq!(costs, expected, "seed {seed}");
+        assert_eq!(costs.len(), PAUSES_MS.len());
+        for (cost, polls_max) in costs.iter().zip(POLLS_MAX) {
+            let context = format!("seed {seed}: {costs:?}");
+            assert_eq!(cost.messages, MESSAGES * RECORDS, "{context}");
+            assert_eq!(cost.wal_syncs, 3 * RECORDS, "{context}");
+            assert!(cost.polls <= polls_max * RECORDS, "{context}");
+        }
     }
 }

@@ -3,7 +3,7 @@ use ottla_base::ids::{LogId, RaftIndex, Term};
 
 use super::*;
 use crate::cluster_kit::replica;
-use crate::types::{RaftEntry, RaftVote, raft_log_id};
+use crate::types::{RaftVote, raft_log_id};
 
 fn id(index: u64) -> RaftLogId {
     raft_log_id(LogId {

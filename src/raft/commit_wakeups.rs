@@ -1,0 +1,91 @@
+//! Wakes a leader's Raft core only for events that can commit an entry (decision 26).
+//!
+//! The leader's own sync commits nothing until a follower has the entry, and an acknowledgment of a
+//! committed entry commits nothing either. Their wakeups are [held back](TaskGroup::hold). This
+//! only delays messages to the core, which is always safe in Raft.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+
+use crate::shard::TaskGroup;
+
+/// The replication progress of a group, as far as it decides which events are urgent.
+#[derive(Debug)]
+pub(crate) struct CommitWakeups {
+    tasks: Arc<TaskGroup>,
+    /// The highest index that any follower has acknowledged.
+    acknowledged: AtomicU64,
+    committed: AtomicU64,
+    /// Whether this replica is a leader that needs followers for a majority.
+    needs_followers: AtomicBool,
+    /// The number of callers that wait for more than a majority.
+    watchers: AtomicUsize,
+}
+
+/// Makes every acknowledgment urgent until it is dropped.
+pub(crate) struct ProgressWatch<'a>(&'a CommitWakeups);
+
+impl Drop for ProgressWatch<'_> {
+    fn drop(&mut self) {
+        self.0.watchers.fetch_sub(1, SeqCst);
+    }
+}
+
+impl CommitWakeups {
+    pub(crate) fn new(tasks: Arc<TaskGroup>) -> Arc<Self> {
+        Arc::new(Self {
+            tasks,
+            acknowledged: AtomicU64::new(0),
+            committed: AtomicU64::new(0),
+            needs_followers: AtomicBool::new(false),
+            watchers: AtomicUsize::new(0),
+        })
+    }
+
+    pub(crate) fn set_needs_followers(&self, needs_followers: bool) {
+        self.needs_followers.store(needs_followers, Relaxed);
+    }
+
+    pub(crate) fn set_committed(&self, index: u64) {
+        self.committed.store(index, Relaxed);
+    }
+
+    pub(crate) fn watch_progress(&self) -> ProgressWatch<'_> {
+        self.watchers.fetch_add(1, SeqCst);
+        self.tasks.release();
+        ProgressWatch(self)
+    }
+
+    /// Calls `notify`, which reports a completed append to the core. `proposed` is the last index
+    /// if the append was synced and contains only records that this replica has proposed.
+    pub(crate) fn flushed(&self, proposed: Option<u64>, notify: impl FnOnce()) {
+        self.deliver(notify, || {
+            let is_ahead = proposed.is_some_and(|last| self.acknowledged.load(SeqCst) < last);
+            is_ahead && self.needs_followers.load(Relaxed)
+        });
+    }
+
+    /// Calls `notify`, which passes a follower's response to its session. `matched` is the
+    /// acknowledged index. `is_awaited` is set if the session needs the response to continue.
+    pub(crate) fn responded(&self, matched: Option<u64>, is_awaited: bool, notify: impl FnOnce()) {
+        self.acknowledged.fetch_max(matched.unwrap_or(0), SeqCst);
+        self.deliver(notify, || {
+            let is_committed = matched.is_some_and(|index| index <= self.committed.load(Relaxed));
+            is_committed && !is_awaited
+        });
+    }
+
+    fn deliver(&self, notify: impl FnOnce(), can_wait: impl Fn() -> bool) {
+        let can_wait = || can_wait() && self.watchers.load(SeqCst) == 0;
+        if !can_wait() {
+            self.tasks.release();
+            return notify();
+        }
+        self.tasks.hold(notify);
+        // Another thread may have made the event urgent before the wakeup was held.
+        if !can_wait() {
+            self.tasks.release();
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The follower's side of an append stream, which passes each session's requests to its replica.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use futures::StreamExt;
+use ottla_base::ids::PartitionId;
+use ottla_base::sync::Mutex;
+use ottla_log::LogError;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::commits::ApplyBatch;
+use super::groups::ReplicaHandle;
+use super::proto::refusal::Reason;
+use super::{proto, wire};
+use crate::liveness::BUSY_FOR;
+use crate::node::Node;
+use crate::reserve::Purpose;
+use crate::types::AppendRequest;
+
+/// Sends a response to the leader. Returns `false` if the stream has closed.
+pub(super) type Responder = Arc<dyn Fn(proto::AppendReply) -> bool + Send + Sync>;
+
+type Refusal = (Reason, String);
+
+/// Looks up the open replica that a message is addressed to.
+pub(super) fn replica(
+    node: &Node,
+    target: Option<proto::Target>,
+) -> Result<(PartitionId, Arc<dyn ReplicaHandle>), Refusal> {
+    let target = wire::target(target).map_err(|error| (Reason::Malformed, error.to_string()))?;
+    let Some(replica) = node.groups().get(target.group, target.replica) else {
+        let text = format!(
+            "replica {} of {} is not open on this broker",
+            target.replica, target.group
+        );
+        return Err((Reason::NoReplica, text));
+    };
+    Ok((target.group, replica))
+}
+
+/// The open sessions of one append stream.
+pub(super) struct Incoming {
+    node: Arc<Node>,
+    respond: Responder,
+    sessions: BTreeMap<u64, OpenSession>,
+}
+
+impl Incoming {
+    pub(super) fn new(node: Arc<Node>, respond: Responder) -> Self {
+        Self {
+            node,
+            respond,
+            sessions: BTreeMap::new(),
+        }
+    }
+
+    /// Handles a frame from the leader.
+    pub(super) fn receive(&mut self, mut frame: proto::AppendFrame) {
+        let number = frame.session;
+        if frame.closes {
+            self.sessions.remove(&number);
+            return;
+        }
+        let opened = match frame.target.take() {
+            Some(target) => self.open(number, target),
+            None => Ok(()),
+        };
+        if let Err((reason, text)) = opened.and_then(|()| self.dispatch(frame)) {
+            self.sessions.remove(&number);
+            (self.respond)(wire::refuse(number, reason, text));
+        }
+    }
+
+    fn open(&mut self, number: u64, target: proto::Target) -> Result<(), Refusal> {
+        let (group, replica) = replica(&self.node, Some(target))?;
+        let (to_core, queue) = mpsc::unbounded_channel();
+        let session = Arc::new(Session {
+            number,
+            replica,
+            respond: Arc::clone(&self.respond),
+            is_over: AtomicBool::new(false),
+            unanswered: AtomicUsize::new(0),
+            reserved: Mutex::default(),
+        });
+        session
+            .replica
+            .spawn(Box::pin(Arc::clone(&session).serve_through_core(queue)));
+        let open = OpenSession {
+            session,
+            to_core,
+            group,
+            batch: ApplyBatch::new(self.node.flaws()),
+            noted: None,
+        };
+        self.sessions.insert(number, open);
+        Ok(())
+    }
+
+    fn dispatch(&mut self, frame: proto::AppendFrame) -> Result<(), Refusal> {
+        // Ignore a frame that was in flight when its session ended.
+        let Some(open) = self.sessions.get_mut(&frame.session) else {
+            return Ok(());
+        };
+        let (bytes, now) = (wire::size_bytes(&frame) as u64, Instant::now());
+        let has_records = wire::has_records(&frame);
+        if has_records && open.noted.is_none_or(|at| now - at > BUSY_FOR / 4) {
+            open.noted = Some(now);
+            self.node.note_records(open.group);
+        }
+        let mut request =
+            wire::append(frame).map_err(|error| (Reason::Malformed, error.to_string()))?;
+
+        let session = &open.session;
+        if !session.replica.wants_prompt_commits() {
+            let is_deferred = open.batch.defer_commit(&mut request, bytes, now);
+            if session.append_directly(&request) {
+                if !is_deferred {
+                    session.replica.hand_over();
+                }
+                return Ok(());
+            }
+        }
+        session.unanswered.fetch_add(1, Ordering::SeqCst);
+        // A stopped core reports the failure in its response stream.
+        drop(open.to_core.send(Received {
+            request,
+            bytes,
+            has_records,
+        }));
+        Ok(())
+    }
+}
+
+/// A request from the leader, with its size and whether it contains client records.
+struct Received {
+    request: AppendRequest,
+    bytes: u64,
+    has_records: bool,
+}
+
+/// The part of a session that belongs to the stream's reader.
+struct OpenSession {
+    session: Arc<Session>,
+    to_core: mpsc::UnboundedSender<Received>,
+    group: PartitionId,
+    batch: ApplyBatch,
+    /// When records were last reported to the failure detector. Reporting takes the detector's
+    /// lock, so it is not done for every request.
+    noted: Option<Instant>,
+}
+
+impl Drop for OpenSession {
+    fn drop(&mut self) {
+        self.session.is_over.store(true, Ordering::Relaxed);
+        self.session.replica.hand_over();
+    }
+}
+
+struct Session {
+    number: u64,
+    replica: Arc<dyn ReplicaHandle>,
+    respond: Responder,
+    /// Set when the session ends, so that queued requests no longer reach the core.
+    is_over: AtomicBool,
+    /// The number of requests that were queued for the core and have no response yet.
+    unanswered: AtomicUsize,
+    reserved: Mutex<Reservations>,
+}
+
+/// The sizes of the requests that are in the core. Disk space is reserved for their total.
+#[derive(Default)]
+struct Reservations {
+    sizes: VecDeque<u64>,
+    total: u64,
+}
+
+impl Session {
+    fn is_over(&self) -> bool {
+        self.is_over.load(Ordering::Relaxed)
+    }
+
+    fn refuse(&self, reason: Reason, text: String) {
+        self.is_over.store(true, Ordering::Relaxed);
+        (self.respond)(wire::refuse(self.number, reason, text));
+    }
+
+    /// Returns whether the request was appended without the core.
+    fn append_directly(self: &Arc<Self>, request: &AppendRequest) -> bool {
+        // The leader expects the responses in the order of its requests.
+        if self.is_over() || self.unanswered.load(Ordering::SeqCst) > 0 {
+            return false;
+        }
+        let (this, last) = (Arc::clone(self), request.entries.last().map(|it| it.log_id));
+        let done = move |flushed: std::io::Result<()>| match flushed {
+            Ok(()) => drop((this.respond)(wire::put_result(this.number, Ok(last)))),
+            Err(error) => this.refuse(Reason::Stopped, error.to_string()),
+        };
+        self.replica.append_directly(request, Box::new(done))
+    }
+
+    /// Passes the queued requests to the core, and its responses to the leader. Waiting for disk
+    /// space does not block other sessions.
+    async fn serve_through_core(self: Arc<Self>, queue: mpsc::UnboundedReceiver<Received>) {
+        let state = (Arc::clone(&self), queue);
+        let requests = futures::stream::unfold(state, |(this, mut queue)| async move {
+            let received = queue.recv().await.filter(|_| !this.is_over())?;
+            this.reserve(received.bytes, received.has_records).await;
+            // The session may have ended during the reservation.
+            (!this.is_over()).then_some((received.request, (this, queue)))
+        });
+
+        let mut answers = self.replica.append(requests.boxed()).await;
+        while let Some(answer) = answers.next().await {
+            {
+                let mut reserved = self.reserved.lock();
+                reserved.total -= reserved.sizes.pop_front().unwrap_or_default();
+            }
+            let result = match answer {
+                Ok(result) => result,
+                Err(stopped) => return self.refuse(Reason::Stopped, stopped),
+            };
+            let is_accepted = result.is_ok();
+            let reply = proto::AppendReply {
+                wants_prompt_commits: self.replica.wants_prompt_commits(),
+                ..wire::put_result(self.number, result)
+            };
+            if !(self.respond)(reply) || !is_accepted {
+                return;
+            }
+            self.unanswered.fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+
+    /// Reserves disk space for a request and for earlier requests that are not yet appended. Ends
+    /// the session if that fails.
+    async fn reserve(&self, bytes: u64, has_records: bool) {
+        let total = {
+            let mut reserved = self.reserved.lock();
+            reserved.sizes.push_back(bytes);
+            reserved.total += bytes;
+            reserved.total
+        };
+        if bytes == 0 {
+            return;
+        }
+        let purpose = if has_records {
+            Purpose::Records
+        } else {
+            Purpose::Commands
+        };
+        match self.replica.reserve(total, purpose).await {
+            Ok(()) => {}
+            Err(error @ LogError::Full) => self.refuse(Reason::Full, error.to_string()),
+            Err(error) => self.refuse(Reason::Stopped, error.to_string()),
+        }
+    }
+}
