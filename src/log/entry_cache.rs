@@ -76,7 +76,11 @@ impl EntryCache {
         }
         let raft_body = entry.raft_body.clone();
         let tail_appends = self.tail_appends.get_mut();
-        let is_for_tail = *tail_appends > 0 && entry.header.size_bytes() <= TAIL_BATCH_BYTES_MAX;
+        // The batches of the last apply stay cached until the next one, so limit those too.
+        let has_space =
+            self.keeps_batches || self.batch_bytes < TAIL_BYTES_MAX + TAIL_READ_BYTES_MAX;
+        let is_for_tail =
+            *tail_appends > 0 && has_space && entry.header.size_bytes() <= TAIL_BATCH_BYTES_MAX;
         *tail_appends = tail_appends.saturating_sub(1);
 
         let kept = (self.keeps_batches || is_for_tail) && self.batch_bytes < BATCH_BYTES_MAX;
