@@ -23,6 +23,7 @@
 mod claims;
 mod detector;
 mod elections;
+mod lease_deadline;
 mod lease_inputs;
 mod messages;
 mod peer;

@@ -7,7 +7,7 @@ use ottla_base::ids::{BrokerId, PartitionId, Term};
 use ottla_state::metadata::PartitionScope;
 
 use super::claims::Claims;
-use super::lease_inputs::LeaseDeadline;
+use super::lease_deadline::LeaseDeadline;
 use super::messages::{Ack, Beat, Lagging};
 use super::peer::{self, Peer};
 use super::relayed_claims::RelayedClaims;

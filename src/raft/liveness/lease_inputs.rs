@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_base::ids::{BrokerId, PartitionId};
 
 use super::detector::{Liveness, Stand};
+use super::lease_deadline::LeaseDeadline;
 
 /// How often claims are checked although no change is known. A replica may follow a leader that
 /// sends it entries in a later term. To see that late is safe: [`Liveness::vote`] is told of each
@@ -20,16 +21,6 @@ const LOOK_EVERY_EACH: Duration = Duration::from_millis(10);
 pub struct LeaseInputs {
     changes: u64,
     gives: Vec<(BrokerId, (bool, u64, u64))>,
-}
-
-/// One deadline for all of this broker's leases, so that an acknowledgment renews them at once.
-#[derive(Debug, Default)]
-pub(super) struct LeaseDeadline {
-    /// The earliest expiry among the acknowledgments that were valid at `computed`.
-    until: Option<Duration>,
-    computed: Duration,
-    /// How often a peer has taken back support for a claim or was dropped from `until`.
-    revocations: u64,
 }
 
 impl Liveness {
@@ -47,6 +38,14 @@ impl Liveness {
     /// observed at an earlier time may depend on an acknowledgment that the deadline leaves out.
     pub(crate) fn lease_validity_covers(&self, now: Duration) -> bool {
         now >= self.lease_deadline.computed
+    }
+
+    /// Replaces a lease deadline that has passed because no peer acknowledges anymore. Groups with
+    /// a single voter still have their leases.
+    pub(crate) fn replace_expired_lease_deadline(&mut self, now: Duration) {
+        if self.lease_deadline.until.is_some_and(|until| until <= now) {
+            self.renew_lease_deadline(true, now);
+        }
     }
 
     /// Recomputes the lease deadline after an acknowledgment.

@@ -177,8 +177,9 @@ impl Node {
     pub fn serving_cached(&self, lease: &CachedLease, now: Instant) -> Option<Term> {
         let now = now.saturating_duration_since(self.born);
         self.liveness.cached_term(lease, now).or_else(|| {
-            let liveness = self.liveness();
+            let mut liveness = self.liveness();
             let now = self.now();
+            liveness.replace_expired_lease_deadline(now);
             let term = self.serving_now(&liveness, lease.group)?;
             liveness.cache(lease, term, now);
             Some(term)
