@@ -52,19 +52,23 @@ pub fn exit_after_grace_period(code: i32) {
     let _ = thread::Builder::new().name("end".to_owned()).spawn(end);
 }
 
-/// Starts a thread that exits the process if the runtime hangs, or if a lock that all requests need
-/// is never released.
+/// Starts a thread that exits the process if the runtime or a Raft shard hangs, or if a lock that
+/// all requests need is never released.
 ///
 /// # Errors
 /// Fails if the thread cannot be started.
 pub fn start_watchdog(runtime: Handle, context: Arc<Context>) -> std::io::Result<()> {
     let watch = move || {
         let ask = move || {
-            drop((
-                context.controller.leader(),
-                context.brokers(),
-                context.replicas.counts(),
-            ))
+            let context = Arc::clone(&context);
+            async move {
+                drop((
+                    context.controller.leader(),
+                    context.brokers(),
+                    context.replicas.counts(),
+                ));
+                context.node.peers().probe_shards().await;
+            }
         };
         if !wait_until_stuck(&runtime, PROBE_INTERVAL, ask, waits_for_disk) {
             return;
@@ -93,10 +97,10 @@ pub fn start_watchdog(runtime: Handle, context: Arc<Context>) -> std::io::Result
 ///
 /// Slow responses are tolerated. Intervals in which `waits` returns true do not count, because a
 /// restarted broker would block on the same resource.
-fn wait_until_stuck(
+fn wait_until_stuck<F: Future<Output = ()> + Send>(
     runtime: &Handle,
     every: Duration,
-    ask: impl Fn() + Send + Sync + 'static,
+    ask: impl Fn() -> F + Send + Sync + 'static,
     waits: impl Fn() -> bool,
 ) -> bool {
     let ask = Arc::new(ask);
@@ -104,7 +108,7 @@ fn wait_until_stuck(
         let (tell, told) = channel();
         let ask = Arc::clone(&ask);
         runtime.spawn(async move {
-            ask();
+            ask().await;
             // The receiver is dropped only when the process is exiting.
             let _ = tell.send(());
         });
@@ -203,7 +207,7 @@ mod tests {
         assert!(wait_until_stuck(
             runtime.handle(),
             Duration::from_millis(1),
-            move || drop(asked.lock()),
+            move || std::future::ready(drop(asked.lock())),
             || false
         ));
         assert!(sync::threads::report().contains("waits for the lock at src/broker/watchdog.rs"));
@@ -213,7 +217,7 @@ mod tests {
         assert!(!wait_until_stuck(
             &handle,
             Duration::from_secs(60),
-            || (),
+            || async {},
             || false
         ));
     }
