@@ -207,7 +207,10 @@ mod tests {
         assert!(wait_until_stuck(
             runtime.handle(),
             Duration::from_millis(1),
-            move || std::future::ready(drop(asked.lock())),
+            move || {
+                drop(asked.lock());
+                async {}
+            },
             || false
         ));
         assert!(sync::threads::report().contains("waits for the lock at src/broker/watchdog.rs"));
