@@ -1,7 +1,7 @@
 //! The sending side of a framed connection.
 //!
 //! Any thread can queue frames. It writes them to the socket itself at the end of its
-//! [round](ottla_flush::round), so that a small frame wakes no other task. The connection's task
+//! [round], so that a small frame wakes no other task. The connection's task
 //! takes over if there is a lot to write or the socket is full.
 
 use std::collections::VecDeque;
