@@ -34,6 +34,10 @@ const RAFT_BYTES: u64 = 8 << 10;
 /// index files.
 const KEPT_FREE_BYTES: u64 = 16 << 20;
 const KEPT_FREE_PART: u64 = 32;
+/// Until a log has grown by this many bytes since it was last idle, no more than this is
+/// preallocated beyond the slack. An election or a single small record then leaves no space that
+/// hibernation would have to release.
+const SMALL_GROWTH_BYTES: u64 = 4 << 10;
 /// The maximum number of entries in one write.
 const WRITE_MAX: usize = 256;
 
@@ -432,7 +436,7 @@ impl Log {
         bytes: u64,
     ) -> Result<Arc<Segment>, LogError> {
         let limit = writer.config.segment_bytes;
-        let ahead = bytes.max(allocation_step(0).min(limit));
+        let ahead = bytes.max(allocation_step(0, 0).min(limit));
         let create = |space| {
             let created = Segment::create(self.disk.as_ref(), &self.dir, name, space, limit);
             created.map_err(|error| self.stop_unless_full(error.into()))
@@ -548,16 +552,16 @@ fn raise_limit(segment: &Segment, bytes: u64) {
 /// Allocates the segment file up to position `needed`, and preallocates further if `room` and the
 /// free disk space allow.
 fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
-    let (allocated, end, limit) = {
+    let (allocated, end, limit, idle_end) = {
         let state = segment.lock();
-        (state.allocated, state.end.pos, state.limit)
+        (state.allocated, state.end.pos, state.limit, state.idle_end)
     };
     if needed <= allocated {
         return Ok(());
     }
 
     let ahead = needed.max(
-        (end + allocation_step(end))
+        (end + allocation_step(end, idle_end))
             .min(limit.saturating_add(SLACK_BYTES))
             .min(allocated.saturating_add(room)),
     );
@@ -573,8 +577,8 @@ fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Allocates [`SLACK_BYTES`] past the end of a log that is being opened or closed, or less if the
-/// disk is nearly full. Returns the end of the allocated space.
+/// Allocates [`SLACK_BYTES`] past the end of a log that is being opened, shrunk or closed, or less
+/// if the disk is nearly full. Returns the end of the allocated space.
 pub(super) fn allocate_slack(file: &dyn DiskFile, end: u64) -> io::Result<u64> {
     let mut bytes = SLACK_BYTES;
     while bytes > 0 {
@@ -586,13 +590,15 @@ pub(super) fn allocate_slack(file: &dyn DiskFile, end: u64) -> io::Result<u64> {
     Ok(end)
 }
 
-/// Returns the preallocation step for a segment that is `end` bytes long.
-fn allocation_step(end: u64) -> u64 {
-    const KIB: u64 = 1 << 10;
+/// Returns the preallocation step for a segment that is `end` bytes long, and was `idle_end` bytes
+/// long when its log was last idle.
+fn allocation_step(end: u64, idle_end: u64) -> u64 {
     const MIB: u64 = 1 << 20;
+    if end.saturating_sub(idle_end) < SMALL_GROWTH_BYTES {
+        return SLACK_BYTES + SMALL_GROWTH_BYTES;
+    }
     match end {
-        0..KIB => 64 * KIB,
-        KIB..MIB => MIB,
+        0..MIB => MIB,
         MIB..8_388_608 => 4 * MIB,
         8_388_608..67_108_864 => 16 * MIB,
         _ => 32 * MIB,

@@ -93,6 +93,8 @@ struct Run {
     model: Model,
     config: LogConfig,
     clean: bool,
+    /// Whether the log is recovered as one of many, which share a sync of the filesystem.
+    shares_sync: bool,
     recovering: Arc<AtomicBool>,
     trace: bool,
 }
@@ -116,6 +118,7 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
         model: Model::default(),
         config,
         clean: false,
+        shares_sync: seed.is_multiple_of(2),
         recovering,
         trace,
     };
@@ -179,6 +182,9 @@ impl Run {
         self.recovering.store(true, Ordering::Relaxed);
         let journal = Journal::open(Arc::clone(&shared)).map_err(|error| error.to_string())?;
         journal.compact_above(4096);
+        if self.shares_sync {
+            journal.parents().inherit([PARTITION]);
+        }
         let how = PreviousShutdown { clean: self.clean };
         self.say(|| format!("the journal has {:?}", journal.group(PARTITION)));
         let opened = Log::open(shared, Arc::clone(&journal), PARTITION, self.config, how);

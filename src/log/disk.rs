@@ -88,6 +88,16 @@ pub struct Space {
     pub free_bytes: u64,
 }
 
+/// The length of a file and the disk space that it occupies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileSize {
+    /// The length of the file. See [`DiskFile::len`].
+    pub len: u64,
+    /// The number of bytes allocated to the file, including preallocated space. This is an estimate,
+    /// because a filesystem may compress data or count its own metadata.
+    pub allocated: u64,
+}
+
 /// A data directory. See the module documentation for the durability guarantees.
 ///
 /// # Errors
@@ -137,9 +147,16 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// connection).
     fn offload(&self, lane: Lane, job: Job);
 
-    /// Closes the descriptor of each file that has [opted in](DiskFile::close_when_idle) and has
-    /// not been used since the previous call.
+    /// Closes the descriptor and the memory map of each file that has
+    /// [opted in](DiskFile::close_when_idle) and has not been used since the previous call.
     fn close_idle(&self) {}
+
+    /// Makes all files and directory entries of the filesystem durable (`syncfs`). This call blocks.
+    /// An error is not fatal, because it may concern another program's file: the caller must then
+    /// sync its own files one by one.
+    fn sync_filesystem(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// An open file. See the module documentation for the durability guarantees.
@@ -147,6 +164,14 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     /// Returns the length of the file, as determined by writes and `set_len`. Preallocated space is
     /// not included.
     fn len(&self) -> io::Result<u64>;
+    /// Returns the length of the file and the disk space that it occupies.
+    fn size(&self) -> io::Result<FileSize> {
+        let len = self.len()?;
+        Ok(FileSize {
+            len,
+            allocated: len,
+        })
+    }
     /// Returns whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
@@ -196,4 +221,11 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     /// Allows [`Disk::close_idle`] to close the descriptor. Use this for files that are no longer
     /// appended to.
     fn close_when_idle(&self) {}
+
+    /// Like [`DiskFile::close_when_idle`], but also closes the descriptor and the memory map now.
+    /// Returns `false` if the descriptor stays open, because it is in use or has unsynced writes.
+    /// Does not block.
+    fn release(&self) -> bool {
+        true
+    }
 }

@@ -148,6 +148,19 @@ impl EntryCache {
         (0..self.entries.len()).for_each(|at| self.evict_batch(at));
         self.entries.drain(..self.entries.len().saturating_sub(1));
         self.entries.shrink_to_fit();
+        if let Some((_, entry)) = self.entries.back_mut()
+            && let Some((_, body)) = &mut entry.raft_body
+        {
+            // On a follower, the body is a slice of the buffer that it was received in.
+            *body = Bytes::copy_from_slice(body);
+        }
+    }
+
+    /// Returns the number of bytes that the cache has allocated for entries and batches.
+    #[cfg(test)]
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.entries.capacity() * std::mem::size_of::<(Arc<Segment>, RecentEntry)>()
+            + self.batch_bytes
     }
 
     /// Evicts all but a few of the entries before `applied`, and the batch contents of those that

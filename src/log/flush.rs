@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::{LogId, PartitionId};
 
-use crate::append::allocate_slack;
 use crate::checkpoint::{FilePosition, FlushedPoint};
 use crate::disk::Disk;
 use crate::error::LogError;
 use crate::partition_log::{Log, SharedLogState};
 use crate::segment::Segment;
+use crate::shrink::seal_active;
 
 /// The number of bytes synced between two flushed marks in the journal.
 const MARK_BYTES: u64 = 8 << 20;
@@ -217,7 +217,8 @@ impl Log {
 
     /// Closes the log cleanly: flushes it, records the final flushed mark, releases preallocated
     /// space, and writes the active segment's index. Blocks. Nothing may be appended afterward. The
-    /// caller must sync the journal after closing all logs.
+    /// caller must sync the journal after closing all logs. A log that has not changed since it was
+    /// opened or [shrunk](Log::shrink) normally needs no disk access.
     ///
     /// # Errors
     /// If any step fails. The log must then not be reopened as cleanly closed.
@@ -240,20 +241,19 @@ impl Log {
             let shared = self.shared();
             shared.files_created > shared.files_created_synced
         };
-        if unnamed {
+        let active = self.active();
+        // `Log::shrink` may have synced the directory already.
+        if unnamed && active.as_ref().is_none_or(|active| active.lock().is_new) {
             // The flush skips the directory sync if the only new file is empty, but startup after a
             // clean shutdown assumes that this file is durable too.
             self.disk.sync_dir(&self.dir)?;
         }
 
-        if let Some(active) = self.active() {
-            let end = active.lock().end.pos;
-            active.file.set_len(end)?;
-            // Keep slack space allocated, so that entries that Raft appends without a reservation
-            // after the next startup fit even on a full disk.
-            allocate_slack(active.file.as_ref(), end)?;
-            active.file.sync()?;
-            active.write_index(self.disk.as_ref())?;
+        if let Some(active) = active {
+            // Exclude the background job of `Log::shrink`, which writes the same index file.
+            self.background
+                .run_now(|| seal_active(self.disk.as_ref(), &active))
+                .ok_or(LogError::Closed)??;
         }
         Ok(())
     }

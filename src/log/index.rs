@@ -14,7 +14,7 @@ use crate::journal::frame::FORMAT_VERSION;
 use crate::name::SegmentName;
 
 /// The minimum number of log bytes between two index entries.
-const SPACING: u64 = 16 << 10;
+pub(super) const SPACING: u64 = 16 << 10;
 const MAGIC: [u8; 4] = *b"OTIX";
 /// The value that Kafka uses for a missing timestamp.
 pub(super) const NO_TIMESTAMP: Timestamp = Timestamp(-1);
@@ -69,6 +69,17 @@ impl Index {
     /// Returns the max timestamp of the segment's first batch.
     pub(super) fn first_timestamp(&self) -> Timestamp {
         self.first_timestamp
+    }
+
+    /// Returns the number of bytes that the index has allocated.
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.entries.capacity() * size_of::<IndexEntry>()
+            + self.gaps.capacity() * size_of::<ByteRange>()
+    }
+
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.entries.shrink_to_fit();
+        self.gaps.shrink_to_fit();
     }
 
     /// Updates the index with the next log entry.

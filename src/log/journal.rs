@@ -42,7 +42,7 @@ use crate::journal::frame::{Change, Record};
 use crate::journal::priority::{Priority, RemovedGroups};
 pub use crate::journal::state::GroupState;
 use crate::journal::state::{DeferredUpdates, Groups};
-use crate::synced_dirs::SyncedDirs;
+use crate::synced_dirs::{SHARED_SYNC_LOGS_MIN, SyncedDirs};
 
 /// A completion callback, called once after the value is synced or with the error that prevented
 /// it. `ErrorKind::StorageFull` means that the value was not written but the journal is still
@@ -132,6 +132,10 @@ impl Journal {
     }
 
     fn with(disk: Arc<dyn Disk>, file: JournalFile, groups: Groups) -> Arc<Self> {
+        let parents = SyncedDirs::default();
+        if groups.0.len() >= SHARED_SYNC_LOGS_MIN {
+            parents.inherit(groups.0.keys().copied());
+        }
         let queue = Queue {
             groups,
             ..Queue::default()
@@ -140,7 +144,7 @@ impl Journal {
             disk,
             queue: Mutex::new(queue),
             file: Mutex::new(file),
-            parents: SyncedDirs::default(),
+            parents,
         })
     }
 
@@ -157,6 +161,14 @@ impl Journal {
             (queue.groups.0.get(&id).cloned(), queue.lazy.of(id))
         };
         waiting.apply_to(state.map(Arc::unwrap_or_clone).unwrap_or_default())
+    }
+
+    /// Returns [`GroupState::committed`] without copying the rest of the group's state.
+    #[must_use]
+    pub fn committed(&self, id: PartitionId) -> Option<LogId> {
+        let queue = self.queue();
+        let written = || queue.groups.0.get(&id)?.committed;
+        queue.lazy.of(id).committed().or_else(written)
     }
 
     /// Returns the roll checkpoint to send as a snapshot when the log start offset is `log_start`.

@@ -51,6 +51,7 @@ pub mod repair;
 pub mod retention;
 mod segment;
 pub mod set_aside;
+mod shrink;
 mod synced_dirs;
 #[cfg(test)]
 mod test_kit;

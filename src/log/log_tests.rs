@@ -811,7 +811,8 @@ fn sealed_segments_have_index_files_and_reads_tolerate_a_corrupt_one() {
 #[test]
 fn the_bytes_of_entries_and_index_files_do_not_change() {
     let (kit, _) = mixed(1 << 20);
-    kit.log.close_cleanly().expect("the disk works");
+    let active = kit.log.active().expect("there are entries");
+    active.write_index(&kit.disk).expect("the disk works");
     for suffix in [".log", ".index"] {
         let files = kit.files(suffix);
         assert_eq!(

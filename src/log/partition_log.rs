@@ -1,6 +1,6 @@
 //! Defines [`Log`], the log of one partition, with its fields, locks and state. The operations are
-//! implemented in `append`, `flush`, `read::by_offset`, `read::by_index`, `read::lookup` and
-//! `trim`.
+//! implemented in `append`, `flush`, `read::by_offset`, `read::by_index`, `read::lookup`,
+//! `shrink` and `trim`.
 //!
 //! # Locks
 //! A thread holds `writer` for the duration of any modification (append, reserve, roll, truncate,
@@ -146,7 +146,7 @@ pub struct Log {
     pub(super) dir: String,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) journal: Arc<Journal>,
-    writer: Mutex<Writer, order::Writer>,
+    pub(super) writer: Arc<Mutex<Writer, order::Writer>>,
     shared: RwLock<SharedLogState, order::Log>,
     /// Whether a write or sync has failed. If so, the log accepts no more writes.
     pub(super) failed: Arc<AtomicBool>,
@@ -157,7 +157,7 @@ pub struct Log {
     /// holding `writer` and `shared`.
     has_ended: AtomicBool,
     /// Segments whose complete index is in memory, least recently loaded first.
-    loaded: Mutex<VecDeque<Arc<Segment>>, order::Loaded>,
+    pub(super) loaded: Mutex<VecDeque<Arc<Segment>>, order::Loaded>,
     /// The handler that is notified of corruption and may start a repair.
     pub(super) damage_handler: OnceLock<Box<dyn CorruptionHandler>>,
 }
@@ -222,7 +222,7 @@ impl Log {
             dir: crate::name::directory(id),
             disk,
             journal,
-            writer: Mutex::new(writer),
+            writer: Arc::new(Mutex::new(writer)),
             shared: RwLock::new(shared),
             failed: Arc::default(),
             to_remove: Arc::default(),
@@ -256,11 +256,6 @@ impl Log {
             log_end_offset: shared.next_offset,
             flushed: shared.flushed,
         }
-    }
-
-    /// Frees cached entries that an idle log does not need.
-    pub fn shrink(&self) {
-        self.shared_mut().recent.shrink();
     }
 
     /// Applies a new config, starting with the next entry.
@@ -319,7 +314,7 @@ impl Log {
     /// Returns the last entry that this process or the journal knows to be committed.
     #[must_use]
     pub fn committed(&self) -> Option<LogId> {
-        let remembered = self.journal.group(self.id).committed;
+        let remembered = self.journal.committed(self.id);
         let (told, purged) = {
             let shared = self.shared();
             (shared.committed, shared.purged)

@@ -8,7 +8,8 @@
 //!
 //! After an unclean shutdown, the files are first synced and evicted from the page cache, so that
 //! reads return what is actually on disk. All data and directory entries are durable before the log
-//! opens, because Raft treats every recovered entry as flushed.
+//! opens, because Raft treats every recovered entry as flushed. Logs that end at their checkpoint
+//! have nothing to read, and share one sync of the filesystem if there are many (`synced_dirs`).
 
 pub(super) mod files;
 pub(super) mod scan;
@@ -24,7 +25,7 @@ use crate::append::allocate_slack;
 use crate::checkpoint::{Checkpoint, FilePosition, FlushedPoint};
 use crate::cleaned::set::CleanedSet;
 use crate::contents::corrupt_ranges_of;
-use crate::disk::Disk;
+use crate::disk::{Disk, Open};
 use crate::entry::{EntryFault, SegmentPoint};
 use crate::epochs::EpochTable;
 use crate::error::{CorruptRange, LogError};
@@ -86,20 +87,15 @@ impl Log {
         how: PreviousShutdown,
     ) -> Result<(Self, LogRecoveryReport), LogError> {
         let dir = directory(id);
-        let (existed, has_cleaned) = match disk.list(&dir) {
-            Ok(entries) => (true, entries.iter().any(|entry| entry.name == CLEANED)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (false, false),
+        let is_inherited = journal.parents().take_inherited(id);
+        let (existed, entries) = match disk.list(&dir) {
+            Ok(entries) => (true, entries),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (false, Vec::new()),
             Err(error) => return Err(error.into()),
         };
         if !existed {
-            journal.parents().will_create(id);
+            journal.parents().will_create(disk.as_ref(), id);
             disk.create_dir_all(&dir)?;
-        }
-        journal.parents().sync(disk.as_ref(), id, how.clean)?;
-        if existed && !how.clean {
-            // Sync the directory before removing superseded files. After kill -9, the directory
-            // entry of the superseding file may exist only in the page cache.
-            disk.sync_dir(&dir).map_err(LogError::Sync)?;
         }
 
         journal.begin_group(id);
@@ -109,7 +105,21 @@ impl Log {
             journal.put_purged(id, cut);
         }
 
-        let files = SegmentFiles::open(disk.as_ref(), &dir, group.purged)?;
+        let files =
+            SegmentFiles::open(disk.as_ref(), &dir, &entries, group.purged, Open::Existing)?;
+        let is_idle = is_inherited && group.checkpoint().is_some_and(|it| files.ends_at(it));
+        let is_durable = how.clean || (is_idle && journal.parents().sync_inherited(disk.as_ref()));
+        journal.parents().sync(disk.as_ref(), id, is_durable)?;
+        if existed && !is_durable {
+            // Sync the directory before removing superseded files. After kill -9, the directory
+            // entry of the superseding file may exist only in the page cache.
+            disk.sync_dir(&dir).map_err(LogError::Sync)?;
+        }
+        files.remove_obsolete(disk.as_ref())?;
+        // Prune before this recovery adds its own `.cut` files, so that all of those are kept.
+        prune_cuts(disk.as_ref(), &dir, &entries)?;
+
+        let has_cleaned = entries.iter().any(|entry| entry.name == CLEANED);
         let has_raft_start = files.live.first().is_none_or(|first| match group.purged {
             Some(purged) => first.name.first_index <= purged.index.next(),
             None => first.name.first_offset.0 == 0,
@@ -135,6 +145,7 @@ impl Log {
             dir,
             config,
             clean: how.clean,
+            is_durable,
             group,
         }
         .run(files)?;
@@ -154,6 +165,8 @@ struct Recovery {
     dir: String,
     config: LogConfig,
     clean: bool,
+    /// Whether everything that earlier processes wrote to the log is already durable.
+    is_durable: bool,
     group: GroupState,
 }
 
@@ -168,8 +181,6 @@ impl Recovery {
         let marks: Vec<FlushedPoint> = marks
             .filter(|mark| files.durable_by(mark) == Some(mark.id.index))
             .collect();
-        // Prune before this recovery adds its own `.cut` files, so that all of those are kept.
-        prune_cuts(self.disk.as_ref(), &self.dir)?;
         let headless = self.put_unsynced_aside(&mut files, durable.is_some())?;
         self.replace_missing_first_file(&mut files, durable)?;
 
@@ -177,7 +188,10 @@ impl Recovery {
         let first = start.file;
         let mut names_changed = false;
         if !self.clean {
-            names_changed = files.remove_indexes(self.disk.as_ref(), &self.dir, first)?;
+            names_changed =
+                files.remove_indexes(self.disk.as_ref(), &self.dir, first, start.at.pos)?;
+        }
+        if !self.is_durable {
             for file in &files.live[first..] {
                 // Sync before evicting. Data that exists only in the page cache could otherwise be
                 // acknowledged and then lost in the next power failure.
@@ -577,6 +591,8 @@ impl Recovery {
             if file.len > end {
                 let allocated = allocate_slack(active.file.as_ref(), end)?;
                 active.lock().allocated = allocated;
+            } else {
+                active.lock().occupied = file.allocated;
             }
         }
 
@@ -657,6 +673,7 @@ impl Recovery {
             };
             state.sealed = number + 1 < count;
             state.limit = self.config.segment_bytes;
+            state.indexed = file.indexed.min(state.end.pos);
             segments.push(Segment::new(
                 &self.dir,
                 file.name,

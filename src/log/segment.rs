@@ -58,11 +58,20 @@ pub(super) struct State {
     pub(super) synced: u64,
     /// The number of bytes of disk space allocated for the file.
     pub(super) allocated: u64,
+    /// The disk space that the file probably occupies, if that is more than `allocated`. Appends do
+    /// not rely on this space.
+    pub(super) occupied: u64,
+    /// The end of the data when the segment was opened or its log was last shrunk.
+    pub(super) idle_end: u64,
+    /// The number of bytes that the index file covers.
+    pub(super) indexed: u64,
+    /// Whether this process created the file and has not synced it while it was empty.
+    pub(super) is_new: bool,
     /// The size limit in bytes. The segment is rolled before it grows past this size.
     pub(super) limit: u64,
     /// The max timestamp of the first batch, cached after it is read from the file.
     first_timestamp: Option<Timestamp>,
-    /// The segment's max timestamp, cached when a sealed segment's index is unloaded.
+    /// The segment's max timestamp, cached when its index is unloaded.
     max_timestamp: Option<Timestamp>,
     /// Whether any batch lacks a timestamp, cached after the file is scanned.
     has_untimed: Option<bool>,
@@ -167,7 +176,7 @@ impl Segment {
         }
 
         let mut state = State::at(SegmentPoint::start_of(name));
-        (state.allocated, state.limit) = (allocate, limit);
+        (state.allocated, state.limit, state.is_new) = (allocate, limit, true);
         state.index = Some(Index::new(state.end));
         Ok(Self::new(dir, name, file, state))
     }
@@ -212,6 +221,7 @@ impl Segment {
             .and_then(|bytes| Index::decode(self.name, bytes).ok());
         let from_file = from_file.filter(|(_, end)| end.pos <= upto.pos);
         let (mut index, mut at) = from_file.unwrap_or_else(|| (Index::new(start), start));
+        self.lock().indexed = at.pos;
 
         let mut found = Vec::new();
         let mut walker = self.headers(upto.pos);
@@ -357,35 +367,25 @@ impl Segment {
         disk: &dyn Disk,
         suffix: &str,
     ) -> io::Result<Option<Bytes>> {
-        let file = match disk.open(&path(&self.dir, self.name, suffix), Open::ReadOnly) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            other => other?,
-        };
-        let len = usize::try_from(file.len()?).unwrap_or(usize::MAX);
-        // No segment's index is this large.
-        if len > 1 << 30 {
-            return Ok(None);
-        }
-        let mut bytes = vec![0; len];
-        let read = file.read_at(0, &mut bytes)?;
-        bytes.truncate(read);
-        Ok(Some(bytes.into()))
+        read_index_file(disk, &path(&self.dir, self.name, suffix))
     }
 
     /// Writes the index file. The file is only a cache, so it is not synced and the log works
     /// without it.
     pub(super) fn write_index(&self, disk: &dyn Disk) -> io::Result<()> {
         self.load_index(disk)?;
-        let bytes = {
+        let (bytes, end) = {
             let state = self.lock();
             match &state.index {
                 Some(index) if !state.removed && index.from().pos == 0 && state.bad.is_empty() => {
-                    index.encode(self.name, state.end)
+                    (index.encode(self.name, state.end), state.end.pos)
                 }
                 _ => return Ok(()),
             }
         };
-        self.write_index_file(disk, INDEX, &bytes)
+        self.write_index_file(disk, INDEX, &bytes)?;
+        self.lock().indexed = end;
+        Ok(())
     }
 
     /// Writes the index file with the given suffix, replacing any existing one.
@@ -435,6 +435,10 @@ impl State {
             bad: Vec::new(),
             synced: end.pos,
             allocated: end.pos,
+            occupied: 0,
+            idle_end: end.pos,
+            indexed: 0,
+            is_new: false,
             limit: 0,
             first_timestamp: None,
             max_timestamp: None,
@@ -459,6 +463,11 @@ impl State {
                 .step(&entry.header, u64::MAX)
                 .expect("a stamped entry is valid at the end of the segment");
             index.add(at, &entry.header, next);
+            if let Some(max) = &mut self.max_timestamp
+                && entry.header.magic != RAFT_MAGIC
+            {
+                *max = Timestamp(entry.header.max_timestamp).max(*max);
+            }
             each(entry, at, next);
             self.end = next;
         }
@@ -523,12 +532,17 @@ impl State {
         (self.index, self.first_timestamp, self.max_timestamp) = (None, None, None);
     }
 
-    /// Unloads a sealed segment's indexes. The max timestamp is kept, because every retention check
-    /// needs it.
+    /// Unloads the segment's indexes. The first and max timestamps are kept, because every retention
+    /// check needs them.
     pub(super) fn drop_index(&mut self) {
+        self.first_timestamp = self.first_batch_time();
         self.max_timestamp = self.max_timestamp();
-        self.index = None;
-        self.aborted = None;
+        if self.sealed {
+            (self.index, self.aborted) = (None, None);
+        } else {
+            // The aborted transaction index stays, because only sealed segments store it in a file.
+            self.index = Some(Index::new(self.end));
+        }
     }
 
     /// Returns the timestamp of the first batch that has one, if it is known without reading the
@@ -580,6 +594,23 @@ impl State {
             end: self.end,
         })
     }
+}
+
+/// Reads an index file, or returns `None` if it does not exist.
+pub(super) fn read_index_file(disk: &dyn Disk, path: &str) -> io::Result<Option<Bytes>> {
+    let file = match disk.open(path, Open::ReadOnly) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        other => other?,
+    };
+    let len = usize::try_from(file.len()?).unwrap_or(usize::MAX);
+    // No segment's index is this large.
+    if len > 1 << 30 {
+        return Ok(None);
+    }
+    let mut bytes = vec![0; len];
+    let read = file.read_at(0, &mut bytes)?;
+    bytes.truncate(read);
+    Ok(Some(bytes.into()))
 }
 
 /// Returns whether the entry is a record batch without a timestamp.

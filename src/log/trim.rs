@@ -132,7 +132,7 @@ impl Log {
         };
         let end = {
             let mut state = active.lock();
-            state.allocated = state.end.pos;
+            (state.allocated, state.occupied) = (state.end.pos, 0);
             state.end.pos
         };
         active.file.set_len(end).map_err(|error| self.stop(error))

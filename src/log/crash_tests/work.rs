@@ -90,6 +90,11 @@ impl ProcessRun<'_> {
             }
             89 => self.receive(),
             90..=91 => self.log.reserve(self.rng.below(5000)),
+            92..=93 => {
+                self.say(|| "shrink".to_owned());
+                self.log.shrink();
+                Ok(())
+            }
             _ => {
                 self.disk.run_next();
                 Ok(())

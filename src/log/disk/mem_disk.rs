@@ -81,6 +81,7 @@ enum Op {
     View,
     Evict,
     Sync,
+    SyncFilesystem,
 }
 
 /// An in-memory disk. A clone is another handle to the same disk. See the module documentation.

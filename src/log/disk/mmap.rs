@@ -103,7 +103,12 @@ impl Disk for MmapDisk {
     }
 
     fn close_idle(&self) {
-        self.shared.files.close_sealed();
+        self.shared.files.close_sealed(SharedFile::close_idle_file);
+        self.shared.maps.close_sealed(SharedFile::close_idle_map);
+    }
+
+    fn sync_filesystem(&self) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(self.shared.open_dir("")?)?)
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<DirEntry>> {

@@ -14,6 +14,9 @@ use crate::journal::state::GroupsSnapshot;
 
 /// The payload size at which a frame of the new file is finished.
 const FRAME_BYTES: usize = 1 << 20;
+/// The number of frames between two syncs of the new file. Votes and appends queue behind a sync on
+/// the device, so a large file is not synced all at once.
+const FRAMES_PER_SYNC: usize = 4;
 
 impl Journal {
     /// Writes a compacted journal file and swaps it in, if that would save enough space.
@@ -38,7 +41,15 @@ impl Journal {
 
     fn write_next(&self, seq: u64, groups: &GroupsSnapshot) -> io::Result<()> {
         let mut next = JournalFile::create_next(self.disk.as_ref(), seq)?;
-        in_frames(groups, |payload| next.write_frame(payload))?;
+        let mut frames = 0_usize;
+        in_frames(groups, |payload| {
+            next.write_frame(payload)?;
+            frames += 1;
+            if frames.is_multiple_of(FRAMES_PER_SYNC) {
+                next.sync()?;
+            }
+            Ok(())
+        })?;
         next.sync()?;
         // Catch up on the frames committed during the bulk write, so that commits are blocked only
         // while the last few frames are copied.
@@ -52,7 +63,10 @@ impl Journal {
             .iter()
             .try_for_each(|payload| next.write_frame(payload))?;
         next.sync()?;
-        self.file.lock().replace_by(next, self.disk.as_ref())
+        let replaced = self.file.lock().replace_by(next, self.disk.as_ref())?;
+        // Close the old file outside the lock, because that frees all its pages and blocks.
+        drop(replaced);
+        Ok(())
     }
 }
 

@@ -246,8 +246,8 @@ impl JournalFile {
     }
 
     /// Appends the buffered payloads to the new file and swaps it in. On `ErrorKind::StorageFull`,
-    /// the current file stays in use.
-    pub(super) fn replace_by(&mut self, mut next: Self, disk: &dyn Disk) -> io::Result<()> {
+    /// the current file stays in use. Returns the replaced file, which is slow to drop if it is large.
+    pub(super) fn replace_by(&mut self, mut next: Self, disk: &dyn Disk) -> io::Result<Self> {
         if self.broken {
             return Err(failed_before());
         }
@@ -263,8 +263,7 @@ impl JournalFile {
         named?;
         next.dead_bytes = self.dead_bytes;
         next.check_at = next.end + self.dead_bytes.max(2 * next.end);
-        *self = next;
-        Ok(())
+        Ok(std::mem::replace(self, next))
     }
 
     /// Aborts a compaction because the disk has no space for the new file. The current file stays

@@ -19,6 +19,9 @@ const PARTS: u64 = 8;
 /// The size budget for a log's roll checkpoints. A log with small checkpoints is divided into as
 /// many parts as this budget allows.
 const PARTS_BYTES: u64 = 32 << 10;
+/// The largest value that is copied when it is applied. Records are applied under the queue lock,
+/// so larger values are not.
+const COPIED_BYTES_MAX: usize = 4 << 10;
 
 /// For each segment of a log, in order: the index after its last entry, and the cumulative log size
 /// at that point.
@@ -93,7 +96,7 @@ impl GroupState {
 
     pub(super) fn apply(&mut self, change: Change) {
         match change {
-            Change::Vote(vote) => self.vote = Some(vote),
+            Change::Vote(vote) => self.vote = Some(copy_if_small(vote)),
             Change::Committed(id) => self.committed = Some(id),
             Change::Purged(id) => self.purged = Some(id),
             Change::Mark(mark) => self.mark = Some(mark),
@@ -103,7 +106,9 @@ impl GroupState {
         }
     }
 
-    fn add(&mut self, checkpoint: Checkpoint) {
+    fn add(&mut self, mut checkpoint: Checkpoint) {
+        checkpoint.membership = copy_if_small(checkpoint.membership);
+        checkpoint.machine = copy_if_small(checkpoint.machine);
         let at = self
             .checkpoints
             .partition_point(|it| it.id.index < checkpoint.id.index);
@@ -121,6 +126,8 @@ impl GroupState {
             None => self.checkpoints.insert(at, checkpoint),
         }
         self.prune();
+        // Most groups keep one checkpoint, and a vector would otherwise allocate space for four.
+        self.checkpoints.shrink_to_fit();
     }
 
     /// Returns the highest known log start offset. The newest checkpoint alone is not enough,
@@ -243,6 +250,16 @@ impl GroupState {
     }
 }
 
+/// Copies a small value into an allocation of its exact size. The value may be a slice of a much
+/// larger buffer, which it would keep in memory for as long as its group is idle.
+fn copy_if_small(bytes: Bytes) -> Bytes {
+    if bytes.len() <= COPIED_BYTES_MAX {
+        Bytes::copy_from_slice(&bytes)
+    } else {
+        bytes
+    }
+}
+
 /// A point-in-time view of the states of all groups.
 pub(super) type GroupsSnapshot = Vec<(PartitionId, Arc<GroupState>)>;
 
@@ -270,7 +287,7 @@ impl Groups {
         }
     }
 
-    /// Thins out the checkpoints of all groups after replay. Also copies the retained bytes, which
+    /// Thins out the checkpoints of all groups after replay. Also copies the large values, which
     /// are slices that would otherwise keep entire frames in memory.
     pub(super) fn thin_all(&mut self) {
         for state in self.0.values_mut().map(Arc::make_mut) {
@@ -280,7 +297,9 @@ impl Groups {
                 .iter_mut()
                 .flat_map(|it| [&mut it.membership, &mut it.machine]);
             for bytes in state.vote.iter_mut().chain(checkpoints) {
-                *bytes = Bytes::copy_from_slice(bytes);
+                if bytes.len() > COPIED_BYTES_MAX {
+                    *bytes = Bytes::copy_from_slice(bytes);
+                }
             }
         }
     }
@@ -357,11 +376,41 @@ impl DeferredUpdates {
 }
 
 impl PendingValues {
+    pub(super) fn committed(self) -> Option<LogId> {
+        self.committed
+    }
+
     /// Returns `state` with the pending values applied on top.
     pub(super) fn apply_to(self, mut state: GroupState) -> GroupState {
         state.committed = self.committed.or(state.committed);
         state.purged = self.purged.or(state.purged);
         state.mark = self.mark.or(state.mark);
         state
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_kit::{Kit, batch};
+
+    #[test]
+    fn a_group_keeps_neither_spare_capacity_nor_the_buffers_of_its_records() {
+        let kit = Kit::new(1 << 20);
+        let buffer = Bytes::from(vec![7; 1 << 20]);
+        let mut state = GroupState::default();
+        state.apply(Change::Vote(buffer.slice(..20)));
+        for seed in 0..3 {
+            kit.append(1, batch(seed, 1, 10));
+            state.apply(Change::Checkpoint(Box::new(Checkpoint {
+                membership: buffer.slice(..50),
+                machine: buffer.slice(..100),
+                ..kit.checkpoint(0)
+            })));
+        }
+
+        assert!(buffer.is_unique());
+        assert_eq!(state.checkpoints.capacity(), 1);
+        assert_eq!(state.checkpoints[0].machine, buffer.slice(..100));
     }
 }

@@ -77,6 +77,8 @@ impl Log {
             if self.max_timestamp_of(segment)? < timestamp {
                 continue;
             }
+            // The max timestamp may have been cached when the index was unloaded.
+            self.load_index(segment)?;
             let marks = segment.lock().index.as_ref().map(|index| {
                 let (by_time, by_offset) =
                     (index.seek_time(timestamp), index.seek_offset(visible.start));

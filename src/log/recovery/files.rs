@@ -8,10 +8,11 @@ use std::sync::Arc;
 use ottla_base::ids::{LogId, RaftIndex};
 
 use crate::checkpoint::{Checkpoint, FlushedPoint};
-use crate::disk::{Disk, DiskFile, Open};
+use crate::disk::{DirEntry, Disk, DiskFile, Open};
+use crate::index::Index;
 use crate::journal::GroupState;
-use crate::name::{CUT, INDEXES, LOG, SegmentName};
-use crate::segment::path;
+use crate::name::{ABORTED, CUT, INDEX, INDEXES, LOG, SegmentName};
+use crate::segment::{path, read_index_file};
 
 /// The number of `.cut` files, which hold truncated bytes, to keep.
 const CUT_FILES: usize = 4;
@@ -24,6 +25,11 @@ pub(crate) struct LiveFile {
     pub(crate) name: SegmentName,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) len: u64,
+    /// The disk space that the file occupied when it was opened.
+    pub(crate) allocated: u64,
+    /// The number of bytes that the segment's index file covers. Unless the index file has been
+    /// read, it is assumed to cover the whole segment.
+    pub(crate) indexed: u64,
     /// The first index that a file of a later generation supersedes, if any.
     pub(crate) superseded_from: Option<RaftIndex>,
 }
@@ -38,46 +44,42 @@ pub(crate) struct SegmentFiles {
     pub(crate) changed: bool,
     /// The live segments that have index files.
     indexes: BTreeSet<SegmentName>,
+    /// The live segments that have an index file of aborted transactions.
+    aborted_indexes: BTreeSet<SegmentName>,
+    /// The paths of the files that are not part of the log: superseded segments, fully purged
+    /// segments left by an interrupted deletion, and index files without a segment.
+    obsolete: Vec<String>,
 }
 
 impl SegmentFiles {
-    /// Lists a log's directory and removes the files that are not part of the log: superseded
-    /// segments, fully purged segments left by an interrupted deletion, and index files without a
-    /// segment.
-    pub(crate) fn open(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
-        let (files, gone) = Self::list(disk, dir, cut, Open::Existing)?;
-        gone.iter().try_for_each(|path| remove(disk, path))?;
-        Ok(files)
-    }
-
-    /// Lists a log's directory without modifying it.
+    /// Lists a log's directory and opens its live segments read-only.
     pub(crate) fn inspect(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
-        Self::list(disk, dir, cut, Open::ReadOnly).map(|(files, _)| files)
+        Self::open(disk, dir, &disk.list(dir)?, cut, Open::ReadOnly)
     }
 
-    /// Returns the files that are part of the log, and the paths of the obsolete files.
-    fn list(
+    /// Classifies the `entries` of a log's directory and opens the live segments. Modifies nothing.
+    pub(crate) fn open(
         disk: &dyn Disk,
         dir: &str,
+        entries: &[DirEntry],
         purged: Option<LogId>,
         how: Open,
-    ) -> io::Result<(Self, Vec<String>)> {
-        let (mut names, mut indexes) = (BTreeSet::new(), BTreeSet::new());
-        for entry in disk.list(dir)?.into_iter().filter(|entry| !entry.is_dir) {
-            if let Some(name) = entry.name.strip_suffix(LOG).and_then(SegmentName::parse) {
-                names.insert(name);
-            } else if let Some(name) = INDEXES
-                .iter()
-                .find_map(|it| entry.name.strip_suffix(it))
-                .and_then(SegmentName::parse)
-            {
-                indexes.insert(name);
-            }
-        }
+    ) -> io::Result<Self> {
+        let with_suffix = |suffix| -> BTreeSet<SegmentName> {
+            let files = entries.iter().filter(|entry| !entry.is_dir);
+            files
+                .filter_map(|entry| SegmentName::parse(entry.name.strip_suffix(suffix)?))
+                .collect()
+        };
+        let [names, offset_indexes, aborted_indexes] = [LOG, INDEX, ABORTED].map(with_suffix);
+        let mut indexes = &offset_indexes | &aborted_indexes;
 
         let generation = names.iter().map(|name| name.generation).max().unwrap_or(0);
         let mut gone: BTreeSet<SegmentName> = BTreeSet::new();
         let superseded_from = |name: &SegmentName| {
+            if name.generation == generation {
+                return None;
+            }
             names
                 .iter()
                 .filter(|it| it.generation > name.generation)
@@ -104,7 +106,7 @@ impl SegmentFiles {
             .iter()
             .filter(|name| gone.contains(name) || !names.contains(name));
         let stray = stray.flat_map(|name| INDEXES.map(|suffix| path(dir, *name, suffix)));
-        let removed: Vec<String> = gone
+        let obsolete: Vec<String> = gone
             .iter()
             .map(|name| path(dir, *name, LOG))
             .chain(stray)
@@ -113,24 +115,47 @@ impl SegmentFiles {
 
         let live = live.into_iter().map(|(name, superseded_from)| {
             let file = disk.open(&path(dir, name, LOG), how)?;
-            let len = file.len()?;
+            let size = file.size()?;
+            let has_index = offset_indexes.contains(&name);
             Ok(LiveFile {
                 name,
                 file,
-                len,
+                len: size.len,
+                allocated: size.allocated,
+                indexed: if has_index { size.len } else { 0 },
                 superseded_from,
             })
         });
         let live = live.collect::<io::Result<_>>()?;
-        Ok((
-            Self {
-                live,
-                generation,
-                changed: !gone.is_empty(),
-                indexes,
-            },
-            removed,
-        ))
+        Ok(Self {
+            live,
+            generation,
+            changed: !gone.is_empty(),
+            indexes,
+            aborted_indexes,
+            obsolete,
+        })
+    }
+
+    /// Removes the files that are not part of the log.
+    pub(crate) fn remove_obsolete(&self, disk: &dyn Disk) -> io::Result<()> {
+        self.obsolete.iter().try_for_each(|path| remove(disk, path))
+    }
+
+    /// Returns whether the log ends exactly at its own checkpoint, was not truncated since, and has
+    /// no obsolete files. Recovery then has nothing to read or remove.
+    pub(crate) fn ends_at(&self, checkpoint: &Checkpoint) -> bool {
+        let (Some(place), Some(last)) = (checkpoint.place, self.live.last()) else {
+            return false;
+        };
+        let follows = last.name.first_index == checkpoint.id.index.next()
+            && last.name.first_offset == checkpoint.next_offset;
+        let is_at_end = if follows {
+            last.len == 0
+        } else {
+            last.name == place.segment && last.len == place.position
+        };
+        is_at_end && place.segment.generation == self.generation && self.obsolete.is_empty()
     }
 
     /// Returns the last entry that a flushed mark proves to be durable, excluding entries that
@@ -156,21 +181,33 @@ impl SegmentFiles {
     }
 
     /// Removes the index files of the segments from `live[from]` onward, because their indexed
-    /// entries may have been lost and may be replaced by different ones. Returns whether any index
-    /// file was removed.
+    /// entries may have been lost and may be replaced by different ones. An index file is kept if
+    /// it only covers the first `checkpointed` bytes of `live[from]`. Returns whether any index file
+    /// was removed.
     pub(crate) fn remove_indexes(
-        &self,
+        &mut self,
         disk: &dyn Disk,
         dir: &str,
         from: usize,
+        checkpointed: u64,
     ) -> io::Result<bool> {
         let mut removed = false;
-        for file in self.live[from..]
-            .iter()
-            .filter(|file| self.indexes.contains(&file.name))
-        {
+        for (number, file) in self.live.iter_mut().enumerate().skip(from) {
+            if !self.indexes.contains(&file.name) {
+                continue;
+            }
+            let may_keep =
+                number == from && checkpointed > 0 && !self.aborted_indexes.contains(&file.name);
+            if may_keep
+                && let Ok(Some(bytes)) = read_index_file(disk, &path(dir, file.name, INDEX))
+                && let Ok((_, end)) = Index::decode(file.name, bytes)
+                && end.pos <= checkpointed
+            {
+                file.indexed = end.pos;
+                continue;
+            }
             remove_indexes_of(disk, dir, file.name)?;
-            removed = true;
+            (file.indexed, removed) = (0, true);
         }
         Ok(removed)
     }
@@ -209,6 +246,8 @@ impl SegmentFiles {
                 name,
                 file,
                 len: 0,
+                allocated: 0,
+                indexed: 0,
                 superseded_from,
             },
         );
@@ -292,10 +331,9 @@ impl LiveFile {
     }
 }
 
-/// Removes all but the [`CUT_FILES`] most recently modified `.cut` files.
-pub(crate) fn prune_cuts(disk: &dyn Disk, dir: &str) -> io::Result<()> {
-    let mut cuts: Vec<String> = disk
-        .list(dir)?
+/// Removes all but the [`CUT_FILES`] most recently modified `.cut` files among `entries`.
+pub(crate) fn prune_cuts(disk: &dyn Disk, dir: &str, entries: &[DirEntry]) -> io::Result<()> {
+    let mut cuts: Vec<String> = entries
         .iter()
         .filter(|entry| entry.name.ends_with(CUT))
         .map(|entry| format!("{dir}/{}", entry.name))

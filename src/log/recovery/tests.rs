@@ -509,7 +509,7 @@ fn a_new_log_directory_survives_a_power_cut_regardless_of_earlier_syncs() {
         starting
             .journal
             .parents()
-            .will_create(StartingProcess::id(2));
+            .will_create(&starting.disk, StartingProcess::id(2));
         starting
             .disk
             .create_dir_all(&directory(StartingProcess::id(2)))

@@ -14,7 +14,7 @@ use crate::disk::mem_disk::file::{FileNode, SECTOR_BYTES};
 use crate::disk::mem_disk::random::Survival;
 use crate::disk::mem_disk::state::{DirNode, Node, NodeId, Power, State};
 use crate::disk::mem_disk::{Jobs, MemDisk, Op, Shared, lock, power_is_off};
-use crate::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, Space};
+use crate::disk::{DirEntry, Disk, DiskFile, FileSize, Job, Lane, Open, Space};
 
 /// The size that [`Disk::space`] reports for a disk without a capacity limit.
 const UNLIMITED_CAPACITY_BYTES: u64 = 1 << 50;
@@ -151,6 +151,17 @@ impl Disk for MemDisk {
         })
     }
 
+    fn sync_filesystem(&self) -> io::Result<()> {
+        self.shared
+            .change_atomically(Op::SyncFilesystem, "", |state| {
+                if state.count_sync()? {
+                    return Err(io::Error::from_raw_os_error(EIO));
+                }
+                state.sync_filesystem();
+                Ok(())
+            })
+    }
+
     fn rename_after_failure(&self, from: &str, to: &str) -> io::Result<()> {
         self.rename(from, to)?;
         self.shared.change_atomically(Op::SyncDir, "", |state| {
@@ -283,6 +294,12 @@ impl DiskFile for MemFile {
         } else {
             Err(power_is_off())
         }
+    }
+
+    fn size(&self) -> io::Result<FileSize> {
+        let len = self.len()?;
+        let allocated = lock(&self.disk.shared.state).file(self.node)?.space_bytes();
+        Ok(FileSize { len, allocated })
     }
 
     fn write_at(&self, pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> {

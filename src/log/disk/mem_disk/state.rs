@@ -306,6 +306,24 @@ impl State {
         self.drop_unreachable();
     }
 
+    /// Syncs every file and every directory that has unsynced entries.
+    pub(super) fn sync_filesystem(&mut self) {
+        for node in self.nodes.values_mut() {
+            if let Node::File(file) = node
+                && !self.sync_is_noop
+            {
+                file.sync();
+            }
+        }
+        if self.dir_sync_is_noop {
+            return;
+        }
+
+        let slots = self.unsynced.iter().flat_map(|it| [&it.from, &it.to]);
+        let dirs: BTreeSet<NodeId> = slots.flatten().map(|slot| slot.0).collect();
+        dirs.into_iter().for_each(|dir| self.sync_dir(dir));
+    }
+
     /// Simulates a failed directory sync: the pending changes are marked clean without becoming
     /// durable.
     pub(super) fn fail_sync_dir(&mut self, dir: NodeId) {

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
 use std::num::NonZeroU64;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,12 +11,14 @@ use bytes::Bytes;
 use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::Errno;
 
-use crate::disk::DiskFile;
 use crate::disk::args::{end_of, to_file_len};
 use crate::disk::mmap::open_files::{FileAccess, SharedFile, map_quota_error};
+use crate::disk::{DiskFile, FileSize};
 
 /// The maximum number of buffers that the kernel accepts in one vectored write.
 const BUFFERS_PER_WRITE_MAX: usize = 1024;
+/// The unit of `st_blocks`.
+const STAT_BLOCK_BYTES: u64 = 512;
 
 /// An open file of a [`MmapDisk`](crate::disk::mmap::MmapDisk).
 #[derive(Debug)]
@@ -84,6 +86,14 @@ fn write_all(file: &File, mut pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> 
 impl DiskFile for MmapFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.entry.reader()?.metadata()?.len())
+    }
+
+    fn size(&self) -> io::Result<FileSize> {
+        let stat = self.entry.reader()?.metadata()?;
+        Ok(FileSize {
+            len: stat.len(),
+            allocated: stat.blocks().saturating_mul(STAT_BLOCK_BYTES),
+        })
     }
 
     fn write_at(&self, pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> {
@@ -191,6 +201,11 @@ impl DiskFile for MmapFile {
 
     fn close_when_idle(&self) {
         self.entry.is_sealed.store(true, Ordering::Relaxed);
+    }
+
+    fn release(&self) -> bool {
+        self.close_when_idle();
+        self.entry.release()
     }
 
     fn keep_open(&self) {

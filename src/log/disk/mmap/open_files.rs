@@ -81,6 +81,10 @@ struct FileName {
 pub(super) struct OpenState {
     file: Option<Descriptor>,
     pub(super) map: Option<Map>,
+    /// Whether the descriptor cache and the map cache have an entry for this file. A released file
+    /// keeps its entries, so that releasing it does not have to search the caches.
+    is_file_cached: bool,
+    is_map_cached: bool,
 }
 
 impl OpenState {
@@ -161,11 +165,10 @@ impl Cache {
         queue.len() < before
     }
 
-    /// Closes the descriptors of sealed files that have not been used since the previous check.
-    pub(super) fn close_sealed(&self) {
-        let stays = |entry: Arc<SharedFile>| {
-            !(entry.is_sealed.load(Ordering::Relaxed) && entry.close_idle_file())
-        };
+    /// Calls `close` for each sealed file, and removes the entries that it was able to close.
+    pub(super) fn close_sealed(&self, close: fn(&SharedFile) -> bool) {
+        let stays =
+            |entry: Arc<SharedFile>| !(entry.is_sealed.load(Ordering::Relaxed) && close(&entry));
         self.queue
             .lock()
             .retain(|entry| entry.upgrade().is_some_and(stays));
@@ -306,7 +309,12 @@ impl SharedFile {
                 path: path.to_owned(),
                 removed: false,
             }),
-            open: Mutex::new(OpenState { file, map: None }),
+            open: Mutex::new(OpenState {
+                file,
+                map: None,
+                is_file_cached: true,
+                is_map_cached: false,
+            }),
             is_kept: AtomicBool::new(false),
             is_sealed: AtomicBool::new(false),
             file_used: AtomicBool::new(true),
@@ -346,11 +354,24 @@ impl SharedFile {
         }
     }
 
+    /// Drops the map, and closes the descriptor unless it must stay open. Returns whether the
+    /// descriptor is closed.
+    pub(super) fn release(&self) -> bool {
+        let mut open = self.open.lock();
+        let is_synced = self.is_synced(&open);
+        let released = (open.map.take(), open.file.take_if(|_| is_synced));
+        self.map_used.store(false, Ordering::Relaxed);
+        self.file_used.store(false, Ordering::Relaxed);
+        drop(open);
+        drop(released);
+        is_synced
+    }
+
     fn close_synced(&self) -> bool {
         let mut open = self.open.lock();
         let is_synced = self.is_synced(&open);
         if is_synced {
-            open.file = None;
+            (open.file, open.is_file_cached) = (None, false);
         }
         is_synced
     }
@@ -399,17 +420,17 @@ impl SharedFile {
         if !self.is_synced(&open) || self.file_used.swap(false, Ordering::Relaxed) {
             return false;
         }
-        open.file = None;
+        (open.file, open.is_file_cached) = (None, false);
         true
     }
 
     /// Drops the map unless it was used recently. Existing views keep the underlying mapping alive.
-    fn close_idle_map(&self) -> bool {
+    pub(super) fn close_idle_map(&self) -> bool {
         let mut open = self.open.lock();
         if self.map_used.swap(false, Ordering::Relaxed) {
             return false;
         }
-        open.map = None;
+        (open.map, open.is_map_cached) = (None, false);
         true
     }
 
@@ -446,7 +467,8 @@ impl SharedFile {
         if let Some(file) = self.current(&open, wanted) {
             return Ok(file);
         }
-        let is_new = open.file.replace(fresh).is_none();
+        open.file = Some(fresh);
+        let is_new = !std::mem::replace(&mut open.is_file_cached, true);
         let file = self
             .current(&open, wanted)
             .expect("the descriptor was just opened with this access");
@@ -542,7 +564,8 @@ impl SharedFile {
             return Ok(other.clone());
         }
         self.map_used.store(true, Ordering::Relaxed);
-        let is_new = open.map.replace(map.clone()).is_none();
+        open.map = Some(map.clone());
+        let is_new = !std::mem::replace(&mut open.is_map_cached, true);
         drop(open);
         if is_new {
             self.shared.maps.admit(self, Self::close_idle_map);

@@ -10,7 +10,9 @@ use std::sync::{Arc, Barrier, mpsc};
 use std::{fs, thread};
 
 use bytes::Bytes;
-use ottla_base::ids::{LogId, PartitionId, PartitionIndex, RaftIndex, Term, Timestamp, TopicId};
+use ottla_base::ids::{
+    LogId, Offset, PartitionId, PartitionIndex, RaftIndex, Term, Timestamp, TopicId,
+};
 use ottla_base::sync::{Mutex, threads};
 use rustix::process::{Resource, Rlimit};
 use tempfile::TempDir;
@@ -20,7 +22,8 @@ use crate::disk::mmap::{MmapDisk, MmapOptions};
 use crate::disk::{Disk, DiskFile, Lane, Open};
 use crate::entry::{EntryBody, NewEntry, RaftEntryKind};
 use crate::journal::Journal;
-use crate::{Log, LogConfig, PreviousShutdown};
+use crate::test_kit::{batch, entry};
+use crate::{Log, LogConfig, LogReadOutcome, PreviousShutdown};
 
 fn disk(options: MmapOptions) -> (TempDir, MmapDisk) {
     let dir = tempfile::tempdir().unwrap();
@@ -234,6 +237,64 @@ fn append_and_flush(log: &Log, index: u64) {
     let plan = log.begin_flush().unwrap();
     plan.run().unwrap();
     log.end_flush(plan).unwrap();
+}
+
+#[test]
+fn a_shrunk_log_has_no_descriptor_or_map_until_its_records_are_read() {
+    let (dir, disk) = disk(MmapOptions::default());
+    let disk: Arc<dyn Disk> = Arc::new(disk);
+    let journal = Journal::create(Arc::clone(&disk)).unwrap();
+    let log = log(&disk, &journal, 0);
+    let topics = dir.path().join(crate::TOPICS);
+    let held = || (descriptors(&topics), maps(&topics));
+    let shrink = || {
+        log.shrink();
+        // The background lane has one thread, so this job runs after those of the log.
+        let (done, finished) = mpsc::channel();
+        disk.offload(Lane::Background, Box::new(move || done.send(()).unwrap()));
+        finished.recv().unwrap();
+    };
+    let read = |offset| loop {
+        match log.read(Offset(offset), 1, Offset(100)).unwrap() {
+            LogReadOutcome::Fetched(fetched) => return fetched.bytes,
+            LogReadOutcome::NeedsDevice(cold) => drop(log.warm(cold).unwrap()),
+        }
+    };
+
+    for index in 0..100 {
+        let body = EntryBody::Records(batch(index, 1, 10_000));
+        log.append(&[entry(1, index, body)]).unwrap();
+        if index == 50 {
+            log.roll().unwrap();
+        }
+    }
+    append_and_flush(&log, 100);
+    assert!(read(0) > 0 && read(99) > 0);
+    assert_eq!(held().1, 2);
+    shrink();
+    assert_eq!((read(100), held()), (0, (0, 0)));
+    let size = log.active().unwrap().file.size().unwrap();
+    assert!(size.allocated - size.len < 64 << 10, "{size:?}");
+
+    assert!(read(99) > 0);
+    assert_eq!(held(), (1, 1));
+    disk.close_idle();
+    disk.close_idle();
+    assert_eq!(held(), (0, 0));
+
+    append_and_flush(&log, 101);
+    shrink();
+    assert_eq!(held(), (0, 0));
+}
+
+#[test]
+fn releasing_a_file_keeps_its_descriptor_until_it_is_synced() {
+    let (dir, disk) = disk(MmapOptions::default());
+    let file = files(&disk, 1).remove(0);
+    assert_eq!((file.release(), descriptors(dir.path())), (false, 1));
+    file.sync().unwrap();
+    assert_eq!((file.release(), descriptors(dir.path())), (true, 0));
+    assert_eq!(get(&*file, 0, 99), b"file 0");
 }
 
 #[test]
@@ -671,7 +732,7 @@ fn pruning_removes_the_oldest_cut_file_regardless_of_its_name() {
         file.set_modified(std::time::UNIX_EPOCH + time).unwrap();
     }
 
-    crate::recovery::files::prune_cuts(&disk, "log").unwrap();
+    crate::recovery::files::prune_cuts(&disk, "log", &disk.list("log").unwrap()).unwrap();
 
     let names: Vec<_> = disk
         .list("log")
