@@ -5,7 +5,7 @@
 //! grouped into one file per subject. Each returns either [`Record`]s to propose as a single entry
 //! ([`record::encode_entry`]) or a [`ControllerError`] with the reason. Random IDs and choices are
 //! passed in as arguments. The controller's leader proposes one entry at a time, and only if the
-//! entry was decided on the latest state ([`ClusterMetadata::version`]).
+//! entry's decision still holds in the latest state ([`ClusterMetadata::is_still_valid`]).
 //!
 //! # Invariants
 //! - Topic names and topic IDs are unique. Names are also unique after replacing `.` with `_`.
@@ -23,7 +23,10 @@ pub mod changes;
 pub mod cluster_version;
 pub mod configs;
 mod coordinators;
+mod copyset_moves;
+mod copysets;
 pub mod error;
+mod limits;
 pub mod lost_majority;
 pub mod membership;
 pub mod names;
@@ -32,6 +35,7 @@ pub mod placement;
 pub mod reassign;
 mod recent_changes;
 pub mod record;
+mod replica_counts;
 mod scope;
 mod state;
 pub mod topics;
@@ -44,5 +48,6 @@ pub use error::{ControllerError, ErrorKind};
 pub use membership::PendingReassignment;
 pub use record::{DirectoryId, Endpoints, Record, Resource, Topic};
 pub use state::{
-    Broker, ClusterMetadata, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX, PRODUCER_ID_BLOCK,
+    BROKERS_MAX, Broker, ClusterMetadata, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX,
+    PRODUCER_ID_BLOCK, REPLICAS_PER_BROKER_MAX,
 };

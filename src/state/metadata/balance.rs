@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::ids::{BrokerId, Incarnation, PartitionId, PartitionIndex, ReplicaId};
 
+use super::copysets::Copysets;
 use super::names::is_internal;
 use super::record::Record;
+use super::replica_counts::ReplicaCounts;
 use super::state::ClusterMetadata;
 
 /// The maximum number of concurrent reassignments that the balancer allows.
@@ -19,9 +21,13 @@ const IMBALANCE_TO_START: usize = 3;
 /// Once started, rebalancing continues while the replica counts of two brokers differ by at least
 /// this much.
 const IMBALANCE_TO_CONTINUE: usize = 2;
+/// A large cluster tolerates a difference of the mean replica count divided by this number, and
+/// starts rebalancing at twice that difference. With bounded neighbors, the last few percent would
+/// cost more copies than all the rest.
+const TOLERATED_SHARE: usize = 20;
 
 /// Broker availability, as observed by the caller.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Availability {
     /// Brokers that have been continuously online for some time.
     pub steady: BTreeSet<BrokerId>,
@@ -35,6 +41,9 @@ struct BrokerLoads<'a> {
     controller: &'a ClusterMetadata,
     /// The brokers that may receive replicas.
     targets: BTreeSet<BrokerId>,
+    draining: BTreeSet<BrokerId>,
+    /// The planner that bounds each broker's neighbors. `None` in a small cluster.
+    copysets: Option<Copysets>,
     held: BTreeMap<BrokerId, usize>,
     led: BTreeMap<BrokerId, usize>,
     next: Incarnation,
@@ -66,30 +75,30 @@ impl ClusterMetadata {
             .placeable_brokers()
             .filter(|broker| presence.steady.contains(broker))
             .collect();
-        let worth = if under_way == 0 {
-            IMBALANCE_TO_START
-        } else {
-            IMBALANCE_TO_CONTINUE
-        };
-        if room == 0 || !(self.may_drain() || evens_out && self.is_uneven(&takers, worth)) {
+        let (to_start, to_continue) = self.imbalance_thresholds();
+        let worth = |has_started| if has_started { to_continue } else { to_start };
+        let drains = self.may_drain();
+        if room == 0 || !(drains || evens_out && self.is_uneven(&takers, worth(under_way > 0))) {
             return Vec::new();
         }
 
         let mut loads = BrokerLoads::of(self, takers);
-        for (id, replicas, is_internal) in self.partitions() {
-            if loads.records.len() == room {
-                break;
+        if drains {
+            for (id, replicas, is_internal) in self.partitions() {
+                if loads.records.len() == room {
+                    break;
+                }
+                loads.drain(id, replicas, is_internal, presence);
             }
-            loads.drain(id, replicas, is_internal, presence);
         }
 
-        if evens_out {
-            let worth = if under_way == 0 && loads.records.is_empty() {
-                IMBALANCE_TO_START
-            } else {
-                IMBALANCE_TO_CONTINUE
-            };
-            loads.even_out(room, worth);
+        if evens_out && loads.records.len() < room {
+            let worth = worth(under_way > 0 || !loads.records.is_empty());
+            match loads.copysets.take() {
+                Some(_) if !self.is_uneven(&loads.targets, worth) => {}
+                Some(copysets) => loads.even_out_bounded(copysets, room, to_continue),
+                None => loads.even_out(room, worth),
+            }
         }
         loads.records
     }
@@ -97,39 +106,33 @@ impl ClusterMetadata {
     /// Returns whether a draining broker may still host a replica or be involved in a reassignment,
     /// in which case all partitions must be scanned.
     fn may_drain(&self) -> bool {
-        let mut drained = self
-            .brokers
-            .keys()
-            .filter(|broker| self.is_draining(**broker))
-            .peekable();
+        let mut drained = self.draining_brokers().peekable();
         drained.peek().is_some()
-            && (!self.moving.is_empty() || drained.any(|broker| self.held.contains_key(broker)))
+            && (!self.moving.is_empty() || drained.any(|broker| self.counts.held(broker) > 0))
+    }
+
+    fn draining_brokers(&self) -> impl Iterator<Item = BrokerId> {
+        let configured = self.broker_configs.keys().copied();
+        configured.filter(|broker| self.brokers.contains_key(broker) && self.is_draining(*broker))
+    }
+
+    /// Returns the differences in replica counts at which rebalancing starts and continues.
+    fn imbalance_thresholds(&self) -> (usize, usize) {
+        let tolerated = if self.bounds_neighbors() {
+            self.counts.total() / self.brokers.len() / TOLERATED_SHARE
+        } else {
+            0
+        };
+        (
+            IMBALANCE_TO_START.max(2 * tolerated),
+            IMBALANCE_TO_CONTINUE.max(tolerated),
+        )
     }
 
     /// Returns whether the replica counts of any two brokers in `among` differ by at least `worth`.
     fn is_uneven(&self, among: &BTreeSet<BrokerId>, worth: usize) -> bool {
-        let held = || {
-            among
-                .iter()
-                .map(|broker| self.held.get(broker).copied().unwrap_or(0))
-        };
+        let held = || among.iter().map(|broker| self.counts.held(*broker));
         held().max().unwrap_or(0) >= held().min().unwrap_or(0) + worth
-    }
-
-    /// Updates the per-broker replica counts: adds `replicas` if `are_new` is set, and subtracts
-    /// them otherwise.
-    pub(super) fn update_replica_counts<'a>(
-        &mut self,
-        replicas: impl IntoIterator<Item = &'a ReplicaId>,
-        are_new: bool,
-    ) {
-        for replica in replicas {
-            let held = self.held.entry(replica.broker).or_default();
-            *held = if are_new { *held + 1 } else { *held - 1 };
-            if *held == 0 {
-                self.held.remove(&replica.broker);
-            }
-        }
     }
 
     /// Iterates over all partitions, yielding each one's ID, its replicas, and whether its topic is
@@ -146,32 +149,26 @@ impl ClusterMetadata {
                 .map(move |(at, replicas)| (id(at), replicas, is_internal))
         })
     }
-
-    fn rack(&self, broker: BrokerId) -> Option<&str> {
-        let endpoints = self.broker(broker)?.endpoints.as_ref()?;
-        Some(endpoints.rack.as_str()).filter(|rack| !rack.is_empty())
-    }
 }
 
 impl<'a> BrokerLoads<'a> {
     fn of(controller: &'a ClusterMetadata, takers: BTreeSet<BrokerId>) -> Self {
-        let nothing: BTreeMap<BrokerId, usize> = controller
-            .brokers()
-            .map(|(broker, _)| (broker, 0))
-            .collect();
-        let (mut held, mut led) = (nothing.clone(), nothing);
-        for (_, replicas, _) in controller.partitions() {
-            for replica in replicas {
-                held.entry(replica.broker).and_modify(|count| *count += 1);
-            }
-            led.entry(replicas[0].broker)
-                .and_modify(|count| *count += 1);
-        }
+        let count = |of: fn(&ReplicaCounts, BrokerId) -> usize| {
+            let brokers = controller.brokers.keys();
+            brokers
+                .map(|id| (*id, of(&controller.counts, *id)))
+                .collect()
+        };
+        let copysets = controller
+            .bounds_neighbors()
+            .then(|| controller.copysets(|broker| takers.contains(&broker)));
         Self {
             controller,
             targets: takers,
-            held,
-            led,
+            draining: controller.draining_brokers().collect(),
+            copysets,
+            held: count(ReplicaCounts::held),
+            led: count(ReplicaCounts::led),
             next: controller.next_incarnation,
             records: Vec::new(),
         }
@@ -187,7 +184,7 @@ impl<'a> BrokerLoads<'a> {
         presence: &Availability,
     ) {
         let moving = self.controller.pending_reassignment(id);
-        let leaves = |broker: BrokerId| self.controller.is_draining(broker);
+        let leaves = |broker: BrokerId| self.draining.contains(&broker);
         let had = moving
             .and_then(|moving| moving.original_replicas.as_deref())
             .unwrap_or_default();
@@ -209,6 +206,14 @@ impl<'a> BrokerLoads<'a> {
             .filter(|replica| !goes(replica))
             .copied()
             .collect();
+        if let Some(copysets) = &mut self.copysets {
+            let planned = copysets.plan_drain(replicas, &stays, moving.is_none());
+            if let Some(brokers) = planned.map(|copyset| copysets.brokers(&copyset)) {
+                self.reassign(id, &brokers);
+            }
+            return;
+        }
+
         let going: BTreeSet<ReplicaId> = replicas
             .iter()
             .filter(|replica| goes(replica))
@@ -280,7 +285,21 @@ impl<'a> BrokerLoads<'a> {
         if leads {
             pass(&mut self.led);
         }
+        self.replica_on(id, to)
+    }
 
+    /// Plans the reassignment of a partition to `brokers`.
+    fn reassign(&mut self, partition: PartitionId, brokers: &[BrokerId]) {
+        let replicas = brokers.iter().map(|to| self.replica_on(partition, *to));
+        let replicas = replicas.collect();
+        self.records.push(Record::ReplicasChanged {
+            partition,
+            replicas,
+        });
+    }
+
+    /// Returns the partition's existing replica on `to`, or allocates a new one.
+    fn replica_on(&mut self, id: PartitionId, to: BrokerId) -> ReplicaId {
         let present = self
             .controller
             .group_replicas(id)
@@ -322,6 +341,29 @@ impl<'a> BrokerLoads<'a> {
                 replicas: wanted,
             });
             worth = IMBALANCE_TO_CONTINUE;
+        }
+    }
+
+    /// Like [`Self::even_out`], but keeps each broker's neighbors bounded.
+    fn even_out_bounded(&mut self, mut copysets: Copysets, room: usize, imbalance: usize) {
+        let controller = self.controller;
+        let taken: BTreeSet<PartitionId> = self.records.iter().filter_map(partition_of).collect();
+        // The first partitions of each broker usually suffice. Only if none of them can move are
+        // all partitions scanned for other copysets.
+        for per_copyset in [usize::MAX, 2] {
+            let still = controller
+                .partitions()
+                .filter(|(id, _, _)| !controller.moving.contains_key(id) && !taken.contains(id))
+                .map(|(id, replicas, _)| (id, replicas.as_slice()));
+            let mut candidates = copysets.sample(still, imbalance, per_copyset);
+            while self.records.len() < room
+                && let Some((id, copyset)) = copysets.plan_move(&mut candidates, imbalance)
+            {
+                self.reassign(id, &copysets.brokers(&copyset));
+            }
+            if self.records.len() > taken.len() {
+                return;
+            }
         }
     }
 
@@ -389,3 +431,6 @@ fn partition_of(record: &Record) -> Option<PartitionId> {
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+mod large_cluster_tests;

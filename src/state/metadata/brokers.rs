@@ -1,15 +1,17 @@
 //! Cluster-level decisions: bootstrapping the cluster, adding and removing brokers, and allocating
 //! IDs.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_base::ids::{BrokerId, Incarnation, PartitionId, ProducerId, ReplicaId};
 
 use super::configs::DRAIN;
+use super::copysets::{Copysets, UNBOUNDED_BROKERS_MAX};
 use super::error::{ControllerError, ErrorKind};
 use super::names::is_internal;
 use super::record::{DirectoryId, Endpoints, Record};
-use super::state::{ClusterMetadata, PRODUCER_ID_BLOCK};
+use super::state::{BROKERS_MAX, ClusterMetadata, PRODUCER_ID_BLOCK};
 
 /// The outcome of a broker's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +90,39 @@ impl ClusterMetadata {
             records,
             has_lost_data: forgotten,
         }
+    }
+
+    /// Returns the records that register several new brokers in one entry. Brokers that are already
+    /// registered, or that exceed the limit on brokers, are skipped.
+    #[must_use]
+    pub fn decide_first_joins(
+        &self,
+        joining: &BTreeMap<BrokerId, (DirectoryId, Endpoints)>,
+    ) -> Vec<Record> {
+        let is_new = |broker: BrokerId| {
+            !self.brokers.contains_key(&broker) && self.partitions_with(broker) == 0
+        };
+        let admitted = joining
+            .iter()
+            .filter(|(broker, _)| is_new(**broker))
+            .take(BROKERS_MAX.saturating_sub(self.brokers.len()));
+
+        let mut incarnation = self.next_incarnation.max(BOOTSTRAP_INCARNATION.next());
+        let mut records = Vec::new();
+        for (&broker, (directory, endpoints)) in admitted {
+            let (directory, endpoints) = (*directory, endpoints.clone());
+            let replica = ReplicaId {
+                broker,
+                incarnation,
+            };
+            records.extend([
+                Record::BrokerJoined { broker, directory },
+                Record::ControllerReplica { replica },
+                Record::BrokerDescribed { broker, endpoints },
+            ]);
+            incarnation = incarnation.next();
+        }
+        records
     }
 
     /// Reserves the next block of producer IDs. The broker may assign these IDs once the record is
@@ -197,7 +232,7 @@ impl ClusterMetadata {
         let to_go = self
             .pending_reassignments()
             .filter(|(_, moving)| moving.removing.iter().any(|it| it.broker == broker));
-        self.replicas_on(broker).count() + to_go.count()
+        self.counts.held(broker) + to_go.count()
     }
 
     /// Returns whether `broker` is draining, meaning that its replicas are moved to other brokers
@@ -216,6 +251,26 @@ impl ClusterMetadata {
             .keys()
             .copied()
             .filter(|broker| !self.is_draining(*broker))
+    }
+
+    /// Returns a broker's rack, if it has one.
+    pub(super) fn rack(&self, broker: BrokerId) -> Option<&str> {
+        let endpoints = self.broker(broker)?.endpoints.as_ref()?;
+        Some(endpoints.rack.as_str()).filter(|rack| !rack.is_empty())
+    }
+
+    /// Returns whether the cluster is large enough for placement to bound each broker's neighbors.
+    pub(super) fn bounds_neighbors(&self) -> bool {
+        self.placeable_brokers()
+            .nth(UNBOUNDED_BROKERS_MAX)
+            .is_some()
+    }
+
+    /// Returns the placement planner for a large cluster. `accepts` selects the brokers that may
+    /// receive replicas.
+    pub(super) fn copysets(&self, accepts: impl Fn(BrokerId) -> bool) -> Copysets {
+        let brokers = self.placeable_brokers().map(|id| (id, self.rack(id)));
+        Copysets::new(brokers, &self.counts, accepts)
     }
 
     /// Checks that enough other brokers remain to take over the replicas of `broker`.

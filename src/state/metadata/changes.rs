@@ -7,8 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_base::ids::{PartitionIndex, RaftIndex, TopicId};
+use ottla_base::ids::{PartitionId, PartitionIndex, RaftIndex, ReplicaId, TopicId};
 
+use super::configs::DRAIN;
 use super::recent_changes::Change;
 use super::record::{Record, Resource, Topic};
 pub use super::scope::PartitionScope;
@@ -26,6 +27,12 @@ impl ClusterMetadata {
             Record::TopicCreated(topic) => (all_of(topic.id), Some(topic.name.clone())),
             Record::TopicDeleted { topic } => (all_of(*topic), name(topic)),
             Record::PartitionsAdded { topic, first, .. } => (from(*topic, *first), name(topic)),
+            // A drain affects partitions only through the reassignments that follow it.
+            Record::ConfigSet { name, .. } | Record::ConfigRemoved { name, .. }
+                if name == DRAIN =>
+            {
+                return;
+            }
             Record::ConfigSet { resource, .. } | Record::ConfigRemoved { resource, .. } => {
                 match resource {
                     Resource::Topic(topic) => (all_of(*topic), None),
@@ -47,17 +54,53 @@ impl ClusterMetadata {
                 self.changes.rights_changed = at;
                 return;
             }
+            Record::BrokerJoined { broker, .. }
+            | Record::BrokerDescribed { broker, .. }
+            | Record::ControllerReplica {
+                replica: ReplicaId { broker, .. },
+            }
+            | Record::BrokerRemoved { broker }
+            | Record::BrokerLost { broker }
+            | Record::Access(access::AccessChange::Listeners(broker, _)) => {
+                return self.changes.push_registration(*broker, at);
+            }
             Record::ClusterFounded { .. }
-            | Record::BrokerJoined { .. }
-            | Record::BrokerDescribed { .. }
-            | Record::ControllerReplica { .. }
             | Record::ProducerIdsReserved { .. }
-            | Record::BrokerRemoved { .. }
-            | Record::BrokerLost { .. }
             | Record::Access(_)
             | Record::LevelRaised { .. } => return,
         };
         self.changes.push(Change { at, span, topic });
+    }
+
+    /// Returns a version that increases whenever a broker joins, leaves or changes its addresses.
+    #[must_use]
+    pub const fn brokers_version(&self) -> RaftIndex {
+        self.changes.brokers_changed
+    }
+
+    /// Returns whether `records`, which were decided on the state at `version`, would be decided
+    /// the same way now.
+    ///
+    /// Many brokers register or complete reassignments at once, and those decisions depend only on
+    /// one broker or partition. Every other decision requires an unchanged state.
+    #[must_use]
+    pub fn is_still_valid(&self, records: &[Record], version: RaftIndex) -> bool {
+        let is_unaffected = |record: &Record| match record {
+            Record::ReplicasSettled {
+                partition,
+                replicas,
+                since,
+            } => {
+                let settled = replicas.iter().copied().collect();
+                self.decide_settled(*partition, &settled, *since).first() == Some(record)
+            }
+            Record::BrokerDescribed { broker, .. }
+            | Record::Access(access::AccessChange::Listeners(broker, _)) => {
+                self.changes.registration_changed(*broker) <= version
+            }
+            _ => false,
+        };
+        version == self.version() || version < self.version() && records.iter().all(is_unaffected)
     }
 
     /// Returns the partitions that have changed since `version`. Returns all partitions if
@@ -86,18 +129,33 @@ impl ClusterMetadata {
         )
     }
 
+    /// Iterates in id order over the partitions after `last`, or over all partitions if it is
+    /// `None`. Callers use it to scan the partitions in slices and release the lock in between.
+    pub fn partitions_after(
+        &self,
+        last: Option<PartitionId>,
+    ) -> impl Iterator<Item = (PartitionId, &[ReplicaId])> {
+        let first = last.map_or(TopicId::ZERO, |last| last.topic);
+        self.topics.range(first..).flat_map(move |(id, topic)| {
+            let same_topic = last.filter(|last| last.topic == *id);
+            let start = same_topic.map_or(0, |last| last.partition.0.saturating_add(1));
+            let rest = topic
+                .partitions
+                .iter()
+                .skip(usize::try_from(start).unwrap_or(0));
+            rest.zip(start..).map(|(replicas, at)| {
+                let (topic, partition) = (*id, PartitionIndex(at));
+                (PartitionId { topic, partition }, replicas.as_slice())
+            })
+        })
+    }
+
     /// Iterates over the partition ranges in `scope`, yielding the topic, the index of the range's
     /// first partition, and the replicas of each partition in the range.
     pub fn partitions_in<'a>(
         &'a self,
         scope: &'a PartitionScope,
-    ) -> impl Iterator<
-        Item = (
-            &'a Topic,
-            PartitionIndex,
-            &'a [Vec<ottla_base::ids::ReplicaId>],
-        ),
-    > {
+    ) -> impl Iterator<Item = (&'a Topic, PartitionIndex, &'a [Vec<ReplicaId>])> {
         let in_span = |(first, last): &'a Span| {
             self.topics
                 .range(first.topic..=last.topic)

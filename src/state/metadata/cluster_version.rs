@@ -21,10 +21,12 @@ impl ClusterVersion {
     pub const SECURITY: Self = Self(4);
     /// Brokers replicate over the framed append stream instead of gRPC. Adds no stored format.
     pub const FRAMED_APPENDS: Self = Self(5);
+    /// Heartbeats carry only changes, and in a large cluster only neighbors exchange them.
+    pub const SPARSE_HEARTBEATS: Self = Self(6);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =
-        Self(Self::FRAMED_APPENDS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+        Self(Self::SPARSE_HEARTBEATS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         match from.u64("cluster version")?.try_into() {

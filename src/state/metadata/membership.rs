@@ -99,15 +99,20 @@ impl ClusterMetadata {
     /// and places new replicas on the live brokers with the fewest internal replicas.
     #[must_use]
     pub fn decide_replicate_internal(&self, is_alive: impl Fn(BrokerId) -> bool) -> Vec<Record> {
-        let staying: Vec<BrokerId> = self.placeable_brokers().collect();
-        let wanted = staying.len().min(INTERNAL_REPLICAS);
-        let alive: Vec<BrokerId> = staying
-            .into_iter()
+        let wanted = self.placeable_brokers().take(INTERNAL_REPLICAS).count();
+        let internal = || INTERNAL.iter().filter_map(|name| self.topic(name));
+        let mut all = internal().flat_map(|topic| &topic.partitions);
+        if all.all(|replicas| replicas.len() >= wanted) {
+            return Vec::new();
+        }
+
+        let mut copysets = self.bounds_neighbors().then(|| self.copysets(&is_alive));
+        let alive: Vec<BrokerId> = self
+            .placeable_brokers()
             .filter(|broker| is_alive(*broker))
             .collect();
         let mut held: std::collections::BTreeMap<BrokerId, usize> =
             alive.iter().map(|broker| (*broker, 0)).collect();
-        let internal = || INTERNAL.iter().filter_map(|name| self.topic(name));
         for replica in internal().flat_map(|topic| topic.partitions.iter().flatten()) {
             held.entry(replica.broker).and_modify(|count| *count += 1);
         }
@@ -131,11 +136,16 @@ impl ClusterMetadata {
                 continue;
             }
 
+            let planned = copysets
+                .as_mut()
+                .and_then(|copysets| copysets.plan_expansion(replicas, wanted));
             let mut raised = replicas.clone();
             while raised.len() < wanted {
                 let is_free =
                     |broker: &BrokerId| raised.iter().all(|replica| replica.broker != *broker);
-                let Some(broker) = alive
+                let Some(broker) = planned
+                    .as_ref()
+                    .unwrap_or(&alive)
                     .iter()
                     .copied()
                     .filter(is_free)

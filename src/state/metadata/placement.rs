@@ -1,4 +1,4 @@
-//! Replica placement for new partitions.
+//! Replica placement for new partitions in a small cluster. Large clusters use `copysets`.
 
 use ottla_base::ids::BrokerId;
 

@@ -3,6 +3,7 @@
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, ReplicaId};
 
 use super::error::{ControllerError, ErrorKind};
+use super::limits::Growth;
 use super::record::Record;
 use super::state::ClusterMetadata;
 
@@ -39,12 +40,15 @@ impl ClusterMetadata {
         request: &[ReassignmentRequest],
         may_resize: bool,
     ) -> Vec<Result<Option<Record>, ControllerError>> {
-        let mut next = self.next_incarnation;
+        let (mut next, mut growth) = (self.next_incarnation, Growth::default());
         let decide = |reassignment: &ReassignmentRequest| {
             let partition = self.find_partition(&reassignment.topic, reassignment.partition)?;
             let brokers = match &reassignment.brokers {
                 Some(brokers) => {
                     self.check_reassignment(partition, brokers, may_resize)?;
+                    let present = self.group_replicas(partition);
+                    let is_new = |broker: &BrokerId| present.iter().all(|it| it.broker != *broker);
+                    self.reserve_replicas(brokers.iter().copied().filter(is_new), &mut growth)?;
                     brokers.clone()
                 }
                 None => self.brokers_before(partition)?,

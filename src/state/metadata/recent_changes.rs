@@ -1,8 +1,8 @@
 //! A bounded history of the most recently applied controller changes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use ottla_base::ids::RaftIndex;
+use ottla_base::ids::{BrokerId, RaftIndex};
 
 use super::scope::Span;
 
@@ -27,6 +27,12 @@ pub(super) struct Changes {
     /// The index of the last entry that changed the ACLs or their enforcement.
     pub(super) rights_changed: RaftIndex,
     pub(super) latest: VecDeque<Change>,
+    /// The version of the snapshot that the state was restored from.
+    restored: RaftIndex,
+    /// The index of the last entry since then that changed each broker's registration.
+    registrations: BTreeMap<BrokerId, RaftIndex>,
+    /// An upper bound on the index of the last entry that changed any broker's registration.
+    pub(super) brokers_changed: RaftIndex,
 }
 
 /// Always equal, so that the change history is ignored when controller states are compared.
@@ -43,8 +49,20 @@ impl Changes {
     pub(super) fn after(version: RaftIndex) -> Self {
         Self {
             forgotten: version,
+            restored: version,
+            brokers_changed: version,
             ..Self::default()
         }
+    }
+
+    pub(super) fn push_registration(&mut self, broker: BrokerId, at: RaftIndex) {
+        self.registrations.insert(broker, at);
+        self.brokers_changed = at;
+    }
+
+    /// Returns an upper bound on the index of the last entry that changed a broker's registration.
+    pub(super) fn registration_changed(&self, broker: BrokerId) -> RaftIndex {
+        *self.registrations.get(&broker).unwrap_or(&self.restored)
     }
 
     pub(super) fn push(&mut self, change: Change) {

@@ -13,6 +13,7 @@ use super::names::collision_key;
 use super::pending_reassignment::PendingReassignment;
 use super::recent_changes;
 use super::record::{self, DirectoryId, Endpoints, Record, Resource, Topic};
+use super::replica_counts::ReplicaCounts;
 use super::scope::PartitionScope;
 use crate::access::Access;
 use crate::state_codec::{Reader, StateError, Writer};
@@ -25,9 +26,15 @@ pub(super) const SNAPSHOT_VERSION: u8 = 4;
 pub(super) const LEVEL_SNAPSHOT_VERSION: u8 = 5;
 /// The snapshot format that adds users, ACLs and quotas.
 pub(super) const ACCESS_SNAPSHOT_VERSION: u8 = 6;
+/// From this size on, a checkpoint is deferred until the log has grown by as much.
+const LARGE_SNAPSHOT_BYTES: u64 = 256 << 10;
 
 /// The maximum total number of partitions in a cluster.
-pub const PARTITIONS_MAX: usize = 200_000;
+pub const PARTITIONS_MAX: usize = 1_000_000;
+/// The maximum number of replicas that requests may place on one broker. Drains may exceed it.
+pub const REPLICAS_PER_BROKER_MAX: usize = 200_000;
+/// The maximum number of brokers in a cluster.
+pub const BROKERS_MAX: usize = 1_000;
 /// The maximum number of partitions that one request may create (the same as in Kafka).
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 /// The number of producer IDs that a broker reserves at a time (the same block size as in Kafka).
@@ -55,8 +62,7 @@ pub struct ClusterMetadata {
     /// Topic IDs keyed by the topic name with `.` replaced by `_`, for detecting name collisions.
     pub(super) collision_keys: BTreeMap<String, TopicId>,
     pub(super) partitions: usize,
-    /// The number of target replicas on each broker. Brokers without replicas are omitted.
-    pub(super) held: BTreeMap<BrokerId, usize>,
+    pub(super) counts: ReplicaCounts,
     pub(super) broker_configs: BTreeMap<BrokerId, Values>,
     default_broker_configs: Values,
     pub(super) next_producer_id: ProducerId,
@@ -107,6 +113,12 @@ impl ClusterMetadata {
         self.brokers.iter().map(|(id, broker)| (*id, broker))
     }
 
+    /// Returns the number of registered brokers.
+    #[must_use]
+    pub fn broker_count(&self) -> usize {
+        self.brokers.len()
+    }
+
     /// Returns the topic with the given name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Topic> {
@@ -130,6 +142,12 @@ impl ClusterMetadata {
         self.names
             .range::<str, _>((std::ops::Bound::Included(name), std::ops::Bound::Unbounded))
             .map(|(_, id)| &self.topics[id])
+    }
+
+    /// Returns the number of topics.
+    #[must_use]
+    pub fn topic_count(&self) -> usize {
+        self.topics.len()
     }
 
     /// Returns the total number of partitions across all topics.
@@ -167,7 +185,7 @@ impl ClusterMetadata {
 
     /// Iterates over the target replicas on `broker`. Replicas that are being removed are excluded.
     pub fn replicas_on(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaId)> {
-        self.topics.values().flat_map(move |topic| {
+        let all = self.topics.values().flat_map(move |topic| {
             (0..)
                 .zip(&topic.partitions)
                 .flat_map(move |(at, replicas)| {
@@ -180,7 +198,9 @@ impl ClusterMetadata {
                         .filter(move |replica| replica.broker == broker)
                         .map(move |replica| (id, *replica))
                 })
-        })
+        });
+        // Stop after the last one, so that a broker without replicas costs no scan.
+        all.take(self.counts.held(broker))
     }
 
     /// Returns the dynamic configs of one broker, keyed by broker config name.
@@ -329,7 +349,7 @@ impl ClusterMetadata {
         }
 
         self.partitions += topic.partitions.len();
-        self.update_replica_counts(topic.partitions.iter().flatten(), true);
+        topic.partitions.iter().for_each(|it| self.counts.add(it));
         self.names.insert(topic.name.clone(), topic.id);
         self.collision_keys.insert(folded, topic.id);
         self.topics.insert(topic.id, topic);
@@ -345,7 +365,10 @@ impl ClusterMetadata {
         scope.take_from(&mut self.moving);
         scope.take_from(&mut self.without_majority);
         self.partitions -= topic.partitions.len();
-        self.update_replica_counts(topic.partitions.iter().flatten(), false);
+        topic
+            .partitions
+            .iter()
+            .for_each(|it| self.counts.remove(it));
         self.names.remove(&topic.name);
         self.collision_keys.remove(&collision_key(&topic.name));
         true
@@ -365,7 +388,7 @@ impl ClusterMetadata {
             return false;
         }
         self.partitions += added.len();
-        self.update_replica_counts(added.iter().flatten(), true);
+        added.iter().for_each(|it| self.counts.add(it));
         self.topics
             .get_mut(&id)
             .expect("looked up above")
@@ -414,8 +437,8 @@ impl ClusterMetadata {
         let topic = self.topics.get_mut(&partition.topic);
         if let Some(place) = topic.and_then(|topic| topic.partitions.get_mut(at?)) {
             let before = std::mem::replace(place, replicas.clone());
-            self.update_replica_counts(&replicas, true);
-            self.update_replica_counts(&before, false);
+            self.counts.add(&replicas);
+            self.counts.remove(&before);
         }
     }
 
@@ -501,7 +524,7 @@ impl ClusterMetadata {
         for _ in 0..from.count(record::TOPIC_BYTES_MIN, "topics")? {
             let topic = record::read_topic(from)?;
             state.partitions += topic.partitions.len();
-            state.update_replica_counts(topic.partitions.iter().flatten(), true);
+            topic.partitions.iter().for_each(|it| state.counts.add(it));
             let folded = state
                 .collision_keys
                 .insert(collision_key(&topic.name), topic.id);
@@ -599,6 +622,18 @@ impl StateMachine for ClusterMetadata {
             }
         }
         Ok(())
+    }
+
+    fn snapshot_size_hint(&self) -> u64 {
+        let bytes = self.topics.len() * record::TOPIC_BYTES_MIN
+            + self.partitions * size_of::<u32>()
+            + self.counts.total() * record::REPLICA_BYTES;
+        let bytes = u64::try_from(bytes).expect("a size fits");
+        if bytes < LARGE_SNAPSHOT_BYTES {
+            0
+        } else {
+            bytes
+        }
     }
 
     fn snapshot(&self) -> Bytes {

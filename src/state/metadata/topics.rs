@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_base::ids::{BrokerId, Incarnation, PartitionIndex, ReplicaId, TopicId};
 
 use super::coordinators::CoordinatorKind;
+use super::copysets::Copysets;
 use super::error::{ControllerError, ErrorKind};
+use super::limits::{Growth, request_too_large};
 use super::names::{check_name, collision_key};
 use super::placement::spread;
 use super::record::{Record, Topic};
-use super::state::{ClusterMetadata, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX};
+use super::replica_counts::BOUNDED_REPLICAS_MAX;
+use super::state::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX};
 use crate::topic_config;
 use crate::topic_config::Values;
 
@@ -71,9 +74,11 @@ pub struct NewPartitions {
 #[derive(Default)]
 struct RequestAllocations {
     incarnations: u64,
-    partitions: usize,
+    growth: Growth,
     /// The reserved topic names, keyed by collision key.
     names: BTreeMap<String, String>,
+    /// The placement planner of a large cluster, created on first use.
+    copysets: Option<Copysets>,
 }
 
 impl ClusterMetadata {
@@ -92,11 +97,7 @@ impl ClusterMetadata {
             manual => manual,
         });
         if asked.fold(0, usize::saturating_add) > PARTITIONS_PER_REQUEST_MAX {
-            let refusal = ControllerError::new(
-                ErrorKind::Limit,
-                "Excessively large number of partitions per request.",
-            );
-            return vec![Err(refusal); request.len()];
+            return vec![Err(request_too_large()); request.len()];
         }
 
         let twice = repeated(request.iter().map(|topic| topic.name.as_str()));
@@ -129,19 +130,16 @@ impl ClusterMetadata {
         self.check_name_is_free(&new.name, taken)?;
         let configs = check_new_configs(&new.configs)?;
         let brokers = if new.assignments.is_empty() {
-            self.place(new, defaults, is_alive)?
+            self.place(new, defaults, is_alive, taken)?
         } else {
             self.check_manual(new)?
         };
-        if self.partitions + taken.partitions + brokers.len() > PARTITIONS_MAX {
-            return Err(too_many_partitions());
-        }
+        self.reserve_partitions(&brokers, &mut taken.growth)?;
 
         let count = i32::try_from(brokers.len()).expect("limited above");
         let replication_factor =
             i16::try_from(brokers[0].len()).expect("the request field is an i16");
         let partitions = self.assign_incarnations(brokers, taken);
-        taken.partitions += partitions.len();
         taken
             .names
             .insert(collision_key(&new.name), new.name.clone());
@@ -188,6 +186,7 @@ impl ClusterMetadata {
         new: &NewTopic,
         defaults: TopicDefaults,
         is_alive: &dyn Fn(BrokerId) -> bool,
+        taken: &mut RequestAllocations,
     ) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
         if new.replication_factor < -1 || new.replication_factor == 0 {
             let message =
@@ -210,7 +209,7 @@ impl ClusterMetadata {
             new.replication_factor.into(),
             defaults.replication_factor.into(),
         );
-        self.spread(partitions, replicas, new.start, is_alive)
+        self.spread(partitions, replicas, new.start, is_alive, taken)
     }
 
     fn spread(
@@ -219,6 +218,7 @@ impl ClusterMetadata {
         replicas: usize,
         start: u32,
         is_alive: &dyn Fn(BrokerId) -> bool,
+        taken: &mut RequestAllocations,
     ) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
         let (alive, away): (Vec<_>, Vec<_>) = self
             .placeable_brokers()
@@ -238,6 +238,13 @@ impl ClusterMetadata {
                 ErrorKind::InvalidReplicationFactor,
                 message,
             ));
+        }
+
+        if self.bounds_neighbors() && replicas <= alive.len().min(BOUNDED_REPLICAS_MAX) {
+            let copysets = taken
+                .copysets
+                .get_or_insert_with(|| self.copysets(is_alive));
+            return Ok(copysets.place(partitions, replicas, start));
         }
 
         let mut placed = spread(&alive, partitions, replicas.min(alive.len()), start);
@@ -478,11 +485,8 @@ impl ClusterMetadata {
                     message,
                 ));
             }
-            _ if added.saturating_add(taken.partitions) > PARTITIONS_PER_REQUEST_MAX => {
-                return Err(ControllerError::new(
-                    ErrorKind::Limit,
-                    "Excessively large number of partitions per request.",
-                ));
+            _ if added.saturating_add(taken.growth.partitions) > PARTITIONS_PER_REQUEST_MAX => {
+                return Err(request_too_large());
             }
             Some(chosen) => {
                 chosen.iter().try_for_each(|brokers| {
@@ -491,13 +495,10 @@ impl ClusterMetadata {
                 })?;
                 chosen.clone()
             }
-            None => self.spread(added, replicas, more.start, is_alive)?,
+            None => self.spread(added, replicas, more.start, is_alive, taken)?,
         };
-        if self.partitions + taken.partitions + added > PARTITIONS_MAX {
-            return Err(too_many_partitions());
-        }
+        self.reserve_partitions(&brokers, &mut taken.growth)?;
 
-        taken.partitions += added;
         let partitions = self.assign_incarnations(brokers, taken);
         Ok(Record::PartitionsAdded {
             topic: topic.id,
@@ -532,13 +533,6 @@ fn check_new_configs(configs: &[(String, Option<String>)]) -> Result<Values, Con
         topic_config::find(name).map_or(Ok(()), |definition| definition.check_new(value))?;
     }
     Ok(values)
-}
-
-fn too_many_partitions() -> ControllerError {
-    ControllerError::new(
-        ErrorKind::Limit,
-        format!("A cluster holds at most {PARTITIONS_MAX} partitions."),
-    )
 }
 
 fn repeated<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::metadata::configs::ConfigOp;
 use crate::metadata::error::{ControllerError, ErrorKind};
+use crate::metadata::reassign::ReassignmentRequest;
 use crate::metadata::record::{decode_entry, encode_entry};
 use crate::metadata::topics::{CreatedTopic, NewPartitions, NewTopic, TopicDefaults};
 
@@ -189,7 +190,8 @@ fn invalid_partition_counts_and_replication_factors_are_rejected_with_kafkas_mes
         rejected(decide(&state, with(1, 3))),
         (ErrorKind::InvalidReplicationFactor, message.to_owned())
     );
-    let message = "Excessively large number of partitions per request.";
+    let message = "Excessively large number of partitions per request. One request creates at most \
+                   10000 partitions: add the rest with further requests.";
     assert_eq!(
         rejected(decide(&state, with(i32::MAX, 1))),
         (ErrorKind::Limit, message.to_owned())
@@ -207,6 +209,201 @@ fn invalid_partition_counts_and_replication_factors_are_rejected_with_kafkas_mes
             .into_iter()
             .all(|result| rejected(result).0 == ErrorKind::Limit)
     );
+}
+
+fn large_topic(n: u8, replication_factor: i16) -> NewTopic {
+    NewTopic {
+        partitions: 10_000,
+        replication_factor,
+        ..new_topic(n, &format!("t{n}"))
+    }
+}
+
+/// Creates `topics` topics of 10,000 partitions each.
+fn fill(state: &mut ClusterMetadata, topics: u8, replication_factor: i16) {
+    for n in 1..=topics {
+        let created = decide(state, large_topic(n, replication_factor)).unwrap();
+        assert!(state.apply_record(created.record, RaftIndex(n.into())));
+    }
+}
+
+#[test]
+fn a_full_broker_gets_no_new_replicas_but_committed_records_still_apply() {
+    let mut state = cluster(3);
+    fill(&mut state, 19, 3);
+    let last = decide(&state, large_topic(20, 3)).unwrap();
+    apply(&mut state, &[last.record]);
+    let (kind, message) = rejected(decide(&state, new_topic(21, "more")));
+    assert_eq!(kind, ErrorKind::Limit);
+    assert!(message.contains("at most 200000 replicas"), "{message}");
+    let more = NewPartitions {
+        name: "t1".into(),
+        count: 10_001,
+        ..NewPartitions::default()
+    };
+    let mut added = state.decide_create_partitions(&[more], &|_| true);
+    assert_eq!(rejected(added.remove(0)).0, ErrorKind::Limit);
+
+    let joined = state.decide_join(BrokerId(4), DirectoryId([4; 16]), &at(4));
+    apply(&mut state, &joined.records);
+    let on_new_broker = NewTopic {
+        assignments: vec![(0, vec![BrokerId(4)])],
+        ..new_topic(22, "small")
+    };
+    let created = decide(&state, on_new_broker).unwrap();
+    apply(&mut state, &[created.record]);
+    let to_full_broker = ReassignmentRequest {
+        topic: "small".into(),
+        partition: 0,
+        brokers: Some(vec![BrokerId(1)]),
+    };
+    let mut moved = state.decide_reassign(&[to_full_broker], true);
+    assert_eq!(rejected(moved.remove(0)).0, ErrorKind::Limit);
+
+    let replica = ReplicaId {
+        broker: BrokerId(1),
+        incarnation: state.next_incarnation(),
+    };
+    let record = Record::PartitionsAdded {
+        topic: id(22),
+        first: PartitionIndex(1),
+        partitions: vec![vec![replica]],
+    };
+    apply(&mut state, &[record]);
+    assert_eq!(state.partitions_with(BrokerId(1)), 200_001);
+}
+
+#[test]
+fn a_cluster_holds_at_most_a_million_partitions() {
+    let mut state = cluster(6);
+    fill(&mut state, 100, 1);
+    let (kind, message) = rejected(decide(&state, new_topic(101, "more")));
+    assert_eq!(kind, ErrorKind::Limit);
+    assert!(message.contains("at most 1000000 partitions"), "{message}");
+}
+
+#[test]
+fn only_a_large_state_defers_its_checkpoints() {
+    let mut state = cluster(3);
+    create(&mut state, 9, "small");
+    assert_eq!(state.snapshot_size_hint(), 0);
+    fill(&mut state, 2, 3);
+    let bytes = u64::try_from(state.snapshot().len()).unwrap();
+    assert!((bytes * 9 / 10..=bytes).contains(&state.snapshot_size_hint()));
+}
+
+/// Applies `records` as the next entry, so that the state's version advances.
+fn commit(state: &mut ClusterMetadata, records: &[Record]) {
+    let id = LogId {
+        term: Term(1),
+        index: state.version().next(),
+    };
+    let entry = encode_entry(records);
+    let payload = Payload::Command(&entry);
+    state.apply(CommittedEntry { id, payload }).unwrap();
+}
+
+#[test]
+fn brokers_that_join_in_one_entry_are_registered_as_if_they_had_joined_in_turn() {
+    let (mut together, mut in_turn) = (cluster(2), cluster(2));
+    let joining = (2..=5).map(|n| (BrokerId(n), (DirectoryId([9; 16]), at(n))));
+    let records = together.decide_first_joins(&joining.collect());
+    commit(&mut together, &records);
+    for n in 3..=5 {
+        let joined = in_turn.decide_join(BrokerId(n), DirectoryId([9; 16]), &at(n));
+        commit(&mut in_turn, &joined.records);
+    }
+    assert_eq!(together.brokers, in_turn.brokers);
+    assert_eq!(together.next_incarnation(), in_turn.next_incarnation());
+}
+
+#[test]
+fn a_registration_stays_valid_until_that_broker_changes() {
+    let mut state = cluster(3);
+    let described = |n| {
+        let (broker, endpoints) = (BrokerId(n), at(n + 10));
+        [Record::BrokerDescribed { broker, endpoints }]
+    };
+    let (version, brokers_version) = (state.version(), state.brokers_version());
+    let producer_ids = [state.decide_producer_ids().unwrap().0];
+    assert!(state.is_still_valid(&producer_ids, version));
+    commit(&mut state, &producer_ids);
+    assert!(!state.is_still_valid(&producer_ids, version));
+    assert_eq!(state.brokers_version(), brokers_version);
+
+    commit(&mut state, &described(2));
+    assert!(state.brokers_version() > brokers_version);
+    assert!(state.is_still_valid(&described(3), version));
+    assert!(!state.is_still_valid(&described(2), version));
+    assert!(!state.is_still_valid(&described(3), state.version().next()));
+    let restored = ClusterMetadata::restore(&state.snapshot()).unwrap();
+    assert!(!restored.is_still_valid(&described(3), version));
+}
+
+#[test]
+fn a_completed_reassignment_stays_valid_until_that_partition_changes() {
+    let mut state = cluster(3);
+    create(&mut state, 1, "t");
+    let reassign = |state: &mut ClusterMetadata, partition, brokers: &[i32]| {
+        let request = ReassignmentRequest {
+            topic: "t".into(),
+            partition,
+            brokers: Some(brokers.iter().copied().map(BrokerId).collect()),
+        };
+        let record = state.decide_reassign(&[request], true).remove(0);
+        commit(state, &[record.unwrap().unwrap()]);
+    };
+    reassign(&mut state, 0, &[1, 2, 3]);
+    let (version, id) = (state.version(), state.find_partition("t", 0).unwrap());
+    let replicas = state.replicas(id).unwrap().iter().copied().collect();
+    let settled = state.decide_settled(id, &replicas, version);
+    assert_eq!(settled.len(), 1);
+
+    reassign(&mut state, 1, &[1, 2, 3]);
+    assert!(state.is_still_valid(&settled, version));
+    reassign(&mut state, 0, &[3, 2, 1]);
+    assert!(!state.is_still_valid(&settled, version));
+}
+
+#[test]
+fn draining_a_broker_marks_no_partition_as_changed() {
+    let mut state = cluster(3);
+    create(&mut state, 1, "t");
+    let version = state.version();
+    let drain = Record::ConfigSet {
+        resource: Resource::Broker(BrokerId(2)),
+        name: crate::metadata::configs::DRAIN.to_owned(),
+        value: "true".to_owned(),
+    };
+    commit(&mut state, &[drain]);
+    let scope = state.partitions_changed_since(Some(version));
+    assert_eq!(state.partitions_in(&scope).count(), 0);
+}
+
+#[test]
+fn a_scan_resumes_after_any_partition() {
+    let mut state = cluster(1);
+    (1..=3).for_each(|n| create(&mut state, n, &format!("t{n}")));
+    let all: Vec<_> = state.partitions_after(None).collect();
+    assert_eq!(all.len(), state.partition_count());
+    for (nth, (id, replicas)) in all.iter().enumerate() {
+        assert_eq!(state.replicas(*id), Some(*replicas));
+        let rest: Vec<_> = state.partitions_after(Some(*id)).collect();
+        assert_eq!(rest, all[nth + 1..]);
+    }
+}
+
+#[test]
+fn a_full_cluster_admits_only_registered_brokers() {
+    let mut state = ClusterMetadata::default();
+    for broker in (1..=1000).map(BrokerId) {
+        assert_eq!(state.check_broker_limit(broker), Ok(()));
+        let directory = DirectoryId([1; 16]);
+        state.apply_record(Record::BrokerJoined { broker, directory }, RaftIndex(1));
+    }
+    assert_eq!(state.check_broker_limit(BrokerId(7)), Ok(()));
+    let (_, message) = rejected(state.check_broker_limit(BrokerId(1001)));
+    assert!(message.contains("at most 1000 brokers"), "{message}");
 }
 
 #[test]
