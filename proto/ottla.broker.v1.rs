@@ -356,6 +356,26 @@ pub struct PartitionOffsets {
     #[prost(int64, tag = "3")]
     pub high_watermark: i64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub ends: ::prost::alloc::vec::Vec<LogEnd>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogEnd {
+    #[prost(message, optional, tag = "1")]
+    pub group: ::core::option::Option<Group>,
+    #[prost(message, optional, tag = "2")]
+    pub last: ::core::option::Option<LogId>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareReply {
+    /// The open replicas whose log does not end with that entry, or that have not applied it.
+    #[prost(message, repeated, tag = "1")]
+    pub differing: ::prost::alloc::vec::Vec<Group>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestElectionsReply {}
 /// One group, as long lists of them are written.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Group {
@@ -396,6 +416,106 @@ pub struct BeatRequest {
     /// Whether the sender's disk is full. Older brokers neither send nor read this.
     #[prost(bool, optional, tag = "11")]
     pub is_disk_full: ::core::option::Option<bool>,
+    /// From cluster version 6 on. If it is set, `behind` only covers the groups in `claimed`.
+    #[prost(message, optional, tag = "12")]
+    pub extension: ::core::option::Option<BeatExtension>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BeatExtension {
+    /// Asks for the long promise of slow heartbeats. Otherwise, the sender has given up any long lease.
+    #[prost(bool, tag = "1")]
+    pub is_slow: bool,
+    /// Whether the sender needs the receiver's heartbeats.
+    #[prost(bool, tag = "2")]
+    pub wants_heartbeats: bool,
+    /// The version of the receiver's accepted claims that the sender has.
+    #[prost(uint64, tag = "3")]
+    pub accepted_version: u64,
+    #[prost(message, optional, tag = "4")]
+    pub directory: ::core::option::Option<DirectoryUpdate>,
+}
+/// The controller leader's report on the brokers that have changed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DirectoryUpdate {
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    /// Asks for the receiver's position in every broker's claims.
+    #[prost(bool, tag = "2")]
+    pub wants_positions: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub brokers: ::prost::alloc::vec::Vec<BrokerUpdate>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerUpdate {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(enumeration = "broker_update::Status", tag = "2")]
+    pub status: i32,
+    /// Absent if the broker is down.
+    #[prost(message, optional, tag = "3")]
+    pub claims: ::core::option::Option<ClaimChanges>,
+}
+/// Nested message and enum types in `BrokerUpdate`.
+pub mod broker_update {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Status {
+        Unspecified = 0,
+        Down = 1,
+        /// Its heartbeat connection has closed, but it is not suspected yet.
+        Disconnected = 2,
+        Alive = 3,
+    }
+    impl Status {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATUS_UNSPECIFIED",
+                Self::Down => "STATUS_DOWN",
+                Self::Disconnected => "STATUS_DISCONNECTED",
+                Self::Alive => "STATUS_ALIVE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATUS_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATUS_DOWN" => Some(Self::Down),
+                "STATUS_DISCONNECTED" => Some(Self::Disconnected),
+                "STATUS_ALIVE" => Some(Self::Alive),
+                _ => None,
+            }
+        }
+    }
+}
+/// Changes to a broker's claims. The fields are those of its own heartbeats.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClaimChanges {
+    #[prost(uint64, tag = "1")]
+    pub boot: u64,
+    #[prost(uint64, tag = "2")]
+    pub since: u64,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub claimed: ::prost::alloc::vec::Vec<Claim>,
+    #[prost(message, repeated, tag = "5")]
+    pub withdrawn: ::prost::alloc::vec::Vec<Group>,
+    #[prost(message, repeated, tag = "6")]
+    pub behind: ::prost::alloc::vec::Vec<Behind>,
 }
 /// Voters of a group that lack something of what its leader had a moment ago, by their brokers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -442,6 +562,46 @@ pub struct BeatReply {
     /// Whose answer this is: another broker may listen where a peer is known to be.
     #[prost(message, optional, tag = "7")]
     pub by: ::core::option::Option<Life>,
+    /// Set if the heartbeat had an extension. It replaces `refusals` and `refused`.
+    #[prost(message, optional, tag = "8")]
+    pub extension: ::core::option::Option<BeatReplyExtension>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BeatReplyExtension {
+    /// Whether the long promise was made.
+    #[prost(bool, tag = "1")]
+    pub is_slow: bool,
+    /// Changes to the set of the sender's claims that the receiver accepts. If `accepted_since` is 0, `accepted` is the whole set.
+    #[prost(uint64, tag = "2")]
+    pub accepted_since: u64,
+    #[prost(uint64, tag = "3")]
+    pub accepted_version: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub accepted: ::prost::alloc::vec::Vec<Group>,
+    #[prost(message, repeated, tag = "5")]
+    pub no_longer_accepted: ::prost::alloc::vec::Vec<Group>,
+    #[prost(message, optional, tag = "6")]
+    pub directory: ::core::option::Option<DirectoryAck>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DirectoryAck {
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    /// Whether this responds to `wants_positions`. Otherwise, it only has the brokers of the update.
+    #[prost(bool, tag = "2")]
+    pub is_complete: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub positions: ::prost::alloc::vec::Vec<ClaimsPosition>,
+}
+/// The version of a broker's claims that the receiver has.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimsPosition {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(uint64, tag = "2")]
+    pub boot: u64,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Life {
@@ -1036,6 +1196,55 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("ottla.broker.v1.Replication", "End"));
             self.inner.unary(req, path, codec).await
         }
+        /// Compares a leader's log ends with a follower's, without waking any replica. From cluster version 6 on.
+        pub async fn compare(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareRequest>,
+        ) -> std::result::Result<tonic::Response<super::CompareReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.broker.v1.Replication/Compare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.broker.v1.Replication", "Compare"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Clients are waiting for these leaderless groups, so their elections should go first. From cluster version 6 on.
+        pub async fn request_elections(
+            &mut self,
+            request: impl tonic::IntoRequest<super::Groups>,
+        ) -> std::result::Result<
+            tonic::Response<super::RequestElectionsReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.broker.v1.Replication/RequestElections",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.broker.v1.Replication", "RequestElections"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1091,6 +1300,19 @@ pub mod replication_server {
             &self,
             request: tonic::Request<super::EndRequest>,
         ) -> std::result::Result<tonic::Response<super::EndReply>, tonic::Status>;
+        /// Compares a leader's log ends with a follower's, without waking any replica. From cluster version 6 on.
+        async fn compare(
+            &self,
+            request: tonic::Request<super::CompareRequest>,
+        ) -> std::result::Result<tonic::Response<super::CompareReply>, tonic::Status>;
+        /// Clients are waiting for these leaderless groups, so their elections should go first. From cluster version 6 on.
+        async fn request_elections(
+            &self,
+            request: tonic::Request<super::Groups>,
+        ) -> std::result::Result<
+            tonic::Response<super::RequestElectionsReply>,
+            tonic::Status,
+        >;
     }
     /// Replication of all groups that two brokers share.
     #[derive(Debug)]
@@ -1421,6 +1643,94 @@ pub mod replication_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EndSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.broker.v1.Replication/Compare" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareSvc<T: Replication>(pub Arc<T>);
+                    impl<
+                        T: Replication,
+                    > tonic::server::UnaryService<super::CompareRequest>
+                    for CompareSvc<T> {
+                        type Response = super::CompareReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replication>::compare(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.broker.v1.Replication/RequestElections" => {
+                    #[allow(non_camel_case_types)]
+                    struct RequestElectionsSvc<T: Replication>(pub Arc<T>);
+                    impl<T: Replication> tonic::server::UnaryService<super::Groups>
+                    for RequestElectionsSvc<T> {
+                        type Response = super::RequestElectionsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Groups>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replication>::request_elections(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RequestElectionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -106,6 +106,14 @@ pub enum Flaw {
     DirectAppendsAfterVote,
     /// A wakeup that was held back is only delivered by the group's next event.
     HeldWakeupsNotSwept,
+    /// A group that clients wait for is elected no earlier than the idle ones.
+    ElectionRequestsIgnored,
+    /// A leader assumes that a restarted follower still knows what is committed.
+    ComparisonAssumedEqual,
+    /// A leader keeps its long lease when it asks a follower for a short promise.
+    LongLeaseKept,
+    /// A restarted broker votes before the long promises of its previous process have ended.
+    LongPromiseForgotten,
 }
 
 /// The bug that is planted in a broker, if any.

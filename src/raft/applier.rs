@@ -62,7 +62,7 @@ pub struct AppliedState {
     /// The open and aborted transactions that determine what `read_committed` consumers see.
     pub transactions: TransactionOffsets,
     /// The term of the last applied blank entry. The leader of that term has applied all entries of
-    /// earlier terms.
+    /// earlier terms. A group's only voter may report its term before it appends that entry.
     pub blank_term: Option<Term>,
 }
 
@@ -71,6 +71,9 @@ pub struct AppliedState {
 pub trait Observer: Send + Sync + 'static {
     /// Called when the group's voters change. There are two sets during joint consensus.
     fn voters(&self, _voters: &[BTreeSet<ReplicaId>]) {}
+
+    /// Called when the replica stops hibernating, because it wakes or is stopped.
+    fn woke(&self) {}
 
     /// Called when the state machine has applied all entries up to `state.last`. Must be fast and
     /// must not block.
@@ -191,6 +194,36 @@ impl Applier {
     /// Returns the index of the last applied entry.
     pub(super) fn last(&self) -> Option<RaftIndex> {
         self.last.map(|last| last.index)
+    }
+
+    pub(super) fn last_id(&self) -> Option<LogId> {
+        self.last
+    }
+
+    pub(super) fn membership(&self) -> &RaftStoredMembership {
+        &self.membership
+    }
+
+    /// Returns the last entry of the checkpoint that openraft would use as the snapshot.
+    pub(super) fn snapshot_id(&self) -> Option<LogId> {
+        self.snapshot().map(|snapshot| snapshot.id)
+    }
+
+    /// Publishes the applied state for the leader of `term`, as its blank entry would. All entries
+    /// of earlier terms must be applied.
+    pub(super) fn begin_term(&mut self, term: Term) {
+        self.blank_term = Some(term);
+        self.publish(&mut Vec::new());
+    }
+
+    pub(super) fn report_wakeup(&self) {
+        self.observer.woke();
+    }
+
+    /// Frees the buffers that a hibernating replica does not need.
+    pub(super) fn shrink(&mut self) {
+        self.ahead = VecDeque::new();
+        self.unflushed.shrink_to_fit();
     }
 
     /// Returns a receiver that yields this applier when the Raft core drops it. openraft has no API

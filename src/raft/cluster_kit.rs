@@ -186,6 +186,7 @@ pub(super) struct RunningBroker {
     pub(super) group: Group,
     pub(super) machine: Arc<Mutex<PartitionState, order::Partition>>,
     seen: Arc<RecordingObserver>,
+    journal: Arc<Journal>,
     pub(super) node: Arc<crate::node::Node>,
     tasks: [AbortHandle; 2],
 }
@@ -202,6 +203,8 @@ pub(super) struct Cluster {
     founders: BTreeSet<ReplicaId>,
     random: StdRng,
     flaws: Flaws,
+    /// Whether brokers that boot from now on open their replica hibernating.
+    pub(super) opens_hibernating: bool,
 }
 
 pub(super) fn replica(broker: i32) -> ReplicaId {
@@ -244,6 +247,7 @@ impl Cluster {
             founders,
             random: StdRng::seed_from_u64(1),
             flaws,
+            opens_hibernating: false,
         };
         for broker in 1..=brokers {
             cluster.boot(broker).await;
@@ -327,13 +331,17 @@ impl Cluster {
             node: Arc::clone(&among),
         });
         let machine = Arc::new(Mutex::new(machine));
-        let group = Group::start(GroupConfig {
+        let open = match self.opens_hibernating {
+            true => Group::open_hibernating,
+            false => Group::start,
+        };
+        let group = open(GroupConfig {
             me: node.me,
             initial_voters: self.founders.clone(),
             order: Vec::new(),
             node: Arc::clone(&among),
             log: Arc::new(log),
-            journal,
+            journal: Arc::clone(&journal),
             flusher: Flusher::new(
                 disk,
                 Arc::new(Metrics::new(&[], &[])),
@@ -348,12 +356,16 @@ impl Cluster {
         })
         .await
         .unwrap();
-        among.open(ID, group.member(), group.voters(), group.order());
+        group.register();
+        if let Some(term) = group.term() {
+            among.began_term(ID, term);
+        }
         let beats = tokio::spawn(Arc::clone(&among).run());
         node.life = Some(RunningBroker {
             group,
             machine,
             seen,
+            journal,
             node: among,
             tasks: [server.abort_handle(), beats.abort_handle()],
         });
@@ -367,6 +379,14 @@ impl Cluster {
         life.group.stop().await;
         let node = self.nodes.get_mut(&broker).unwrap();
         node.disk = node.disk.crash_process();
+    }
+
+    /// Makes a broker's committed index durable.
+    pub(super) async fn sync_journal(&self, broker: i32) {
+        let (done, synced) = tokio::sync::oneshot::channel();
+        let journal = &self.nodes[&broker].life.as_ref().unwrap().journal;
+        journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
+        synced.await.unwrap().unwrap();
     }
 
     fn drop_connections(&self, which: impl Fn((i32, i32)) -> bool) {

@@ -6,9 +6,10 @@
 //! - A core hibernates only when no caller holds a reference to it. Its last metrics are reported
 //!   in its place until the next core reaches the same state.
 //! - A core has seen all [direct appends](crate::direct) before it handles another request.
-//! - A core is restored as the leader only if it was the leader when it was shut down.
+//! - A core is restored as the leader only if it was the leader when it was shut down, or if this
+//!   process has [elected it without a core](crate::hibernated_start).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -28,7 +29,7 @@ use crate::runtime::{GroupScope, JoinHandle};
 use crate::settings::raft_config;
 use crate::transport::client::GroupNetwork;
 use crate::transport::heartbeats::HeartbeatRequests;
-use crate::types::{RaftLogId, Runtime, TypeConfig};
+use crate::types::{RaftLogId, Runtime, TypeConfig, log_id};
 
 pub(super) type Raft = openraft::Raft<TypeConfig, Applier>;
 pub(super) type Metrics = RaftMetrics<TypeConfig>;
@@ -67,6 +68,9 @@ pub(super) struct Core {
     /// Whether the applier is parked. This is an atomic so that polling thousands of replicas is
     /// cheap.
     is_resting: AtomicBool,
+    /// Whether the replica was elected without a core, and no core has applied the term's blank
+    /// entry yet.
+    is_term_empty: AtomicBool,
 }
 
 /// A core that is awake and knows the whole log, for as long as this is held.
@@ -98,8 +102,15 @@ pub(super) fn led_term(metrics: &Metrics, me: ReplicaId) -> Option<Term> {
     leads.then_some(Term(leader.term))
 }
 
-/// Returns whether a core has no pending work.
-fn is_settled(metrics: &Metrics) -> bool {
+/// Returns whether the replica is a leader that has not applied an entry of its own term.
+fn is_term_empty(metrics: &Metrics) -> bool {
+    let applied = metrics.last_applied.map(|id| log_id(&id).term);
+    led_term(metrics, metrics.id).is_some_and(|term| applied < Some(term))
+}
+
+/// Returns whether a core has no pending work. A leader can do nothing for followers on
+/// `unreachable` brokers, and the node wakes it when they return.
+fn is_settled(metrics: &Metrics, unreachable: &BTreeSet<BrokerId>) -> bool {
     let applied = metrics.last_applied;
     let is_done = match &metrics.replication {
         Some(held) => {
@@ -107,18 +118,24 @@ fn is_settled(metrics: &Metrics) -> bool {
             let is_changing = membership.get_joint_config().len() > 1
                 || membership.learner_ids().next().is_some();
             let is_applied = applied.map(|id| id.index()) == metrics.last_log_index;
-            !is_changing && is_applied && held.values().all(|held| *held == applied)
+            let is_replicated = held
+                .iter()
+                .all(|(replica, held)| *held == applied || unreachable.contains(&replica.broker));
+            !is_changing && is_applied && is_replicated
         }
         None => metrics.state.is_follower() && applied == metrics.local_committed,
     };
     is_done && metrics.running_state.is_ok()
 }
 
-/// Returns the last log id that each follower is known to have. The result is empty if the leader's
-/// whole log is purged, because openraft then sends snapshots instead of probes.
+/// Returns the last log id of each follower that is known to have all entries. Other followers must
+/// be probed, because openraft does not expect a response below the probed index. The result is
+/// empty if the leader's whole log is purged, because openraft then sends snapshots instead.
 fn follower_progress(metrics: &Metrics) -> BTreeMap<ReplicaId, RaftLogId> {
     let all = metrics.replication.iter().flatten();
-    let probed = all.filter(|(replica, held)| **replica != metrics.id && **held > metrics.purged);
+    let probed = all.filter(|(replica, held)| {
+        **replica != metrics.id && **held == metrics.last_applied && **held > metrics.purged
+    });
     probed
         .filter_map(|(replica, held)| Some((*replica, (*held)?)))
         .collect()
@@ -144,8 +161,7 @@ impl CoreParts {
     /// Starts a core and waits until it reaches the state of the previous core.
     async fn resume(&self, applier: Applier, before: &Metrics) -> Result<Raft, Stopped> {
         let held = follower_progress(before);
-        let waits = !held.is_empty();
-        self.network.set_known(held);
+        self.network.set_known(held.clone());
 
         let raft = self
             .start(applier, led_term(before, self.me).is_some())
@@ -159,9 +175,21 @@ impl CoreParts {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
 
-        if waits {
-            let is_there =
-                |now: &Metrics| now.replication.is_none() || now.replication == before.replication;
+        if is_term_empty(before) {
+            // The restored leader appends its blank entry. Callers predict the positions of their
+            // proposals from the end of the log, so they must not use the core before that.
+            raft.wait(None)
+                .metrics(|now| !is_term_empty(now), "the blank entry is applied")
+                .await
+                .map_err(|_| Fatal::Stopped)?;
+        }
+        if !held.is_empty() {
+            let is_there = |now: &Metrics| {
+                now.replication.as_ref().is_none_or(|now| {
+                    let mut restored = held.keys().chain([&self.me]);
+                    restored.all(|it| now.get(it).is_none_or(|now| *now >= before.last_applied))
+                })
+            };
             drop(
                 raft.wait(Some(PROGRESS_TIMEOUT))
                     .metrics(is_there, "follower progress is restored")
@@ -181,23 +209,40 @@ impl Core {
         applier: Applier,
         restores_leader: bool,
     ) -> Result<Arc<Self>, Stopped> {
-        let state = RwLock::new(State::Awake(Arc::new(
-            parts.start(applier, restores_leader).await?,
-        )));
+        let raft = parts.start(applier, restores_leader).await?;
+        Ok(Self::new(parts, State::Awake(Arc::new(raft))))
+    }
+
+    /// Creates a hibernating replica. `metrics` must describe `applier` and the stored state.
+    pub(super) async fn hibernating(
+        parts: &Arc<CoreParts>,
+        applier: Applier,
+        metrics: Metrics,
+    ) -> Arc<Self> {
+        *parts.parked.lock().await = Some(Box::new(applier));
+        Self::new(parts, State::Resting(Box::new(metrics)))
+    }
+
+    fn new(parts: &Arc<CoreParts>, state: State) -> Arc<Self> {
+        let (is_resting, is_term_empty) = match &state {
+            State::Awake(_) => (false, false),
+            State::Resting(metrics) => (true, is_term_empty(metrics)),
+        };
         let heartbeats = Arc::clone(&parts.network.heartbeats);
         let direct = Arc::clone(&parts.store.direct);
         let (seed, scope, parts) = (parts.seed, Arc::clone(&parts.scope), Arc::downgrade(parts));
-        Ok(Arc::new(Self {
+        Arc::new(Self {
             parts,
             seed,
             scope,
             direct,
-            state,
+            state: RwLock::new(state),
             heartbeats,
             wants_prompt_commits: false.into(),
-            is_used: true.into(),
-            is_resting: false.into(),
-        }))
+            is_used: (!is_resting).into(),
+            is_resting: is_resting.into(),
+            is_term_empty: is_term_empty.into(),
+        })
     }
 
     /// Reads the metrics without waking the core. `look` must not take a lock.
@@ -215,6 +260,10 @@ impl Core {
 
     pub(super) fn is_hibernating(&self) -> bool {
         self.is_resting.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_term_empty(&self) -> bool {
+        self.is_term_empty.load(Ordering::Acquire)
     }
 
     /// Returns whether the core was used since the last call.
@@ -322,9 +371,11 @@ impl Core {
         self.is_resting.store(false, Ordering::Relaxed);
         let applier = parked.take().ok_or(Fatal::Stopped)?;
         parts.node.awake.mark_awake(parts.store.id());
+        applier.report_wakeup();
         let resumed = parts.resume(*applier, &self.metrics(Metrics::clone)).await;
         let raft = Arc::new(resumed.inspect_err(|error| self.failed(&parts, error))?);
         *self.state.write() = State::Awake(Arc::clone(&raft));
+        self.is_term_empty.store(false, Ordering::Release);
         Ok(raft)
     }
 
@@ -332,12 +383,16 @@ impl Core {
     /// [`Core::take_used`]. Returns whether the replica is now hibernating.
     pub(super) async fn hibernate(&self, parts: &CoreParts) -> bool {
         let mut parked = parts.parked.lock().await;
+        // A permit would needlessly end the direct appends of an open replication session.
+        if matches!(&*self.state.read(), State::Awake(raft) if Arc::strong_count(raft) > 1) {
+            return false;
+        }
         self.scope.tasks.release();
         let _permit = self.direct.permit();
         if self.hand_over().await.is_err() {
             return false;
         }
-        let Some((raft, before)) = self.take_if_settled() else {
+        let Some((raft, before)) = self.take_if_settled(&self.unreachable_followers(parts)) else {
             return false;
         };
 
@@ -366,7 +421,18 @@ impl Core {
         parked.is_some()
     }
 
-    fn take_if_settled(&self) -> Option<(Arc<Raft>, Metrics)> {
+    /// Returns the brokers of a leader's unreachable followers. If one of them returns after this
+    /// call, the node's heartbeat either keeps the core awake or wakes it.
+    fn unreachable_followers(&self, parts: &CoreParts) -> BTreeSet<BrokerId> {
+        let mut brokers: BTreeSet<BrokerId> = self.metrics(|metrics| {
+            let replicas = metrics.replication.iter().flatten();
+            replicas.map(|(replica, _)| replica.broker).collect()
+        });
+        brokers.retain(|broker| *broker != parts.me.broker && !parts.node.is_alive(*broker));
+        brokers
+    }
+
+    fn take_if_settled(&self, unreachable: &BTreeSet<BrokerId>) -> Option<(Arc<Raft>, Metrics)> {
         let mut state = self.state.write();
         let State::Awake(raft) = &*state else {
             return None;
@@ -379,7 +445,8 @@ impl Core {
         }
         let (raft, metrics) = (
             Arc::clone(raft),
-            Some(raft.metrics().borrow_watched().clone()).filter(is_settled)?,
+            Some(raft.metrics().borrow_watched().clone())
+                .filter(|it| is_settled(it, unreachable))?,
         );
         *state = State::Resting(Box::new(metrics.clone()));
         Some((raft, metrics))
@@ -402,7 +469,8 @@ impl Core {
         }
 
         drop(raft);
-        let applier = returned.await.map_err(|_| Fatal::Stopped)?;
+        let mut applier = returned.await.map_err(|_| Fatal::Stopped)?;
+        applier.shrink();
         // The next core assumes that the whole log is flushed.
         parts
             .store
@@ -432,6 +500,7 @@ impl Core {
                 state,
                 replication,
                 vote,
+                heartbeat: None,
                 ..last
             },
         ))
@@ -452,7 +521,10 @@ impl Core {
     /// keeping it awake.
     pub(super) async fn checkpoint(&self, parts: &CoreParts) {
         let raft = match &mut *parts.parked.lock().await {
-            Some(applier) => return applier.checkpoint(),
+            Some(applier) => {
+                applier.checkpoint();
+                return applier.shrink();
+            }
             None => self.if_awake(),
         };
         let Some(raft) = raft else { return };
@@ -468,8 +540,10 @@ impl Core {
     pub(super) async fn stop(&self, parts: &CoreParts) {
         self.direct.close();
         let mut parked = parts.parked.lock().await;
-        *parked = None;
         self.is_resting.store(false, Ordering::Relaxed);
+        if let Some(applier) = parked.take() {
+            applier.report_wakeup();
+        }
         match self.if_awake() {
             Some(raft) => drop(Runtime::scope(self.seed, raft.shutdown()).await),
             None => self.stop_while_hibernating(),

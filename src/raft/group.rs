@@ -13,6 +13,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{Instant, ReadPolicy};
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, LogId, PartitionId, RaftIndex, ReplicaId, Term};
+use ottla_base::sync::end_broker_on_panic;
 use ottla_flush::blocking::on_disk;
 use ottla_flush::flusher::{Flusher, LogFlusher};
 use ottla_log::disk::Lane;
@@ -23,6 +24,7 @@ use ottla_net::BoxFuture;
 use crate::applier::{Applier, ApplierConfig, Observer, SnapshotSource};
 use crate::commit_wakeups::CommitWakeups;
 use crate::core::{Core, CoreGuard, CoreParts, Metrics, Raft, led_term};
+use crate::hibernated_start;
 use crate::log_store::LogStore;
 use crate::member::GroupMember;
 use crate::node::Node;
@@ -221,7 +223,7 @@ impl Group {
         Box::pin(async move {
             let seed = config.seed;
             let lead = async {
-                let group = Self::start_seeded(config).await?;
+                let group = Self::start_seeded(config, false).await?;
                 group.become_leader().await?;
                 Ok(group)
             };
@@ -235,12 +237,30 @@ impl Group {
     /// # Errors
     /// Fails if the stored state cannot be used or the Raft core stops.
     pub fn open(config: GroupConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::open_with(config, false)
+    }
+
+    /// Like [`Group::open`], but leaves the replica hibernating unless its stored state needs a
+    /// Raft core. Call [`Group::begin_term`] before predicting the position of a proposal.
+    ///
+    /// # Errors
+    /// Fails if the stored state cannot be used or the Raft core stops.
+    pub fn open_hibernating(config: GroupConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::open_with(config, true)
+    }
+
+    fn open_with(
+        config: GroupConfig,
+        may_hibernate: bool,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let seed = config.seed;
             let open = async {
                 let me = BTreeSet::from([config.me]);
-                let group = Self::start_seeded(config).await?;
-                if group.voters.iter().all(|voters| *voters == me) && !group.voters.is_empty() {
+                let group = Self::start_seeded(config, may_hibernate).await?;
+                let is_only_voter =
+                    group.voters.iter().all(|voters| *voters == me) && !group.voters.is_empty();
+                if is_only_voter && !group.is_hibernating() {
                     group.become_leader().await?;
                 }
                 Ok(group)
@@ -256,15 +276,43 @@ impl Group {
     pub fn start(config: GroupConfig) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let seed = config.seed;
-            Runtime::scope(seed, Self::start_seeded(config)).await
+            Runtime::scope(seed, Self::start_seeded(config, false)).await
         })
     }
 
-    async fn start_seeded(config: GroupConfig) -> Result<Self, StartError> {
+    /// Completes the log's membership if necessary, and returns the voters.
+    async fn bootstrap(
+        config: &GroupConfig,
+        store: &LogStore,
+    ) -> io::Result<Vec<BTreeSet<ReplicaId>>> {
+        let (me, checkpoint) = (config.me, config.checkpoint.as_ref());
+        // The usual restart needs no disk thread, because the checkpoint covers the whole log.
+        if checkpoint.is_some_and(|it| Some(it.id) == config.log.state().last) {
+            let voters = store.voters(checkpoint)?;
+            if voters.iter().any(|voters| voters.contains(&me)) {
+                return Ok(voters);
+            }
+        }
+
+        store
+            .recover(me, &config.initial_voters, checkpoint)
+            .await?;
+        let (store, founders) = (store.clone(), config.initial_voters.clone());
+        let checkpoint = checkpoint.cloned();
+        let bootstrap = move || {
+            store.bootstrap(me, &founders, checkpoint.as_ref())?;
+            store.voters(checkpoint.as_ref())
+        };
+        on_disk(&config.log.disk(), Lane::Read, bootstrap)
+            .await
+            .map_err(io::Error::other)?
+    }
+
+    async fn start_seeded(config: GroupConfig, may_hibernate: bool) -> Result<Self, StartError> {
         let (id, flaws) = (config.log.id(), config.node.flaws());
         let replay_bytes = Arc::clone(&config.flusher.replay_bytes);
         let flusher = LogFlusher::new(
-            config.flusher,
+            Arc::clone(&config.flusher),
             Arc::clone(&config.log),
             config.page_cache,
             flaws,
@@ -274,31 +322,11 @@ impl Group {
             Arc::clone(&config.journal),
             Arc::clone(&flusher),
         );
-        store
-            .recover(
-                config.me,
-                &config.initial_voters,
-                config.checkpoint.as_ref(),
-            )
-            .await?;
-
-        let (founding, me, founders, checkpoint) = (
-            store.clone(),
-            config.me,
-            config.initial_voters,
-            config.checkpoint.clone(),
-        );
-        let found = move || {
-            founding.bootstrap(me, &founders, checkpoint.as_ref())?;
-            founding.voters(checkpoint.as_ref())
-        };
-        let voters = on_disk(&config.log.disk(), Lane::Read, found)
-            .await
-            .map_err(io::Error::other)??;
+        let voters = Self::bootstrap(&config, &store).await?;
         let voted = store.stored_vote()?.map(|vote| Term(vote.leader_id.term));
 
         let log = config.log;
-        let applier = Applier::new(ApplierConfig {
+        let mut applier = Applier::new(ApplierConfig {
             log: Arc::clone(&log),
             journal: config.journal,
             machine: Arc::clone(&config.machine),
@@ -329,8 +357,19 @@ impl Group {
             wakeups,
             parked: None.into(),
         });
-        let core = Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored)).await;
-        let core = core.map_err(|error| StartError::Core(error.to_string()))?;
+        let metrics = match may_hibernate {
+            true => hibernated_start::prepare(&parts, &log, &mut applier).await?,
+            false => None,
+        };
+        let core = match metrics {
+            Some(metrics) => {
+                log.shrink();
+                Core::hibernating(&parts, applier, metrics).await
+            }
+            None => Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored))
+                .await
+                .map_err(|error| StartError::Core(error.to_string()))?,
+        };
         Ok(Self {
             id,
             me,
@@ -361,6 +400,28 @@ impl Group {
             log,
             voted: self.voted,
         })
+    }
+
+    /// Registers the replica with the broker's node, so that peers can reach it.
+    pub fn register(&self) {
+        let node = &self.parts.node;
+        node.open(self.id, self.member(), &self.voters, &self.order);
+        // The node assumes that a new replica is awake. The lock excludes a concurrent wakeup.
+        if let Ok(parked) = self.parts.parked.try_lock()
+            && parked.is_some()
+        {
+            node.awake.mark_hibernating(self.id);
+        }
+    }
+
+    /// Like [`Group::run_on_shard`], for a task that ends by itself. A panic ends the broker.
+    pub fn spawn_on_shard(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let task = end_broker_on_panic(name, task);
+        self.parts.scope.tasks.spawn(Box::pin(task));
     }
 
     /// Starts `task` on this group's shard, where it exchanges messages with the Raft core without
@@ -485,6 +546,25 @@ impl Group {
         Box::pin(async move {
             let raft = self.core_with_lease().await?;
             let added = Runtime::scope(self.seed, raft.add_learner(replica, (), false)).await;
+            added
+                .map(drop)
+                .map_err(|error| membership_change_error(&error))
+        })
+    }
+
+    /// Adds several learners in one membership entry.
+    ///
+    /// # Errors
+    /// Fails if this replica is not the leader or another membership change is in progress.
+    pub fn add_learners(
+        &self,
+        replicas: BTreeSet<ReplicaId>,
+    ) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let nodes = replicas.into_iter().map(|replica| (replica, ())).collect();
+            let change = openraft::ChangeMembers::AddNodes(nodes);
+            let raft = self.core_with_lease().await?;
+            let added = Runtime::scope(self.seed, raft.change_membership(change, true)).await;
             added
                 .map(drop)
                 .map_err(|error| membership_change_error(&error))
@@ -658,6 +738,15 @@ impl Group {
         }
     }
 
+    /// Waits until the blank entry of the current term is applied, if this replica was
+    /// [opened](Group::open_hibernating) as the leader and has not woken since.
+    pub async fn begin_term(&self) {
+        if self.core.is_term_empty() {
+            // If the core has stopped, the replica is no longer the leader.
+            drop(self.core.keep_awake().await);
+        }
+    }
+
     /// Proposes a command in `term`. A caller's proposals are appended in call order. `done` is
     /// called exactly once, either on the task that applied the entry or with an error.
     pub async fn propose(
@@ -752,9 +841,14 @@ impl Group {
     }
 
     /// Asks openraft to purge the log up to the log start offset, or up to the newest checkpoint
-    /// for [`SnapshotSource::Latest`].
+    /// for [`SnapshotSource::Latest`]. Wakes the core only if there is something to purge.
     pub fn purge(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            if let Some(applier) = &*self.parts.parked.lock().await
+                && applier.snapshot_id() <= self.log.state().purged
+            {
+                return;
+            }
             let purge = |raft: CoreGuard| async move {
                 // A core purges automatically when it gets a newer snapshot, but not for the snapshot
                 // that it started with.

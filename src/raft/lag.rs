@@ -11,23 +11,41 @@ use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
 
 use crate::transport::groups::{Behind, ReplicaHandle};
 
-/// The follower lag of each group as of the last check.
+/// The follower lag as of the last check, for the groups that are awake or have lagging followers.
 #[derive(Debug, Default)]
 pub(super) struct Lag {
     groups: BTreeMap<PartitionId, Behind>,
 }
 
 impl Lag {
-    /// Updates the lag of the groups that this broker leads, and drops all other groups.
-    pub(super) fn update<'a>(
+    /// Checks a group that this broker leads, and returns the brokers of its lagging followers.
+    pub(super) fn update(
         &mut self,
-        led: impl Iterator<Item = (PartitionId, &'a dyn ReplicaHandle)>,
-    ) {
-        let looked = led.map(|(group, member)| {
-            let mark: Option<RaftIndex> = self.groups.get(&group).and_then(|before| before.last);
-            (group, member.behind(mark))
-        });
-        self.groups = looked.collect();
+        group: PartitionId,
+        leader: &dyn ReplicaHandle,
+    ) -> Vec<BrokerId> {
+        let is_hibernating = leader.is_hibernating();
+        // A hibernating leader appends nothing, so its followers should have everything.
+        let mark: Option<RaftIndex> = match is_hibernating {
+            true => leader.behind(None).last,
+            false => self.groups.get(&group).and_then(|before| before.last),
+        };
+        let behind = leader.behind(mark);
+        let brokers: Vec<BrokerId> = behind.voters.iter().map(|(broker, _)| *broker).collect();
+        if is_hibernating && brokers.is_empty() {
+            self.groups.remove(&group);
+        } else {
+            self.groups.insert(group, behind);
+        }
+        brokers
+    }
+
+    pub(super) fn remove(&mut self, group: PartitionId) {
+        self.groups.remove(&group);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.groups.is_empty()
     }
 
     /// Returns the groups that have lagging followers, each with the brokers of those followers.

@@ -16,6 +16,7 @@ mod deprecated;
 mod direct;
 mod entries;
 pub mod group;
+mod hibernated_start;
 mod lag;
 pub mod liveness;
 pub mod log_store;
@@ -48,6 +49,8 @@ mod commit_tests;
 mod direct_tests;
 #[cfg(test)]
 mod rest_tests;
+#[cfg(test)]
+mod resync_tests;
 
 #[cfg(test)]
 mod tests;

@@ -1,47 +1,61 @@
-//! The failure detector: which brokers live, which of them lead, and so which reads, votes and
-//! elections may happen.
+//! The failure detector. It tracks which brokers are reachable and which groups they lead, and
+//! decides when a leader may serve reads, a replica may vote and an election starts.
 //!
-//! Pure: the caller passes in the time and random numbers. Idle groups send nothing. Instead each
-//! broker sends every other one a *beat*, with the groups that it *claims* to lead, and gets an
-//! *ack*:
+//! This module is pure: the caller passes in the time and random numbers. Idle groups send nothing.
+//! Instead, brokers exchange heartbeats that list changes to the groups that they *claim* to lead.
 //!
-//! - A broker that is not heard for [`SUSPECT_AFTER`] is suspected. A group is an *orphan* if its
-//!   leader is suspected, if no broker claims it, or if its leader has restarted and not claimed it
-//!   again. Its voters stand for election, at random times, until a broker claims it.
-//! - An ack is a promise: for [`PROMISE`] from the beat's arrival, the acker grants no vote against
-//!   a leader whose claim it agreed to. So a leader may serve reads while a majority of the voters'
-//!   brokers has acked a beat that it sent within the last [`LEASE`]. That is the shorter time: no
-//!   other leader can have been elected meanwhile, whatever the network does. A broker that has
-//!   just started may have promised before, and grants no vote for as long.
-//! - A vote against a leader that is heard and claims the group is refused. Else, of three brokers,
-//!   two that cannot reach each other would take its leadership from each other for ever.
+//! - A broker that is silent for too long is *suspected*. A group is leaderless if no reachable
+//!   broker claims it, and its voters then campaign until one does.
+//! - A broker *accepts* a claim if it has a replica that follows that leader in that term. Its
+//!   response to a heartbeat is a *promise* not to vote against the accepted claims for a fixed
+//!   time. The leader's *lease* is shorter, so no other leader can be elected while a majority of
+//!   the voters supports the lease. A restarted broker refuses all votes for the duration of a
+//!   promise, because it may have made one before.
+//! - A vote against a reachable leader is refused even without a promise. Otherwise, two brokers
+//!   that cannot reach each other would depose each other indefinitely.
 //!
-//! An ack counts for a group only if the acker has a replica that follows that leader in that term:
-//! [`Ack::refused`] names the groups for which it has none. To the acker, a refused claim is no
-//! leadership either, and gets no promise.
+//! Decision 13 explains the timing, and decision 27 explains which brokers exchange heartbeats in a
+//! large cluster.
 
+mod change_log;
 mod claims;
+mod contacts;
+#[cfg(test)]
+mod contacts_tests;
+mod deprecated;
 mod detector;
+mod directory;
+mod directory_sync;
+mod election_queue;
 mod elections;
+mod group;
+mod heartbeats;
 mod lease_deadline;
-mod lease_inputs;
+mod leases;
 mod messages;
 mod peer;
 mod relay;
 mod relayed_claims;
-mod restarts;
+mod support;
 #[cfg(test)]
 mod tests;
+mod tick;
 mod timing;
 mod votes;
 #[cfg(test)]
 mod votes_tests;
+mod work_queue;
 
 pub use claims::Claims;
+pub use contacts::FULL_MESH_BROKERS_MAX;
+pub use deprecated::LeaseInputs;
 pub use detector::{Due, Liveness, Stand};
-pub(crate) use elections::BUSY_FOR;
-pub use lease_inputs::LeaseInputs;
-pub use messages::{Ack, Beat, Lagging};
-pub use peer::Reached;
+pub(crate) use group::IN_USE_FOR;
+pub(crate) use messages::{
+    AcceptedDelta, BrokerStatus, BrokerUpdate, ClaimsDelta, ClaimsPosition, DirectoryAck,
+    DirectoryUpdate, Heartbeat, HeartbeatExtension, HeartbeatResponse, ResponseExtension,
+};
+pub use messages::{Ack, Beat, Lagging, Reached};
 pub use relay::{RELAY_EVERY, Relay};
+pub(crate) use timing::Pace;
 pub use timing::{BEAT_EVERY, LEASE, PROMISE, SUSPECT_AFTER};

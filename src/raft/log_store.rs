@@ -38,8 +38,8 @@ use crate::entries::{
 use crate::settings::ENTRIES_PER_REQUEST;
 use crate::transport::read_budget;
 use crate::types::{
-    RaftEntry, RaftLogId, RaftMembership, RaftVote, TypeConfig, decode_vote, encode_vote, log_id,
-    raft_log_id,
+    RaftEntry, RaftLogId, RaftMembership, RaftStoredMembership, RaftVote, TypeConfig, decode_vote,
+    encode_vote, log_id, raft_log_id,
 };
 use crate::unclean_recovery::{only_voter_membership, only_voter_vote};
 
@@ -135,6 +135,14 @@ impl LogStore {
     /// Waits until no append is waiting for a sync.
     pub(super) async fn await_flushed(&self) -> io::Result<()> {
         self.flusher.await_pending().await
+    }
+
+    /// Syncs entries up to `last` that were appended without a core.
+    pub(super) async fn flush_up_to(&self, last: RaftIndex) -> io::Result<()> {
+        let (done, durable) = tokio::sync::oneshot::channel();
+        let done = Box::new(move |outcome| drop(done.send(outcome)));
+        self.flusher.appended(last, (0, 0), true, done);
+        durable.await.map_err(io::Error::other)?
     }
 
     /// Writes an initial membership entry with `founders` as the voters, if the log needs one
@@ -316,24 +324,49 @@ impl LogStore {
         let start = checkpoint
             .map_or(purged, |checkpoint| checkpoint.id.index.next())
             .max(purged);
-        let (mut end, step) = (
-            last.index.next().0,
-            u64::try_from(SUMMARIES_PER_READ).expect("a constant fits"),
-        );
-        while end > start.0 {
-            let begin = start.0.max(end.saturating_sub(step));
-            for entry in self.summaries(begin..end)?.into_iter().rev() {
-                if let EntryPayload::Membership(membership) = entry.payload {
-                    return Ok(Some(membership));
-                }
-            }
-            end = begin;
+        if let Some(stored) = self.last_membership_in(start.0..last.index.next().0)? {
+            return Ok(Some(stored.membership().clone()));
         }
 
         let described = checkpoint
             .map(|checkpoint| decode_stored_membership(&checkpoint.membership))
             .transpose()?;
         Ok(described.map(|stored| stored.membership().clone()))
+    }
+
+    /// Returns the last membership entry after `committed`, which must not be below the purge
+    /// point.
+    pub(super) async fn membership_after(
+        &self,
+        committed: Option<LogId>,
+    ) -> io::Result<Option<RaftStoredMembership>> {
+        let range = self.resolve(&(committed.map_or(0, |id| id.index.0 + 1)..));
+        if range.is_empty() {
+            return Ok(None);
+        }
+        self.run_blocking(Lane::Read, move |store| store.last_membership_in(range))
+            .await
+    }
+
+    fn last_membership_in(
+        &self,
+        range: std::ops::Range<u64>,
+    ) -> io::Result<Option<RaftStoredMembership>> {
+        let step = u64::try_from(SUMMARIES_PER_READ).expect("a constant fits");
+        let mut end = range.end;
+        while end > range.start {
+            let begin = range.start.max(end.saturating_sub(step));
+            for entry in self.summaries(begin..end)?.into_iter().rev() {
+                if let EntryPayload::Membership(membership) = entry.payload {
+                    return Ok(Some(RaftStoredMembership::new(
+                        Some(entry.log_id),
+                        membership,
+                    )));
+                }
+            }
+            end = begin;
+        }
+        Ok(None)
     }
 
     /// Runs blocking work on the disk's thread pool.
@@ -451,7 +484,7 @@ impl LogStore {
 
     /// Returns entry summaries from the cache if they are recent, and otherwise from disk, waiting
     /// for any corruption to be repaired.
-    async fn summaries_after_repair(
+    pub(super) async fn summaries_after_repair(
         &self,
         range: std::ops::Range<u64>,
     ) -> io::Result<Vec<RaftEntry>> {

@@ -131,6 +131,10 @@ impl ReplicaHandle for GroupMember {
         })
     }
 
+    fn is_hibernating(&self) -> bool {
+        self.core.is_hibernating()
+    }
+
     fn wants_prompt_commits(&self) -> bool {
         self.core.wants_prompt_commits.load(Ordering::Relaxed)
     }
@@ -160,7 +164,9 @@ impl ReplicaHandle for GroupMember {
 
     fn lacks(&self, broker: BrokerId) -> bool {
         let lacks_entries = self.core.metrics(|metrics| {
-            voters_without(metrics, metrics.last_log_index).any(|(it, _)| it.broker == broker)
+            metrics.replication.iter().flatten().any(|(replica, held)| {
+                replica.broker == broker && held.map(|id| id.index()) < metrics.last_log_index
+            })
         });
         lacks_entries || self.core.is_commit_outstanding(broker)
     }

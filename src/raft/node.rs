@@ -2,10 +2,15 @@
 //! detector's decisions.
 
 mod awake;
+mod demand;
+mod election_requests;
 mod full_disks;
 mod heartbeats;
 mod leases;
 mod peer_log;
+mod resync;
+mod resync_queue;
+mod run;
 mod served;
 mod serving;
 mod state;

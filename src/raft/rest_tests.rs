@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use ottla_base::ids::{Offset, Term};
+use ottla_base::ids::{BrokerId, Offset, Term};
 use ottla_log::directory;
 use ottla_log::disk::Disk;
 
-use crate::cluster_kit::{Cluster, ID};
+use crate::cluster_kit::{Cluster, ID, replica};
 use crate::group::ProposeError;
 
 /// Sleeps for longer than openraft's lease and a delayed commit notice.
@@ -167,16 +167,44 @@ async fn a_write_that_races_with_hibernation_wakes_the_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_with_a_follower_that_is_behind_stays_awake() {
-    let (mut cluster, term) = cluster_with_records(3, 1).await;
-    cluster.kill(3).await;
+async fn a_group_with_a_reachable_follower_that_is_behind_stays_awake() {
+    let (cluster, term) = cluster_with_records(3, 1).await;
+    cluster.unregister_replica(3);
+    idle().await;
     produce(&cluster, 1, term, 1..2).await;
     idle().await;
+    assert!(cluster.node(1).is_alive(BrokerId(3)));
     assert!(!try_hibernate(&cluster, 1).await);
     assert!(
         !try_hibernate(&cluster, 2).await,
         "a follower with an open replication session should stay awake"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_hibernates_without_an_unreachable_follower_which_later_catches_up() {
+    let (mut cluster, term) = cluster_with_records(3, 20).await;
+    cluster.kill(3).await;
+    for offset in 20..23 {
+        produce(&cluster, 1, term, offset..offset + 1).await;
+        idle().await;
+        for broker in [1, 2] {
+            assert!(try_hibernate(&cluster, broker).await, "broker {broker}");
+            idle().await;
+        }
+        let leader = cluster.group(1).member();
+        assert!(leader.lacks(BrokerId(3)));
+        let behind = leader.behind(leader.behind(None).last).voters;
+        assert!(matches!(behind[..], [(BrokerId(3), _)]), "{behind:?}");
+    }
+
+    cluster.boot(3).await;
+    cluster
+        .until("the follower has caught up", |cluster| {
+            cluster.entries(3) == cluster.entries(1)
+        })
+        .await;
+    assert_eq!(cluster.serving(), [(1, term)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,4 +247,93 @@ async fn a_follower_does_not_hibernate_while_its_pre_vote_is_in_flight() {
     assert!(!try_hibernate(&cluster, 2).await);
     stood.await.expect("the election task should not panic");
     assert!(try_hibernate(&cluster, 2).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_opens_hibernating_reports_the_same_state_as_a_core() {
+    // Broker 1 is the former leader.
+    for broker in [1, 2] {
+        let mut reports = Vec::new();
+        for opens_hibernating in [false, true] {
+            let (mut cluster, _) = cluster_with_records(3, 5).await;
+            cluster.sync_journal(broker).await;
+            for broker in [3, 2, 1] {
+                cluster.kill(broker).await;
+            }
+            cluster.opens_hibernating = opens_hibernating;
+            cluster.boot(broker).await;
+            assert_eq!(cluster.group(broker).is_hibernating(), opens_hibernating);
+            cluster.unregister_replica(broker);
+            idle().await;
+
+            let (group, applied) = (cluster.group(broker), cluster.applied_state(broker));
+            assert_eq!(applied.map(|it| it.next_offset), Some(Offset(5)));
+            let standing = group.member().standing();
+            let vote = (standing.term, standing.voted_for, standing.elected);
+            reports.push((applied, group.members(), group.leader(), group.term(), vote));
+        }
+        assert_eq!(reports[0], reports[1], "broker {broker}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_that_open_hibernating_elect_a_leader_in_a_new_term_and_keep_all_records() {
+    let (mut cluster, old) = cluster_with_records(3, 5).await;
+    for broker in 1..=3 {
+        cluster.kill(broker).await;
+    }
+    cluster.opens_hibernating = true;
+    for broker in 1..=3 {
+        cluster.boot(broker).await;
+        assert!(cluster.group(broker).is_hibernating());
+    }
+    let (leader, term) = cluster.elected().await;
+    assert!(term > old);
+    produce(&cluster, leader, term, 5..7).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_only_voter_opens_hibernating_as_the_leader_of_a_new_term_without_appending() {
+    let (mut cluster, mut term) = cluster_with_records(1, 3).await;
+    let before = cluster.entries(1);
+    cluster.opens_hibernating = true;
+    for _ in 0..2 {
+        cluster.kill(1).await;
+        cluster.boot(1).await;
+        term = Term(term.0 + 1);
+        cluster.group(1).purge().await;
+        idle().await;
+        assert!(cluster.group(1).is_hibernating());
+        assert_eq!(cluster.serving(), [(1, term)]);
+        assert_eq!(cluster.applied_state(1).unwrap().next_offset, Offset(3));
+        assert_eq!(cluster.entries(1), before);
+    }
+
+    cluster.group(1).begin_term().await;
+    let blank = cluster.applied_state(1).unwrap().last;
+    assert_eq!(blank.term, term);
+    assert_eq!(cluster.entries(1).len(), before.len() + 1);
+    hibernate_all(&cluster).await;
+    produce(&cluster, 1, term, 3..4).await;
+    assert_eq!(cluster.entries(1).len(), before.len() + 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_with_an_empty_log_or_an_uncommitted_membership_change_opens_awake() {
+    let mut cluster = Cluster::start(3, 2).await;
+    let term = cluster.elect(1).await;
+    // The write renews openraft's lease, so the leader still accepts the change.
+    produce(&cluster, 1, term, 0..1).await;
+    cluster.kill(2).await;
+    let change = cluster.group(1).add_learner(replica(4));
+    let before = cluster.entries(1).len();
+    drop(tokio::time::timeout(Duration::from_secs(5), change).await);
+    assert_eq!(cluster.entries(1).len(), before + 1);
+
+    cluster.opens_hibernating = true;
+    for broker in [1, 3] {
+        cluster.kill(broker).await;
+        cluster.boot(broker).await;
+        assert!(!cluster.group(broker).is_hibernating(), "broker {broker}");
+    }
 }

@@ -21,6 +21,7 @@
 //! - `channel`: a single connection, which verifies that it has reached the intended broker.
 //! - [`client`]: openraft's network interface, over a [`link`] to each peer ([`Peers`]).
 //! - `commits`: decides when a follower learns of new commits and when it applies them.
+//! - `compare` and `elections`: bulk requests to compare log ends and to elect leaders.
 //! - `framed`, `frames` and `outbox`: a framed connection, its encoding and its write queue.
 //! - `heartbeats`: decides which of openraft's heartbeats get a local response instead of being
 //!   sent to the follower.
@@ -28,7 +29,7 @@
 //!   ([`Groups`]).
 //! - `lending`: copies log entries to a replica whose own are corrupt. `cleaned` does the same for
 //!   cleaned segments.
-//! - [`wire`]: converts between openraft's messages and the wire format.
+//! - [`wire`] and `heartbeat_wire`: convert messages to and from the wire format.
 //!
 //! A message never creates a group. Messages for a replica that is not open on this broker are
 //! rejected.
@@ -41,10 +42,13 @@ pub mod channel;
 pub mod cleaned;
 pub mod client;
 mod commits;
+pub(crate) mod compare;
 mod disconnects;
+pub(crate) mod elections;
 mod framed;
 mod frames;
 pub mod groups;
+pub(crate) mod heartbeat_wire;
 pub(crate) mod heartbeats;
 mod incoming;
 pub mod lending;
@@ -95,7 +99,13 @@ const FRAME_BYTES_MAX: u32 = 1 << 20;
 /// The keep-alive ping interval and timeout. A peer that loses power sends nothing, and TCP alone
 /// would take minutes to detect that.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// On a heartbeat connection, the interval is longer than that of slow heartbeats, which makes pings
+/// unnecessary.
+const HEARTBEAT_KEEP_ALIVE: Duration = Duration::from_millis(1_500);
 const KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(2);
+/// In a large cluster, a connection is closed after it has been unused for one to two times this
+/// long, so that it needs no keep-alives.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a new connection may take to identify the peer.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size of the chunks in which a snapshot is sent.

@@ -11,6 +11,7 @@ use ottla_raft::transport::beats::is_for_beats;
 use ottla_raft::transport::proto::membership_server::MembershipServer;
 use ottla_raft::transport::serve::{Heard, serve_beats_and_hello, serve_connection};
 use ottla_raft::transport::service::Service;
+use ottla_state::metadata::BROKERS_MAX;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -22,8 +23,8 @@ use crate::messages::MembershipHandler;
 /// The backoff after a failed accept, such as when the process is out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent inter-broker connections. Each peer opens up to nine, plus
-/// short-lived connections for Hello requests.
-const CONNECTIONS_MAX: usize = 4_096;
+/// short-lived connections for Hello requests, and every broker connects to the controller leader.
+const CONNECTIONS_MAX: usize = 10 * BROKERS_MAX;
 
 /// How long a new connection may take to send the first bytes, which identify it as a heartbeat or
 /// regular connection.

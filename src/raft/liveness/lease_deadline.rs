@@ -8,6 +8,4 @@ pub(super) struct LeaseDeadline {
     /// The earliest expiry among the acknowledgments that were valid at `computed`.
     pub(super) until: Option<Duration>,
     pub(super) computed: Duration,
-    /// How often a peer has taken back support for a claim or was dropped from `until`.
-    pub(super) revocations: u64,
 }

@@ -1,60 +1,171 @@
-//! What the failure detectors of two brokers send each other.
+//! The messages that the failure detectors of two brokers exchange.
 
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 
-/// Groups in which voters are behind, each with their brokers.
+use super::timing::Pace;
+
+/// Groups that have lagging voters, each with the brokers of those voters.
 pub type Lagging = Vec<(PartitionId, Vec<BrokerId>)>;
 
-/// One broker's sign of life.
+/// The part of a heartbeat that all cluster versions have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Beat {
-    /// The sender's boot id: a new one each time it starts.
+    /// The sender's boot id, which changes each time it starts.
     pub boot: u64,
-    /// When it was sent, by the sender's own clock: comes back in the ack.
+    /// When the heartbeat was sent, by the sender's clock. The response echoes it.
     pub sent: Duration,
-    /// The version of the claims that the receiver is taken to know: the beat has what changed
-    /// since. 0: it has all.
+    /// The version of the sender's claims that the changes apply to, or 0 if `claimed` has all
+    /// claims.
     pub since: u64,
-    /// The version that the receiver knows after this beat.
+    /// The version that results from the changes.
     pub version: u64,
     /// Groups that the sender leads, each with its term.
     pub claimed: Vec<(PartitionId, Term)>,
-    /// Groups that the sender does not lead any more.
+    /// Groups that the sender no longer leads.
     pub withdrawn: Vec<PartitionId>,
-    /// The digest of the groups that the receiver refused last.
+    /// The digest of the claims that the receiver refused in its last response.
     pub refusals: u64,
-    /// The claims of brokers that the receiver does not hear.
+    /// The claims of brokers that the receiver cannot reach.
     pub relays: Vec<Relay>,
-    /// Groups that the sender leads and in which voters are behind.
+    /// The sender's groups that have lagging voters. From cluster version 6 on, this only covers
+    /// the groups in `claimed`.
     pub behind: Lagging,
 }
 
-/// The answer to a beat.
+/// The part of a heartbeat response that all cluster versions have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// The boot id of the beat's sender.
+    /// The boot id of the heartbeat's sender.
     pub to: u64,
-    /// When the beat was sent.
+    /// When the heartbeat was sent.
     pub sent: Duration,
-    /// The version of the sender's claims that the acker knows; 0 if it needs all of them.
+    /// The version of the sender's claims that the responder has.
     pub version: u64,
-    /// The digest of the claimed groups in which the acker does not follow the sender in that term.
+    /// The digest of the claims that the responder refuses. Unused from cluster version 6 on.
     pub refusals: u64,
-    /// Those groups, unless the beat had their digest.
+    /// The refused claims, unless the heartbeat had the same digest.
     pub refused: Option<Vec<PartitionId>>,
-    /// Brokers that the acker does not hear.
+    /// Brokers that the responder cannot reach.
     pub unheard: Vec<BrokerId>,
-    /// The acker, and its boot id.
+    /// The responder and its boot id.
     pub by: Option<(BrokerId, u64)>,
 }
 
-/// All claims of a third broker, as the sender of a beat hears them.
+/// All claims of a third broker, as known to the sender of a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relay {
-    /// The broker that claims them.
+    /// The broker that makes the claims.
     pub broker: BrokerId,
-    /// The groups that it leads, and in which term.
+    /// The groups that it leads, each with its term.
     pub claimed: Vec<(PartitionId, Term)>,
+}
+
+/// The replicas that a heartbeat response has shown to be reachable again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reached {
+    /// Whether the peer has responded for the first time, or after a gap.
+    pub is_back: bool,
+    /// Groups led by this broker whose replica the peer has opened since its previous response.
+    pub opened: Vec<PartitionId>,
+}
+
+/// A heartbeat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Heartbeat {
+    pub(crate) base: Beat,
+    /// Present from cluster version 6 on.
+    pub(crate) extension: Option<HeartbeatExtension>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct HeartbeatExtension {
+    /// The pace that the sender asks for.
+    pub(crate) pace: Pace,
+    /// Whether the sender needs heartbeats from the receiver.
+    pub(crate) wants_heartbeats: bool,
+    /// The version of the receiver's accepted claims that the sender has.
+    pub(crate) accepted_version: u64,
+    pub(crate) directory: Option<DirectoryUpdate>,
+}
+
+/// The response to a heartbeat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct HeartbeatResponse {
+    pub(crate) base: Ack,
+    /// Present if the heartbeat had an extension.
+    pub(crate) extension: Option<ResponseExtension>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ResponseExtension {
+    /// The pace whose promise the responder has made.
+    pub(crate) pace: Pace,
+    pub(crate) accepted: AcceptedDelta,
+    pub(crate) directory: Option<DirectoryAck>,
+}
+
+/// Changes to the set of claims that a broker accepts from one peer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AcceptedDelta {
+    /// The version that the changes apply to, or 0 if `added` is the whole set.
+    pub(crate) since: u64,
+    pub(crate) version: u64,
+    pub(crate) added: Vec<PartitionId>,
+    pub(crate) removed: Vec<PartitionId>,
+}
+
+/// Changes to one broker's claims. See [`Beat`] for the fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ClaimsDelta {
+    pub(crate) since: u64,
+    pub(crate) version: u64,
+    pub(crate) claimed: Vec<(PartitionId, Term)>,
+    pub(crate) withdrawn: Vec<PartitionId>,
+    pub(crate) behind: Lagging,
+}
+
+/// The controller leader's report on the brokers that have changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DirectoryUpdate {
+    /// Identifies the state that this update describes.
+    pub(crate) sequence: u64,
+    /// Asks for the receiver's position in every broker's claims.
+    pub(crate) wants_positions: bool,
+    pub(crate) brokers: Vec<BrokerUpdate>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BrokerUpdate {
+    pub(crate) broker: BrokerId,
+    pub(crate) status: BrokerStatus,
+    /// The broker's boot id and the changes to its claims, unless it is down.
+    pub(crate) claims: Option<(u64, ClaimsDelta)>,
+}
+
+/// Whether the controller leader can reach a broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum BrokerStatus {
+    #[default]
+    Down,
+    /// Its heartbeat connection has closed, but it is not suspected yet.
+    Disconnected,
+    Alive,
+}
+
+/// The response to a [`DirectoryUpdate`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DirectoryAck {
+    pub(crate) sequence: u64,
+    /// Whether this responds to `wants_positions`.
+    pub(crate) is_complete: bool,
+    pub(crate) positions: Vec<(BrokerId, ClaimsPosition)>,
+}
+
+/// Identifies a copy of a broker's claims.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ClaimsPosition {
+    pub(crate) boot: u64,
+    pub(crate) version: u64,
 }

@@ -1,318 +1,286 @@
-//! What is known of another broker.
+//! The failure detector's state for another broker.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 
-use super::messages::{Ack, Beat};
-use super::timing::{LEASE, PROMISE, SUSPECT_AFTER};
+use super::change_log::ChangeLog;
+use super::messages::{AcceptedDelta, Beat, BrokerStatus, ClaimsDelta, ClaimsPosition};
+use super::support::Support;
+use super::timing::Pace;
 
-/// Earlier boot ids of a broker that are remembered, to recognise late beats.
-const LIVES: usize = 8;
+/// The number of a broker's earlier boot ids that are remembered to recognize late heartbeats.
+const PAST_BOOTS_MAX: usize = 8;
 
-/// A group that a broker says it leads.
+/// A peer's claim to lead a group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     pub(super) term: Term,
-    /// Whether the replica here follows the claimant, as of the last look: what acks say.
-    pub(super) agrees: bool,
-    /// When an ack last agreed, if acks do not agree any more: that promise still holds.
-    agreed: Option<Duration>,
+    /// Whether the claim has been compared with the local replica since either of them appeared.
+    pub(super) is_checked: bool,
+    /// The end of the last promise, if the claim is no longer accepted.
+    promised_until: Duration,
 }
 
-impl Claim {
-    /// Sets what acks say from now on, and returns whether that is news. `answered`: when the last
-    /// ack was sent.
-    pub(super) fn agree(&mut self, agrees: bool, answered: Option<Duration>) -> bool {
-        let agreed_before = std::mem::replace(&mut self.agrees, agrees);
-        if agreed_before && !agrees {
-            self.agreed = answered;
-        }
-        agreed_before != agrees
-    }
-}
-
-/// A peer that answers again after this long has missed two beats: requests to it may wait for
-/// their next attempt.
-pub(super) const BACK_AFTER: Duration = Duration::from_millis(250);
-
-/// What an ack shows to be reachable that was not before.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reached {
-    /// Whether the peer had not answered for a while, or not at all since it started.
-    pub is_back: bool,
-    /// Groups that it refused before, and does not any more: their replica has just been opened
-    /// there.
-    pub opened: Vec<PartitionId>,
-}
-
-/// Another broker.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Peer {
-    /// Since when it belongs to the cluster, as far as this broker knows.
-    since: Duration,
-    /// Whether it has left the cluster.
+    /// Whether the peer has left the cluster.
     pub(super) is_gone: bool,
     pub(super) boot: Option<u64>,
-    /// When it was first heard after its last start.
-    pub(super) born: Option<Duration>,
-    /// Its earlier boot ids.
-    past: VecDeque<u64>,
-    /// When its last beat was sent, by its own clock, and when it came, by this broker's.
+    /// Whether `boot` came from the peer itself rather than from the controller leader.
+    pub(super) is_boot_direct: bool,
+    past_boots: VecDeque<u64>,
+    /// When this broker learned of `boot`.
+    pub(super) booted: Option<Duration>,
+    pub(super) has_restarted: bool,
+
+    /// When the peer was last known to be alive, or when this broker began to wait for it.
+    pub(super) last_sign: Duration,
+    /// When its last heartbeat was sent, by its own clock.
     pub(super) sent: Option<Duration>,
+    /// When that heartbeat arrived.
     pub(super) heard: Option<Duration>,
-    /// What it claims, and up to which version.
-    pub(super) claims: BTreeMap<PartitionId, Claim>,
-    pub(super) version: u64,
-    /// When a beat of it was last acked: a promise for each claim that was agreed to.
-    pub(super) answered: Option<Duration>,
-    /// When its claims were last looked at, the count of changes then, and the claims that were not
-    /// agreed to.
-    pub(super) looked: Option<(Duration, u64)>,
-    pub(super) disagreed: Vec<PartitionId>,
-    /// Of its last ack: when the beat was sent, which claims it knew, and those that it refused.
-    acked_sent: Option<Duration>,
-    pub(super) acked_version: u64,
-    pub(super) refusals: u64,
-    refused: BTreeSet<PartitionId>,
-    /// Whether its last acknowledgment is included in the shared lease deadline.
-    pub(super) bounds_leases: bool,
+    /// The pace at which it is expected to send heartbeats.
+    pub(super) pace: Pace,
     pub(super) suspected: bool,
-    /// Since when it has been heard without a restart or a break.
+    /// Since when it has been reachable without a restart or an interruption.
     pub(super) steady_since: Option<Duration>,
-    /// When its connections ended, if it was not heard since.
-    pub(super) doubted: Option<Duration>,
-    /// Groups that it leads and in which voters are behind, each with their brokers.
+    /// When its connection closed, unless it has shown since that it is alive.
+    pub(super) disconnected: Option<Duration>,
+    /// Its status according to the controller leader.
+    pub(super) reported: BrokerStatus,
+    /// The result of [`Peer::is_alive`] when it was last acted on.
+    pub(super) was_alive: bool,
+
+    /// Whether this broker needs its heartbeats.
+    pub(super) is_needed: bool,
+    /// Until when it needs this broker's heartbeats.
+    pub(super) needs_us_until: Duration,
+    /// Until when it is a voter of a group that this broker leads and that is in use.
+    pub(super) in_use_until: Duration,
+
+    pub(super) claims: ChangeLog<Claim>,
+    /// Its groups that have lagging voters, each with the brokers of those voters.
     pub(super) behind: BTreeMap<PartitionId, Vec<BrokerId>>,
-    /// Brokers that it does not hear, as of its last ack, and when their claims were last passed on
-    /// to it.
+    /// The claims to compare with the local replicas before the next response.
+    pub(super) unchecked: BTreeSet<PartitionId>,
+    /// The claims that the local replicas follow, and to which `promised_until` applies.
+    pub(super) accepted: ChangeLog<()>,
+    pub(super) promised_until: Duration,
+    /// The digest of the refused claims, and the versions of `claims` and `accepted` that it is for.
+    refusals: Option<((u64, u64), u64)>,
+
+    pub(super) support: Support,
+    /// The brokers that it cannot reach, and when their claims were last relayed to it.
     pub(super) unheard: Vec<BrokerId>,
     pub(super) relayed: Option<Duration>,
 }
 
 impl Peer {
-    pub(super) fn new(since: Duration) -> Self {
+    pub(super) fn new(now: Duration) -> Self {
         Self {
-            since,
-            is_gone: false,
-            boot: None,
-            born: None,
-            past: VecDeque::new(),
-            sent: None,
-            heard: None,
-            claims: BTreeMap::new(),
-            version: 0,
-            answered: None,
-            looked: None,
-            disagreed: Vec::new(),
-            acked_sent: None,
-            acked_version: 0,
-            refusals: 0,
-            refused: BTreeSet::new(),
-            bounds_leases: false,
-            suspected: false,
-            steady_since: None,
-            doubted: None,
-            behind: BTreeMap::new(),
-            unheard: Vec::new(),
-            relayed: None,
+            last_sign: now,
+            ..Self::default()
         }
     }
 
-    /// Whether a beat is later than all that came before.
+    /// Returns whether a heartbeat is newer than all that have arrived.
     pub(super) fn is_next(&self, beat: &Beat) -> bool {
-        !self.is_past(beat.boot)
+        !self.is_past_boot(beat.boot)
             && (self.boot != Some(beat.boot) || self.sent.is_none_or(|sent| beat.sent > sent))
     }
 
-    /// Whether `life` is one of its earlier boot ids.
-    pub(super) fn is_past(&self, life: u64) -> bool {
-        self.past.contains(&life)
+    pub(super) fn is_past_boot(&self, boot: u64) -> bool {
+        self.past_boots.contains(&boot)
     }
 
-    /// Whether a beat is the first one since it has restarted.
-    pub(super) fn begins(&self, beat: &Beat) -> bool {
-        self.boot != Some(beat.boot)
-    }
-
-    /// Forgets what it said before it restarted, and returns the groups that it claimed.
-    pub(super) fn forget(&mut self) -> Vec<PartitionId> {
-        if let Some(past) = self.boot.take() {
-            self.past.push_back(past);
-            if self.past.len() > LIVES {
-                self.past.pop_front();
+    /// Switches to a new process of the peer, and returns the groups that the old one claimed.
+    pub(super) fn restart(
+        &mut self,
+        boot: u64,
+        is_direct: bool,
+        now: Duration,
+    ) -> Vec<PartitionId> {
+        // Boot ids are unordered, so only direct contact with both shows which one is older.
+        if let Some(past) = self.boot.filter(|_| is_direct && self.is_boot_direct) {
+            if self.past_boots.len() == PAST_BOOTS_MAX {
+                self.past_boots.pop_front();
             }
+            self.past_boots.push_back(past);
         }
-        (self.sent, self.version, self.looked) = (None, 0, None);
-        (self.acked_sent, self.acked_version, self.refusals) = (None, 0, 0);
-        self.refused.clear();
-        // A dead process serves no reads: promises to it end.
-        std::mem::take(&mut self.claims).into_keys().collect()
+        self.has_restarted = self.boot.is_some();
+        (self.boot, self.is_boot_direct, self.sent) = (Some(boot), is_direct, None);
+        (self.booted, self.steady_since) = (Some(now), Some(now));
+
+        // A dead process serves no reads, so the promises to it end.
+        self.accepted.clear();
+        self.unchecked.clear();
+        self.behind.clear();
+        let claims = std::mem::take(&mut self.claims);
+        claims.entries().keys().copied().collect()
     }
 
-    /// Takes in a beat's claims, and returns the groups for which they have changed.
-    pub(super) fn learn(&mut self, beat: Beat) -> Vec<PartitionId> {
-        let mut changed = Vec::new();
-        // The beat builds on a version that was never read here. It is ignored, and the next one
-        // has all claims.
-        if beat.since > self.version {
-            self.version = 0;
-            return changed;
+    pub(super) fn position(&self) -> ClaimsPosition {
+        ClaimsPosition {
+            boot: self.boot.unwrap_or_default(),
+            version: self.claims.version(),
         }
-        if beat.since == 0 {
-            let kept: BTreeSet<PartitionId> =
-                beat.claimed.iter().map(|(group, _)| *group).collect();
-            let gone: Vec<PartitionId> = self
-                .claims
-                .keys()
-                .filter(|group| !kept.contains(group))
-                .copied()
-                .collect();
-            gone.into_iter()
-                .for_each(|group| self.drop_claim(group, &mut changed));
+    }
+
+    /// Applies changes to the peer's claims. Returns the groups whose claim is new or withdrawn.
+    /// Changes that are already applied or that skip a version are ignored.
+    pub(super) fn apply_claims(&mut self, delta: ClaimsDelta) -> Vec<PartitionId> {
+        let (current, version) = (self.claims.version(), delta.version);
+        if delta.since > current || version <= current {
+            return Vec::new();
         }
-        for (group, term) in beat.claimed {
-            match self.claims.get(&group) {
-                Some(before) if before.term == term => {}
-                _ => {
-                    self.drop_claim(group, &mut changed);
-                    self.claims.insert(
-                        group,
-                        Claim {
-                            term,
-                            agrees: false,
-                            agreed: None,
-                        },
-                    );
-                    changed.push(group);
-                }
+
+        let mut changed = delta.withdrawn;
+        if delta.since == 0 {
+            let kept: BTreeSet<PartitionId> = delta.claimed.iter().map(|(id, _)| *id).collect();
+            changed.extend(self.claims.entries().keys().filter(|id| !kept.contains(id)));
+        }
+        for group in &changed {
+            // A leader stops serving before it withdraws its claim, so the promise ends.
+            self.claims.set_in(version, *group, None);
+            self.set_accepted(*group, false);
+            self.behind.remove(group);
+        }
+
+        for (group, term) in delta.claimed {
+            let same = self.claims.get(group).copied().filter(|it| it.term == term);
+            if same.is_none() {
+                self.set_accepted(group, false);
+                changed.push(group);
             }
+            let claim = same.unwrap_or(Claim {
+                term,
+                is_checked: false,
+                promised_until: Duration::ZERO,
+            });
+            self.claims.set_in(version, group, Some(claim));
+            self.behind.remove(&group);
         }
-        for group in beat.withdrawn {
-            self.drop_claim(group, &mut changed);
-        }
-        self.version = beat.version;
+        self.behind.extend(delta.behind);
+        self.claims.advance_to(version, delta.since == 0);
         changed
     }
 
-    fn drop_claim(&mut self, group: PartitionId, changed: &mut Vec<PartitionId>) {
-        // A leader stops serving before it withdraws its claim: the promise to it ends.
-        if self.claims.remove(&group).is_some() {
-            changed.push(group);
+    /// Returns the changes to the peer's claims since `version`, to pass them on.
+    pub(super) fn claims_since(&self, version: u64) -> ClaimsDelta {
+        let changes = self.claims.since(version);
+        let claimed = changes.present.iter().map(|(id, claim)| (*id, claim.term));
+        let behind = |(id, _): &(PartitionId, _)| Some((*id, self.behind.get(id)?.clone()));
+        ClaimsDelta {
+            since: changes.since,
+            version: self.claims.version(),
+            claimed: claimed.collect(),
+            behind: changes.present.iter().filter_map(behind).collect(),
+            withdrawn: changes.removed,
         }
     }
 
-    /// When an ack last said that it is followed in a group; none if no ack did.
-    pub(super) fn promised(&self, group: PartitionId) -> Option<Duration> {
-        let claim = self.claims.get(&group)?;
-        if claim.agrees {
-            self.answered
-        } else {
-            claim.agreed
+    pub(super) fn accepts(&self, group: PartitionId) -> bool {
+        self.accepted.get(group).is_some()
+    }
+
+    /// Sets whether a claim is accepted from now on, and returns whether that is a change.
+    pub(super) fn set_accepted(&mut self, group: PartitionId, is_accepted: bool) -> bool {
+        if self.accepts(group) == is_accepted {
+            return false;
+        }
+        self.accepted.set(group, is_accepted.then_some(()));
+        if let Some(claim) = self.claims.get_mut(group).filter(|_| !is_accepted) {
+            claim.promised_until = self.promised_until;
+        }
+        true
+    }
+
+    pub(super) fn accepted_since(&self, version: u64) -> AcceptedDelta {
+        let changes = self.accepted.since(version);
+        AcceptedDelta {
+            since: changes.since,
+            version: self.accepted.version(),
+            added: changes.present.into_iter().map(|(id, ())| id).collect(),
+            removed: changes.removed,
         }
     }
 
-    /// Whether a vote against it would break a promise: it is followed in a group, or an earlier
-    /// promise still holds.
+    /// For cluster versions below 6, returns the digest of the refused claims, and those claims
+    /// unless the digest is `known`.
+    pub(super) fn refusals(&mut self, known: u64) -> (u64, Option<Vec<PartitionId>>) {
+        let (claims, accepted) = (self.claims.entries(), self.accepted.entries());
+        let refused = || -> Vec<PartitionId> {
+            if claims.len() == accepted.len() {
+                return Vec::new();
+            }
+            let all = claims.keys().copied();
+            all.filter(|id| !accepted.contains_key(id)).collect()
+        };
+        let versions = (self.claims.version(), self.accepted.version());
+        let cached = self.refusals.filter(|(at, _)| *at == versions);
+        let (_, digest) = *self
+            .refusals
+            .insert(cached.unwrap_or_else(|| (versions, digest(&refused()))));
+        (digest, (digest != known).then(refused))
+    }
+
+    /// Returns when the promise not to vote against the peer's claim on a group ends.
+    pub(super) fn promise_ends(&self, group: PartitionId) -> Duration {
+        match self.claims.get(group) {
+            Some(_) if self.accepts(group) => self.promised_until,
+            Some(claim) => claim.promised_until,
+            None => Duration::ZERO,
+        }
+    }
+
+    /// Returns whether a vote against the peer in this group must be refused.
     pub(super) fn has_promise(&self, group: PartitionId, now: Duration) -> bool {
-        let is_followed =
-            self.is_heard() && self.claims.get(&group).is_some_and(|claim| claim.agrees);
-        is_followed
-            || self
-                .promised(group)
-                .is_some_and(|promised| now < promised + PROMISE)
+        (self.is_heard() && self.accepts(group)) || now < self.promise_ends(group)
     }
 
-    /// Whether it lives, as far as this broker knows.
+    /// Returns whether the peer's own heartbeats are arriving.
     pub(super) fn is_heard(&self) -> bool {
         self.heard.is_some() && !self.suspected && !self.is_gone
     }
 
-    /// When it was last heard, or first known.
-    pub(super) fn last_sign(&self) -> Duration {
-        self.heard.unwrap_or(self.since)
+    /// Returns whether the peer is reachable. The controller leader's report counts unless this
+    /// broker has waited in vain for the peer's heartbeats.
+    pub(super) fn is_alive(&self) -> bool {
+        let is_missed = self.is_gone || (self.is_needed && self.suspected);
+        self.is_heard() || (self.reported != BrokerStatus::Down && !is_missed)
     }
 
-    /// When it is suspected if it is not heard before.
+    /// Returns whether the peer neither sends heartbeats nor responds to them.
+    pub(super) fn is_down(&self, now: Duration) -> bool {
+        self.is_needed && self.suspected && self.support.fresh_until(now).is_none()
+    }
+
+    /// Returns whether the peer may have just died, so that clients should not be sent to it.
+    pub(super) fn is_disconnected(&self) -> bool {
+        if self.is_heard() {
+            self.disconnected.is_some()
+        } else {
+            self.reported == BrokerStatus::Disconnected
+                || (self.is_needed && self.disconnected.is_some())
+        }
+    }
+
+    /// Returns when the peer is suspected unless a heartbeat arrives.
     pub(super) fn suspect_at(&self) -> Duration {
-        self.last_sign() + SUSPECT_AFTER
-    }
-
-    /// Suspects it if it has been silent for too long. Returns whether that is news.
-    pub(super) fn suspect(&mut self, now: Duration) -> bool {
-        let is_late = now >= self.suspect_at();
-        is_late && !std::mem::replace(&mut self.suspected, true)
-    }
-
-    /// Takes its answer to a beat, and returns what can be reached again.
-    pub(super) fn acked(&mut self, ack: Ack) -> Reached {
-        if self.acked_sent.is_some_and(|before| before > ack.sent) {
-            return Reached::default();
-        }
-        let is_back = self
-            .acked_sent
-            .is_none_or(|before| ack.sent >= before + BACK_AFTER);
-        let mut opened = Vec::new();
-        // An ack of a beat from before its connections ended does not show that it lives.
-        self.doubted = self.doubted.filter(|at| *at > ack.sent);
-        self.unheard = ack.unheard;
-        match ack.refused {
-            Some(refused) => {
-                let before = std::mem::replace(&mut self.refused, refused.into_iter().collect());
-                opened.extend(before.difference(&self.refused));
-            }
-            // It refuses the same groups as before. If those are not known, nothing of the ack
-            // counts.
-            None if ack.refusals == self.refusals => {}
-            None => return Reached::default(),
-        }
-        (self.acked_sent, self.acked_version, self.refusals) =
-            (Some(ack.sent), ack.version, ack.refusals);
-        Reached { is_back, opened }
-    }
-
-    /// Whether its last ack lets this broker serve a group that is claimed since `version`.
-    pub(super) fn gives_lease(&self, group: PartitionId, version: u64, now: Duration) -> bool {
-        self.is_fresh(now) && self.acked_version >= version && !self.refused.contains(&group)
-    }
-
-    /// Whether its last ack still counts.
-    fn is_fresh(&self, now: Duration) -> bool {
-        self.fresh_until(now).is_some()
-    }
-
-    /// Returns when its last acknowledgment expires, or `None` if it has already expired.
-    pub(super) fn fresh_until(&self, now: Duration) -> Option<Duration> {
-        let until = self.acked_sent? + LEASE;
-        (now < until).then_some(until)
-    }
-
-    /// Returns whether `ack` may take back support for a claim that this peer has acknowledged.
-    pub(super) fn may_revoke(&self, ack: &Ack) -> bool {
-        let mut refused = ack.refused.iter().flatten();
-        ack.version < self.acked_version || refused.any(|group| !self.refused.contains(group))
-    }
-
-    /// All that [`Peer::gives_lease`] depends on.
-    pub(super) fn gives(&self, now: Duration) -> (bool, u64, u64) {
-        (self.is_fresh(now), self.acked_version, self.refusals)
+        self.last_sign + self.pace.promise()
     }
 }
 
-/// A digest of a list of groups (FNV-1a): 0 for none.
-pub(super) fn digest(groups: &[PartitionId]) -> u64 {
+/// Returns the FNV-1a digest of a list of groups, or 0 for an empty list.
+fn digest(groups: &[PartitionId]) -> u64 {
     const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
-    let mut digest = OFFSET;
-    for group in groups {
-        let bytes = group
-            .topic
-            .0
-            .iter()
-            .copied()
-            .chain(group.partition.0.to_be_bytes());
-        bytes.for_each(|byte| digest = (digest ^ u64::from(byte)).wrapping_mul(PRIME));
-    }
-    if groups.is_empty() { 0 } else { digest }
+    let bytes = groups.iter().flat_map(|group| {
+        let index = group.partition.0.to_be_bytes();
+        group.topic.0.into_iter().chain(index)
+    });
+    let step = |digest: u64, byte| (digest ^ u64::from(byte)).wrapping_mul(PRIME);
+    bytes.fold(if groups.is_empty() { 0 } else { OFFSET }, step)
 }

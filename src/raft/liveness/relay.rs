@@ -1,9 +1,8 @@
-//! Leaders that a third broker hears and this one does not: for answers to clients, never for votes
-//! or reads.
+//! The leaders to report to clients. Nothing here affects votes or leases.
 //!
-//! When two brokers cannot reach each other, clients still ask each of them for leaders on the
-//! other. So each names in its acks the brokers that it does not hear, and those that hear them
-//! pass on their claims.
+//! If two neighbors cannot reach each other, clients still ask each of them about the other's
+//! partitions. So a heartbeat response lists the neighbors that its sender cannot reach, and peers
+//! that can reach them relay their claims.
 
 use std::time::Duration;
 
@@ -13,65 +12,96 @@ use super::detector::Liveness;
 pub use super::messages::Relay;
 use super::peer::Peer;
 
-/// How often claims are passed on to a broker that does not hear their sender.
+/// How often claims are relayed to a broker that cannot reach their sender.
 pub const RELAY_EVERY: Duration = Duration::from_millis(400);
+/// For this long after a restart, a broker may not be accepting clients yet.
+const STARTING_FOR: Duration = Duration::from_secs(30);
 
 impl Liveness {
-    /// Returns what is passed on to a peer now: the claims of brokers that it does not hear.
-    pub(super) fn relays(&mut self, to: BrokerId, now: Duration) -> Vec<Relay> {
-        let unheard = match self.peers.get_mut(&to) {
-            Some(peer)
-                if !peer.unheard.is_empty()
-                    && peer.relayed.is_none_or(|at| now >= at + RELAY_EVERY) =>
-            {
-                peer.relayed = Some(now);
-                peer.unheard.clone()
-            }
-            _ => return Vec::new(),
+    /// Returns the peers whose claims this broker asks others to relay.
+    pub(super) fn unreachable_neighbors(&self) -> Vec<BrokerId> {
+        let is_missed = |broker: &&BrokerId| {
+            let peer = self.peers.get(broker);
+            peer.is_some_and(|peer| peer.is_needed && !peer.is_alive())
         };
-        let heard = unheard
-            .into_iter()
-            .filter_map(|broker| Some((broker, self.peers.get(&broker)?)));
-        let relay = |(broker, peer): (BrokerId, &Peer)| Relay {
-            broker,
-            claimed: peer
-                .claims
-                .iter()
-                .map(|(group, claim)| (*group, claim.term))
-                .collect(),
-        };
-        heard
-            .filter(|(_, peer)| peer.is_heard() && peer.doubted.is_none())
-            .map(relay)
-            .collect()
+        if self.is_sparse() {
+            self.neighbors.keys().filter(is_missed).copied().collect()
+        } else {
+            self.contacts.iter().filter(is_missed).copied().collect()
+        }
     }
 
-    /// The leader that clients are told, also if only a third broker hears it. None while it may
-    /// just have died.
-    #[must_use]
-    pub fn told_leader(&self, group: PartitionId, now: Duration) -> Option<(BrokerId, Term)> {
-        let unheard = |(broker, _): &(BrokerId, Term)| {
-            *broker != self.me
-                && self
-                    .peers
-                    .get(broker)
-                    .is_some_and(|peer| !peer.is_gone && !peer.is_heard())
+    /// Returns the claims to relay to a peer now.
+    pub(super) fn relays(&mut self, to: BrokerId, now: Duration) -> Vec<Relay> {
+        let is_due = |peer: &&mut Peer| {
+            let has_waited = peer.relayed.is_none_or(|at| now >= at + RELAY_EVERY);
+            !peer.unheard.is_empty() && has_waited && peer.support.fresh_until(now).is_some()
         };
-        let heard = self.leader(group);
-        let said = self.relayed.leaders(group, now).filter(unheard);
-        let newest = said.chain(heard).max_by_key(|(_, term)| *term);
+        let Some(peer) = self.peers.get_mut(&to).filter(is_due) else {
+            return Vec::new();
+        };
+        peer.relayed = Some(now);
+
+        let relay = |broker: &BrokerId| {
+            let peer = self.peers.get(broker)?;
+            (peer.is_heard() && peer.disconnected.is_none()).then(|| Relay {
+                broker: *broker,
+                claimed: peer.claims_since(0).claimed,
+            })
+        };
+        self.peers[&to].unheard.iter().filter_map(relay).collect()
+    }
+
+    /// Returns the leader to report to clients, including one that only a third broker can reach.
+    /// Returns `None` while the leader may have just died.
+    #[must_use]
+    pub fn leader_for_clients(
+        &self,
+        group: PartitionId,
+        now: Duration,
+    ) -> Option<(BrokerId, Term)> {
+        let is_unreachable = |(broker, _): &(BrokerId, Term)| {
+            let peer = self.peers.get(broker);
+            peer.is_some_and(|peer| !peer.is_gone && !peer.is_alive())
+        };
+        let relayed = self.relayed.leaders(group, now).filter(is_unreachable);
+        let newest = relayed
+            .chain(self.leader(group))
+            .max_by_key(|(_, term)| *term);
         newest.filter(|(broker, term)| {
-            let is_doubted = self
-                .peers
-                .get(broker)
-                .is_some_and(|peer| peer.doubted.is_some());
-            !is_doubted && self.led.get(&group).is_none_or(|led| term >= led)
+            !self.peers.get(broker).is_some_and(Peer::is_disconnected)
+                && Some(*term) >= self.latest_term(group)
         })
     }
 
-    /// Whether a broker is heard, by this one or by a third that reports it.
+    /// Returns the replica that is expected to win the election of a leaderless group, or `None` if
+    /// no majority of `replicas` is reachable.
+    pub(crate) fn expected_leader(&self, replicas: &[BrokerId], now: Duration) -> Option<BrokerId> {
+        let peer = |broker: &BrokerId| self.peers.get(broker);
+        let usable = replicas.iter().copied().filter(|broker| {
+            self.is_alive(*broker) && !peer(broker).is_some_and(Peer::is_disconnected)
+        });
+        let is_starting = |peer: &Peer| {
+            peer.has_restarted && peer.booted.is_some_and(|at| now < at + STARTING_FOR)
+        };
+        let has_majority = usable.clone().count() * 2 > replicas.len();
+        let first = usable.min_by_key(|broker| peer(broker).is_some_and(is_starting));
+        first.filter(|_| has_majority)
+    }
+
+    /// Returns whether a broker is reachable, either from this broker or from a peer.
     #[must_use]
-    pub fn is_heard_of(&self, broker: BrokerId, now: Duration) -> bool {
-        self.is_alive(broker) || self.relayed.is_heard_of(broker, now)
+    pub fn is_reported_alive(&self, broker: BrokerId, now: Duration) -> bool {
+        self.is_alive(broker) || self.relayed.has_broker(broker, now)
+    }
+
+    /// Returns the brokers of a group's lagging voters, as reported by its leader.
+    #[must_use]
+    pub fn behind(&self, group: PartitionId) -> Vec<BrokerId> {
+        let lagging = self.leader(group).and_then(|(leader, _)| {
+            let peer = self.peers.get(&leader);
+            peer.map_or(&self.lagging, |peer| &peer.behind).get(&group)
+        });
+        lagging.cloned().unwrap_or_default()
     }
 }

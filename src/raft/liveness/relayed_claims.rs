@@ -1,4 +1,4 @@
-//! The claims that third brokers have passed on, for as long as they are believed.
+//! The claims that peers have relayed for brokers that this broker cannot reach.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,45 +7,48 @@ use ottla_base::ids::{BrokerId, PartitionId, Term};
 
 use super::messages::Relay;
 
-/// How long reported claims count.
-const BELIEVED_FOR: Duration = Duration::from_millis(1500);
+/// How long relayed claims are valid.
+const VALID_FOR: Duration = Duration::from_millis(1500);
 
 #[derive(Debug)]
-struct Told {
+struct Report {
     at: Duration,
     claimed: BTreeMap<PartitionId, Term>,
 }
 
-/// What was reported, by the broker that it is about.
+/// The latest report on each broker.
 #[derive(Debug, Default)]
 pub(super) struct RelayedClaims {
-    told: BTreeMap<BrokerId, Told>,
+    reports: BTreeMap<BrokerId, Report>,
 }
 
 impl RelayedClaims {
     pub(super) fn learn(&mut self, relay: Relay, now: Duration) {
         let claimed = relay.claimed.into_iter().collect();
-        self.told.insert(relay.broker, Told { at: now, claimed });
+        self.reports
+            .insert(relay.broker, Report { at: now, claimed });
     }
 
-    /// Whether a third broker reports that it hears `broker`.
-    pub(super) fn is_heard_of(&self, broker: BrokerId, now: Duration) -> bool {
-        self.told
-            .get(&broker)
-            .is_some_and(|told| now < told.at + BELIEVED_FOR)
+    pub(super) fn remove_expired(&mut self, now: Duration) {
+        self.reports.retain(|_, report| now < report.at + VALID_FOR);
     }
 
-    /// The brokers that are reported to lead a group.
+    /// Returns whether a peer has recently reported `broker` as reachable.
+    pub(super) fn has_broker(&self, broker: BrokerId, now: Duration) -> bool {
+        let report = self.reports.get(&broker);
+        report.is_some_and(|report| now < report.at + VALID_FOR)
+    }
+
+    /// Returns the brokers that are reported to lead a group.
     pub(super) fn leaders(
         &self,
         group: PartitionId,
         now: Duration,
     ) -> impl Iterator<Item = (BrokerId, Term)> {
-        let recent = self
-            .told
+        let valid = self
+            .reports
             .iter()
-            .filter(move |(_, told)| now < told.at + BELIEVED_FOR);
-        recent
-            .filter_map(move |(broker, told)| told.claimed.get(&group).map(|term| (*broker, *term)))
+            .filter(move |(_, it)| now < it.at + VALID_FOR);
+        valid.filter_map(move |(broker, report)| Some((*broker, *report.claimed.get(&group)?)))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, Term, TopicId};
 
-use super::detector::RETRY;
+use super::elections::RETRY;
 use super::*;
 
 pub(super) const fn ms(ms: u64) -> Duration {
@@ -28,7 +28,7 @@ pub(super) struct Three {
     pub(super) now: Duration,
     /// Senders and receivers between which nothing arrives.
     cut: BTreeSet<(usize, usize)>,
-    due: Vec<(usize, Due)>,
+    pub(super) due: Vec<(usize, Due)>,
 }
 
 impl Three {
@@ -309,13 +309,19 @@ fn claims_reach_a_peer_as_changes_and_anew_when_it_missed_some() {
         three.brokers[1].leader(group(99)),
         Some((BrokerId(1), Term(1)))
     );
-    assert_eq!(three.brokers[1].peers[&BrokerId(1)].claims.len(), 99);
+    assert_eq!(
+        three.brokers[1].peers[&BrokerId(1)].claims.entries().len(),
+        99
+    );
     // More changes than are remembered.
     for number in 100..10_000 {
         three.brokers[0].claim(group(number), Term(1));
     }
     three.send_later(0, 1);
-    assert_eq!(three.brokers[1].peers[&BrokerId(1)].claims.len(), 9999);
+    assert_eq!(
+        three.brokers[1].peers[&BrokerId(1)].claims.entries().len(),
+        9999
+    );
 }
 
 #[test]
@@ -362,7 +368,9 @@ fn who_has_voted_for_another_agrees_to_no_earlier_claim() {
         three.now += ms(1);
         three.brokers[0].claim(group(1), term);
         three.send(0, 1);
-        !three.brokers[0].peers[&BrokerId(2)].gives_lease(group(1), 1, three.now)
+        !three.brokers[0].peers[&BrokerId(2)]
+            .support
+            .gives_lease(group(1), 1, three.now)
     };
     let (one, other) = (BrokerId(1), BrokerId(3));
     three.brokers[1].vote(group(1), other, Term(5));
@@ -500,28 +508,20 @@ fn an_only_voter_serves_at_once_and_one_that_is_joined_by_others_needs_them() {
 }
 
 #[test]
-fn a_follower_in_a_new_life_is_told_what_is_committed() {
+fn the_controller_leader_sends_a_few_raft_heartbeats_after_a_peer_restarts() {
     let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
+    for group in [PartitionId::CONTROLLER, group(1)] {
+        three.open(group);
+        three.brokers[0].claim(group, Term(4));
+    }
     three.run(ms(5000), &[0, 1, 2]);
     three.due.clear();
     three.brokers[1] = three.born(1, 2);
-    three.run(ms(500), &[0, 1, 2]);
-    let told = |three: &Three| {
-        three
-            .due
-            .iter()
-            .filter(|due| **due == (0, Due::Heartbeat(group(1))))
-            .count()
-    };
-    assert_eq!(told(&three), 1);
+    let heartbeat = (0, Due::Heartbeat(PartitionId::CONTROLLER));
+    three.run(ms(10), &[0, 1, 2]);
+    assert_eq!(three.due, [heartbeat]);
     three.run(ms(10_000), &[0, 1, 2]);
-    assert_eq!(
-        told(&three),
-        3,
-        "it may not have opened the group when it was told first, and is not told for ever"
-    );
+    assert_eq!(three.due, [heartbeat; 3]);
 }
 
 #[test]
@@ -534,11 +534,11 @@ fn a_leader_that_is_not_heard_is_told_by_those_who_hear_it() {
     three.run(ms(2000), &[0, 1, 2]);
     assert_eq!(three.brokers[1].leader(group(1)), None, "it is not heard");
     assert_eq!(
-        three.brokers[1].told_leader(group(1), three.now),
+        three.brokers[1].leader_for_clients(group(1), three.now),
         Some((BrokerId(1), Term(4)))
     );
     assert!(
-        three.brokers[1].is_heard_of(BrokerId(1), three.now)
+        three.brokers[1].is_reported_alive(BrokerId(1), three.now)
             && !three.brokers[1].is_alive(BrokerId(1))
     );
     assert!(
@@ -553,8 +553,11 @@ fn a_leader_that_is_not_heard_is_told_by_those_who_hear_it() {
     );
     // When the third broker does not hear it either, it reports nothing.
     three.run(ms(3000), &[1, 2]);
-    assert_eq!(three.brokers[1].told_leader(group(1), three.now), None);
-    assert!(!three.brokers[1].is_heard_of(BrokerId(1), three.now));
+    assert_eq!(
+        three.brokers[1].leader_for_clients(group(1), three.now),
+        None
+    );
+    assert!(!three.brokers[1].is_reported_alive(BrokerId(1), three.now));
 }
 
 #[test]
@@ -574,7 +577,10 @@ fn no_client_is_sent_to_a_leader_whose_connections_have_ended() {
         "that is no news"
     );
     three.brokers[1].acked(BrokerId(1), late, three.now);
-    assert_eq!(three.brokers[1].told_leader(group(1), three.now), None);
+    assert_eq!(
+        three.brokers[1].leader_for_clients(group(1), three.now),
+        None
+    );
     assert!(
         three.brokers[1]
             .refuses(group(1), BrokerId(3), three.now)
@@ -584,7 +590,7 @@ fn no_client_is_sent_to_a_leader_whose_connections_have_ended() {
     // Only the connection had ended.
     three.run(ms(200), &[0, 1, 2]);
     assert_eq!(
-        three.brokers[1].told_leader(group(1), three.now),
+        three.brokers[1].leader_for_clients(group(1), three.now),
         Some((BrokerId(1), Term(4)))
     );
     assert!(three.elections().is_empty());
@@ -614,7 +620,7 @@ fn groups_that_rest_are_not_looked_at_with_each_beat() {
         three.brokers[0].acked(BrokerId(2), ack, three.now);
         three.send(0, 2);
     }
-    assert!(looked.get() <= 1000, "{} looks in 50 beats", looked.get());
+    assert!(looked.get() == 0, "{} looks in 50 beats", looked.get());
     assert_eq!(inputs(&three), before, "its leases are what they were");
     assert!(three.brokers[0].has_lease(group(7), three.now));
 }
@@ -643,10 +649,10 @@ fn whatever_changes_a_lease_changes_what_it_stands_on() {
             three.brokers[1].claim(group(1), Term(5));
             three.run(ms(100), &[0, 1, 2]);
         }),
-        ("withdrawn", |three| three.brokers[0].withdraw(group(1))),
         ("voters", |three| {
             three.brokers[0].set_voters(group(1), vec![BTreeSet::from([BrokerId(1)])])
         }),
+        ("withdrawn", |three| three.brokers[0].withdraw(group(1))),
     ];
     let (mut inputs, mut seen) = (three.brokers[0].inputs(three.now), Vec::new());
     for (what, change) in changes {
@@ -723,7 +729,7 @@ fn a_follower_that_can_be_reached_again_is_reached_once() {
     );
     assert_eq!(reached(&mut three), nothing);
     // A broker that was away.
-    three.now += peer::BACK_AFTER;
+    three.now += ms(250);
     assert_eq!(reached(&mut three), back);
     assert_eq!(reached(&mut three), nothing);
     // A group that is not led here any more.
@@ -737,7 +743,11 @@ fn a_follower_that_can_be_reached_again_is_reached_once() {
 fn who_was_away_too_briefly_to_be_missed_has_just_come_all_the_same() {
     let mut three = Three::new();
     three.run(ms(5000), &[0, 1, 2]);
-    let for_so_long = |three: &Three| three.brokers[1].heard_for(BrokerId(1), three.now).unwrap();
+    let for_so_long = |three: &Three| {
+        three.brokers[1]
+            .reachable_for(BrokerId(1), three.now)
+            .unwrap()
+    };
     assert!(for_so_long(&three) >= ms(4500));
     three.run(ms(200), &[1, 2]);
     three.brokers[0] = three.born(0, 2);
@@ -748,7 +758,7 @@ fn who_was_away_too_briefly_to_be_missed_has_just_come_all_the_same() {
     );
     three.run(ms(3000), &[0, 1, 2]);
     three.run(ms(1000), &[1, 2]);
-    assert_eq!(three.brokers[1].heard_for(BrokerId(1), three.now), None);
+    assert_eq!(three.brokers[1].reachable_for(BrokerId(1), three.now), None);
     three.run(ms(700), &[0, 1, 2]);
     assert!(
         for_so_long(&three) <= ms(700),

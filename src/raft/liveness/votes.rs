@@ -1,21 +1,20 @@
-//! Which candidates may get a vote, and which leaders are waited for.
+//! Decides which candidates may get a vote.
 
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 
-use super::detector::{Liveness, Vote};
+use super::detector::Liveness;
+use super::group::Vote;
 use super::peer::Peer;
 use super::timing::PROMISE;
 
-/// A broker that restarted less than this ago was not elected since, and takes no part in elections
-/// for as long.
+/// A broker takes no part in elections for this long after it starts, so it cannot have been elected.
 const NEW_FOR: Duration = PROMISE;
 
 impl Liveness {
-    /// Whether openraft's own lease of the leader elected in `term` has ended. It ends when a
-    /// leader of that term is heard, whose claim counts from then on, or when the leader's broker
-    /// is suspected or restarts.
+    /// Returns whether openraft's own lease for the leader elected in `term` has ended. It ends when
+    /// that leader's claim takes over, or when its broker is suspected or restarts.
     #[must_use]
     pub fn core_lease_ended(
         &self,
@@ -25,13 +24,11 @@ impl Liveness {
         now: Duration,
     ) -> bool {
         let is_gone =
-            |peer: &Peer| !peer.is_heard() || peer.born.is_some_and(|born| now < born + NEW_FOR);
-        self.led.get(&group).is_some_and(|led| *led >= term)
-            || self.peers.get(&leader).is_some_and(is_gone)
+            |peer: &Peer| !peer.is_alive() || peer.booted.is_some_and(|at| now < at + NEW_FOR);
+        self.latest_term(group) >= Some(term) || self.peers.get(&leader).is_some_and(is_gone)
     }
 
-    /// Why `candidate` gets no vote now: another broker leads the group, or may believe that it
-    /// does.
+    /// Returns the reason why `candidate` cannot get a vote now, if there is one.
     #[must_use]
     pub fn refuses(
         &self,
@@ -45,7 +42,7 @@ impl Liveness {
         if state.is_alone(self.me) {
             return None;
         }
-        if now < self.started + PROMISE {
+        if now < self.votes_from {
             return Some(
                 "this broker has just started and may have promised a leader not to vote for \
                  another candidate",
@@ -54,33 +51,33 @@ impl Liveness {
         if candidate != self.me && self.has_lease(group, now) {
             return Some("this broker is the leader of the group");
         }
-        let leads = |(broker, peer): (&BrokerId, &Peer)| {
-            *broker != candidate && peer.has_promise(group, now)
-        };
-        self.peers
-            .iter()
-            .any(leads)
+        self.claimants(group)
+            .any(|(broker, peer)| broker != candidate && peer.has_promise(group, now))
             .then_some("the group has a leader that this broker can reach")
     }
 
-    /// Notes that the replica here is about to vote in `term`, for itself or for another. From now
-    /// on it agrees to no claim of an earlier term: with an ack for the old leader and a vote for
-    /// the new one, both could serve.
+    /// Records that the local replica is about to vote in `term`. From now on it accepts no claim of
+    /// an earlier term, because otherwise the old and the new leader could both serve reads.
     pub fn vote(&mut self, group: PartitionId, candidate: BrokerId, term: Term) {
-        self.changes += 1;
         let vote = Vote { term, candidate };
         if let Some(state) = self.groups.get_mut(&group)
             && !state.votes.contains(&vote)
         {
             state.votes.push(vote);
+            self.await_vote(group);
         }
+        self.recheck_claims(group);
+        self.revoke_cached_lease(group);
     }
 
-    /// Takes back the note of a vote that was not given: the replica is still in an earlier term.
+    /// Removes the record of a vote that was not cast, because the replica is still in an earlier
+    /// term.
     pub fn did_not_vote(&mut self, group: PartitionId, candidate: BrokerId, term: Term) {
-        self.changes += 1;
         if let Some(state) = self.groups.get_mut(&group) {
             state.votes.retain(|vote| *vote != Vote { term, candidate });
         }
+        self.vote_failed(group);
+        self.recheck_claims(group);
+        self.revoke_cached_lease(group);
     }
 }

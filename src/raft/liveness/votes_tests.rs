@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 
-use super::detector::RETRY;
-use super::elections::{ELECTIONS_OPEN_MAX, OPEN_FOR};
+use super::elections::RETRY;
+use super::elections::{BACKLOG_DELAY, BACKLOG_MIN, ELECTIONS_OPEN_MAX, IDLE_OPEN_MAX, OPEN_FOR};
 use super::tests::{FOLLOWS, Three, group, ms};
 use super::*;
 
@@ -52,13 +53,13 @@ fn one_that_answers_in_a_new_life_leads_no_more_before_it_says_anything_itself()
         .unwrap();
     three.brokers[1].acked(BrokerId(1), ack, three.now);
     let (told, leader) = (
-        three.brokers[1].told_leader(group(1), three.now),
+        three.brokers[1].leader_for_clients(group(1), three.now),
         three.brokers[1].leader(group(1)),
     );
     assert_eq!((told, leader), (None, None), "its last life led");
     // Late acks of the process that died are ignored. Beats of the new one go on.
     let late = Ack {
-        sent: three.now + peer::BACK_AFTER,
+        sent: three.now + ms(250),
         ..late
     };
     assert_eq!(
@@ -88,7 +89,7 @@ fn one_that_answers_in_a_new_life_leads_no_more_before_it_says_anything_itself()
             Reached::default()
         );
         assert_eq!(
-            three.brokers[1].told_leader(group(1), three.now),
+            three.brokers[1].leader_for_clients(group(1), three.now),
             Some((BrokerId(1), Term(5)))
         );
     }
@@ -109,12 +110,15 @@ fn a_beat_that_was_under_way_when_connections_ended_is_no_sign_of_life() {
             .heard(BrokerId(1), last, three.now, |_| FOLLOWS)
             .is_some()
     );
-    assert_eq!(three.brokers[1].told_leader(group(1), three.now), None);
+    assert_eq!(
+        three.brokers[1].leader_for_clients(group(1), three.now),
+        None
+    );
     // Only the connection had ended.
     three.now += BEAT_EVERY;
     three.send_later(0, 1);
     assert_eq!(
-        three.brokers[1].told_leader(group(1), three.now),
+        three.brokers[1].leader_for_clients(group(1), three.now),
         Some((BrokerId(1), Term(4)))
     );
 }
@@ -211,7 +215,7 @@ fn who_stood_still_itself_hears_the_others_before_it_suspects_them() {
 }
 
 /// Broker 1 with so many groups that lack a leader, and no rival that would stand before it.
-fn with_orphans(count: i32) -> Three {
+fn with_leaderless(count: i32) -> Three {
     let mut three = Three::new();
     three.run(ms(1000), &[0, 1, 2]);
     let voters = vec![BTreeSet::from([1, 2, 3].map(BrokerId))];
@@ -222,37 +226,90 @@ fn with_orphans(count: i32) -> Three {
 }
 
 #[test]
-fn a_broker_stands_in_more_groups_only_as_elections_are_won_or_have_been_open_for_long() {
-    let mut three = with_orphans(1000);
+fn a_backlog_of_idle_groups_is_elected_a_few_at_a_time() {
+    let mut three = with_leaderless(1000);
     three.run(OPEN_FOR - ms(100), &[0, 1, 2]);
-    assert_eq!(three.elections().len(), ELECTIONS_OPEN_MAX / 2);
+    assert_eq!(three.elections().len(), IDLE_OPEN_MAX);
     (0..10).for_each(|number| three.brokers[0].claim(group(number), Term(1)));
     three.run(ms(50), &[0, 1, 2]);
     assert_eq!(three.elections().len(), 10);
     three.run(OPEN_FOR, &[0, 1, 2]);
+    let elections = three.elections().len();
     assert!(
-        three.elections().len() >= ELECTIONS_OPEN_MAX / 2,
-        "refused elections hold up no other for ever"
+        elections >= IDLE_OPEN_MAX,
+        "refused elections do not block others"
     );
 }
 
 #[test]
-fn groups_that_clients_write_to_are_elected_first_and_find_room() {
-    let mut three = with_orphans(1000);
-    let due = |three: &mut Three| three.brokers[0].due(three.now, &mut |_| 0);
-    three.brokers[0].note_records(group(999), three.now);
-    assert_eq!(
-        due(&mut three)[..2],
-        [Due::Elect(group(999)), Due::Elect(group(0))]
-    );
-    while !due(&mut three).is_empty() {}
-    three.brokers[0].note_records(group(998), three.now);
-    assert_eq!(due(&mut three), [Due::Elect(group(998))]);
+fn a_few_idle_groups_and_many_new_groups_are_not_rate_limited() {
+    let mut three = with_leaderless(BACKLOG_MIN.try_into().unwrap());
+    three.run(ms(50), &[0, 1, 2]);
+    assert_eq!(three.elections().len(), BACKLOG_MIN);
+
+    let mut three = with_leaderless(1000);
+    (0..1000).for_each(|number| three.brokers[0].set_new(group(number), 1000));
+    three.run(ms(90), &[0, 1, 2]);
+    assert_eq!(three.elections().len(), ELECTIONS_OPEN_MAX / 2);
+}
+
+/// Returns the elections that start on the next tick after a client asks for one of many groups.
+fn elections_after_a_request(flaws: Flaws) -> Vec<Due> {
+    let mut three = with_leaderless(10_000);
+    three.brokers[0].flaws = flaws;
+    three.run(BACKLOG_DELAY * 2, &[0, 1, 2]);
+    assert!(three.brokers[0].note_use(group(9_999), three.now));
+    three.brokers[0].due(three.now, &mut |_| 0)
+}
+
+#[test]
+fn a_group_that_a_client_asks_for_overtakes_and_pauses_the_backlog() {
+    let requested = Due::Elect(group(9_999));
+    assert_eq!(elections_after_a_request(Flaws::NONE), [requested]);
+    let flawed = elections_after_a_request(Flaws::plant(Flaw::ElectionRequestsIgnored));
+    assert!(!flawed.contains(&requested));
+}
+
+#[test]
+fn groups_in_use_and_coordinators_fail_over_as_fast_beside_idle_groups_as_without() {
+    let failover = |count: i32| {
+        let mut three = Three::new();
+        for number in 0..count {
+            three.open(group(number));
+            three.brokers[0].claim(group(number), Term(1));
+        }
+        three.run(ms(1000), &[0, 1, 2]);
+        let urgent = [group(count - 2), group(count - 1)];
+        for follower in &mut three.brokers[1..] {
+            follower.note_use(urgent[0], three.now);
+            follower.set_coordinator(urgent[1]);
+        }
+        let (failed, mut waiting) = (three.now, BTreeSet::from(urgent));
+        while !waiting.is_empty() {
+            three.run(ms(10), &[1, 2]);
+            waiting.retain(|it| !three.due.iter().any(|(_, due)| *due == Due::Elect(*it)));
+        }
+        three.now - failed
+    };
+    assert_eq!(failover(10_000), failover(2));
+}
+
+#[test]
+fn a_candidate_does_not_campaign_again_while_its_vote_is_in_progress() {
+    let mut three = with_leaderless(1);
+    three.run(ms(20), &[0, 1, 2]);
+    assert_eq!(three.elections(), [0]);
+    three.brokers[0].vote(group(0), BrokerId(1), Term(1));
+    three.run(OPEN_FOR - ms(50), &[0, 1, 2]);
+    assert_eq!(three.elections(), [0; 0]);
+    three.brokers[0].vote_failed(group(0));
+    three.run(ms(10), &[0, 1, 2]);
+    assert_eq!(three.elections(), [0]);
 }
 
 #[test]
 fn the_controllers_election_waits_for_no_other() {
-    let mut three = with_orphans(1000);
+    let mut three = with_leaderless(1000);
     three.run(ms(200), &[0, 1, 2]);
     three.elections();
     let voters = vec![BTreeSet::from([1, 2, 3].map(BrokerId))];
@@ -262,11 +319,14 @@ fn the_controllers_election_waits_for_no_other() {
 }
 
 #[test]
-fn elections_that_no_majority_hears_take_no_room() {
-    let mut three = with_orphans(0);
-    let voters = vec![BTreeSet::from([1, 4, 5].map(BrokerId))];
-    (0..300)
-        .for_each(|number| three.brokers[0].open(group(number), voters.clone(), Vec::new(), None));
-    three.run(ms(300), &[0, 1, 2]);
-    assert!(three.elections().len() >= 300);
+fn idle_groups_without_a_reachable_majority_wait_until_a_voter_returns() {
+    let mut three = with_leaderless(50);
+    three.run(ms(1000), &[0]);
+    three.run(ms(2000), &[0]);
+    three.elections();
+    three.run(ms(10_000), &[0]);
+    assert_eq!(three.elections(), [0; 0]);
+    assert!(!three.brokers[0].has_pending_elections());
+    three.run(ms(90), &[0, 1]);
+    assert_eq!(three.elections().len(), 50);
 }

@@ -25,6 +25,11 @@ impl AwakeGroups {
         self.0.lock().insert(group, Some(POLLS_AFTER_HIBERNATION));
     }
 
+    /// Returns the groups that are awake or have just hibernated.
+    pub(super) fn groups(&self) -> Vec<PartitionId> {
+        self.0.lock().keys().copied().collect()
+    }
+
     /// Returns the groups to poll next.
     pub(super) fn groups_to_poll(&self) -> Vec<PartitionId> {
         let mut groups = self.0.lock();

@@ -18,14 +18,14 @@ use tokio::time::{Instant, timeout};
 
 use super::state::Node;
 use super::watchdog::Watchdog;
-use crate::liveness::{Ack, BEAT_EVERY, LEASE, Reached};
-use crate::transport::{proto, wire};
+use crate::liveness::{BEAT_EVERY, HeartbeatResponse, Pace, Reached};
+use crate::transport::{heartbeat_wire, proto};
 
 /// The minimum interval between heartbeats. A new leadership claim triggers a heartbeat ahead of
 /// the regular schedule.
 const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(5);
-/// The minimum heartbeat interval grows by one step for every this many claims, because the
-/// receiver checks all claims in each heartbeat.
+/// Below cluster version 6, the minimum heartbeat interval grows by one step for every this many
+/// claims, because the receiver may check all claims in each heartbeat.
 const CLAIMS_PER_INTERVAL_STEP: u32 = 250;
 /// The broker stops sending heartbeats after the main runtime has stalled for this many heartbeat
 /// rounds, so that other brokers take over its groups. The limit is in rounds rather than time
@@ -37,104 +37,149 @@ const HEARTBEAT_STALL_TICKS_MAX: u32 = 100;
 
 /// Decides which peers get a heartbeat, and when.
 struct HeartbeatSchedule {
-    next: Instant,
+    next_round: Instant,
+    /// The first round from this time on includes the slow peers.
+    next_slow: Instant,
+    /// When a heartbeat was last sent.
     last: Instant,
     /// The number of unacknowledged heartbeats to each peer.
-    under_way: BTreeMap<BrokerId, u32>,
-    /// The peers that need an update before the next regular round.
+    in_flight: BTreeMap<BrokerId, u32>,
+    /// The peers that need an update before their next regular heartbeat. Those with an
+    /// unacknowledged heartbeat are in `blocked` instead, and their updates accumulate.
     early: BTreeSet<BrokerId>,
+    blocked: BTreeSet<BrokerId>,
 }
 
 impl HeartbeatSchedule {
     fn new(now: Instant) -> Self {
         Self {
-            next: now,
+            next_round: now,
+            next_slow: now,
             last: now,
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             early: BTreeSet::new(),
+            blocked: BTreeSet::new(),
         }
     }
 
-    /// Returns the peers that are due a heartbeat, and whether this is a regular round. Between
-    /// rounds, a peer with an unacknowledged heartbeat is skipped, and its updates accumulate.
-    fn due(&mut self, now: Instant, peers: &[BrokerId]) -> (Vec<BrokerId>, bool) {
-        let is_round = now >= self.next;
-        let is_due = |peer: &BrokerId| {
-            is_round || (self.early.contains(peer) && !self.under_way.contains_key(peer))
-        };
-        let due: Vec<BrokerId> = peers.iter().copied().filter(is_due).collect();
-        for peer in &due {
+    /// Starts a regular round, and returns the peers that are due in it.
+    fn start_round(&mut self, now: Instant, targets: &[(BrokerId, Pace)]) -> Vec<BrokerId> {
+        let is_slow_round = now >= self.next_slow;
+        if is_slow_round {
+            self.next_slow = now + Pace::Slow.interval();
+        }
+        let due = targets
+            .iter()
+            .filter(|(_, pace)| is_slow_round || *pace == Pace::Fast);
+        let due: Vec<BrokerId> = due.map(|(peer, _)| *peer).collect();
+        self.next_round = self.next_slow.max(now + BEAT_EVERY);
+        self.record_sent(now, &due);
+        due
+    }
+
+    fn add_early(&mut self, peers: Vec<BrokerId>) {
+        for peer in peers {
+            match self.in_flight.contains_key(&peer) {
+                true => self.blocked.insert(peer),
+                false => self.early.insert(peer),
+            };
+        }
+    }
+
+    /// Returns the peers that are due an early heartbeat, given the minimum interval.
+    fn take_early(&mut self, now: Instant, interval: Duration) -> Vec<BrokerId> {
+        if now < self.last + interval {
+            return Vec::new();
+        }
+        let due: Vec<BrokerId> = self.early.iter().copied().collect();
+        self.record_sent(now, &due);
+        due
+    }
+
+    fn record_sent(&mut self, now: Instant, peers: &[BrokerId]) {
+        for peer in peers {
             self.early.remove(peer);
-            *self.under_way.entry(*peer).or_default() += 1;
+            self.blocked.remove(peer);
+            *self.in_flight.entry(*peer).or_default() += 1;
+            // Any heartbeat may be a fast one, which must be followed by another one soon.
+            (self.last, self.next_round) = (now, self.next_round.min(now + BEAT_EVERY));
         }
-        if is_round {
-            self.next = now + BEAT_EVERY;
-        }
-        self.last = now;
-        (due, is_round)
     }
 
     fn record_response(&mut self, peer: BrokerId) {
-        if let Some(count) = self.under_way.get_mut(&peer) {
+        if let Some(count) = self.in_flight.get_mut(&peer) {
             *count -= 1;
             if *count == 0 {
-                self.under_way.remove(&peer);
+                self.in_flight.remove(&peer);
+                self.early.extend(self.blocked.take(&peer));
             }
         }
     }
 
-    /// Returns when the next heartbeat is due, given the number of groups that this broker claims.
-    fn wake(&self, claims: usize) -> Instant {
-        if self
-            .early
-            .iter()
-            .all(|peer| self.under_way.contains_key(peer))
-        {
-            return self.next;
+    /// Returns when the next heartbeat is due, given the minimum interval.
+    fn wake(&self, interval: Duration) -> Instant {
+        match self.early.is_empty() {
+            true => self.next_round,
+            false => self.next_round.min(self.last + interval),
         }
-        let claims = u32::try_from(claims).unwrap_or(u32::MAX);
-        self.next
-            .min(self.last + HEARTBEAT_INTERVAL_MIN * (1 + claims / CLAIMS_PER_INTERVAL_STEP))
     }
 }
 
 impl Node {
     /// Sends heartbeats until the future is dropped.
     pub(super) async fn send_heartbeats(self: Arc<Self>) {
-        let (mut beats, mut rounds, mut work) = (
-            JoinSet::new(),
-            HeartbeatSchedule::new(Instant::now()),
-            Watchdog::default(),
-        );
-        let mut is_still = false;
+        let (mut in_flight, mut schedule) =
+            (JoinSet::new(), HeartbeatSchedule::new(Instant::now()));
+        let (mut main_runtime, mut is_stalled) = (Watchdog::default(), false);
         loop {
-            let peers: Vec<BrokerId> = self.liveness().peers().collect();
-            let (due, is_round) = rounds.due(Instant::now(), &peers);
-            if is_round {
-                self.beat_rounds.fetch_add(1, Ordering::Relaxed);
-                is_still = work.stalled_checks(self.work_turns.load(Ordering::Relaxed))
-                    >= RUNTIME_STALL_ROUNDS_MAX;
-                // If one thread of the main runtime is blocked while the others are parked,
-                // spawning a task wakes one of them to drive I/O and timers.
-                self.main_runtime().spawn(async {});
-            }
+            let now = Instant::now();
+            let (targets, broadcast_at, interval) = {
+                let (mut liveness, at) = (self.liveness(), self.now());
+                let (early, broadcast_at) = liveness.take_early_targets(at);
+                schedule.add_early(early);
+                let claims = if liveness.is_incremental() {
+                    0
+                } else {
+                    liveness.claims_count()
+                };
+                let steps =
+                    1 + u32::try_from(claims).unwrap_or(u32::MAX) / CLAIMS_PER_INTERVAL_STEP;
+                let targets = (now >= schedule.next_round).then(|| liveness.heartbeat_targets(at));
+                (targets, broadcast_at, HEARTBEAT_INTERVAL_MIN * steps)
+            };
 
+            let due = match targets {
+                Some(targets) => {
+                    self.beat_rounds.fetch_add(1, Ordering::Relaxed);
+                    let stalled =
+                        main_runtime.stalled_checks(self.work_turns.load(Ordering::Relaxed));
+                    is_stalled = stalled >= RUNTIME_STALL_ROUNDS_MAX;
+                    if stalled > 0 {
+                        // If one thread of the main runtime is blocked while the others are parked,
+                        // spawning a task wakes one of them to drive I/O and timers.
+                        self.main_runtime().spawn(async {});
+                    }
+                    schedule.start_round(now, &targets)
+                }
+                None => schedule.take_early(now, interval),
+            };
             for peer in due {
                 let node = Arc::clone(&self);
-                beats.spawn(async move {
-                    if !is_still {
+                in_flight.spawn(async move {
+                    if !is_stalled {
                         node.send_heartbeat(peer).await;
                     }
                     peer
                 });
             }
 
-            let claims = self.liveness().claims_count();
+            let wake = schedule.wake(interval);
+            let wake = broadcast_at.map_or(wake, |at| wake.min(self.born + at));
             tokio::select! {
                 biased;
-                Some(Ok(peer)) = beats.join_next(), if !beats.is_empty() => rounds.record_response(peer),
-                () = self.news.notified() => rounds.early.extend(peers),
-                () = tokio::time::sleep_until(rounds.wake(claims)), if !peers.is_empty() => {}
+                Some(Ok(peer)) = in_flight.join_next(), if !in_flight.is_empty() => schedule.record_response(peer),
+                () = self.news.notified() => {}
+                () = tokio::time::sleep_until(wake), if self.has_peers() => {}
             }
         }
     }
@@ -161,30 +206,26 @@ impl Node {
         let Some(link) = self.peers.link(to) else {
             return;
         };
-        let beat = {
-            let now = self.now();
-            self.liveness().beat(to, now)
+        let heartbeat = self.liveness().heartbeat(to, self.now());
+        let pace = heartbeat
+            .extension
+            .as_ref()
+            .map_or(Pace::Fast, |it| it.pace);
+        let request = proto::BeatRequest {
+            is_disk_full: self.full_disks.get(self.me),
+            ..heartbeat_wire::put_heartbeat(self.me, heartbeat)
         };
         let mut client = link.liveness();
-        let beat = proto::BeatRequest {
-            is_disk_full: self.full_disks.get(self.me),
-            ..wire::put_beat(self.me, beat)
-        };
-        let call = client.beat(link.request(beat));
+        let call = client.beat(link.request(request));
 
         // A response that arrives after the lease duration cannot grant a lease, so stop waiting
         // then.
-        match timeout(LEASE, call).await {
-            Ok(Ok(reply)) => match wire::ack(&reply.into_inner()) {
-                Ok(Ack {
-                    by: Some((found, _)),
-                    ..
-                }) if found != to => link.reject_heartbeat_connection(found),
-                Ok(ack) => {
-                    let now = self.now();
-                    let reached = self.liveness().acked(to, ack, now);
-                    self.follow_up(to, reached);
-                }
+        match timeout(pace.lease(), call).await {
+            Ok(Ok(reply)) => match heartbeat_wire::response(reply.into_inner()) {
+                Ok(response) => match response.base.by {
+                    Some((found, _)) if found != to => link.reject_heartbeat_connection(found),
+                    _ => self.handle_response(to, response),
+                },
                 Err(error) => {
                     tracing::warn!(peer = to.0, %error, "failed to decode a heartbeat response")
                 }
@@ -200,23 +241,21 @@ impl Node {
         }
     }
 
-    /// Schedules the work triggered by a heartbeat acknowledgment on the main runtime.
-    fn follow_up(self: Arc<Self>, peer: BrokerId, reached: Reached) {
-        if reached != Reached::default() {
-            let node = Arc::clone(&self);
-            self.main_runtime()
-                .spawn(async move { node.resume_replication(peer, reached) });
+    /// Passes a response to the failure detector, and schedules the resulting work on the main
+    /// runtime.
+    fn handle_response(self: Arc<Self>, peer: BrokerId, response: HeartbeatResponse) {
+        let (reached, has_lease_checks) = {
+            let mut liveness = self.liveness();
+            let reached = liveness.handle_response(peer, response, self.now());
+            (reached, liveness.has_lease_checks())
+        };
+        // A newly elected leader starts serving this way, once the responses give it a lease.
+        if has_lease_checks || reached.is_back {
+            self.wake.notify_one();
         }
-        // If a refresh task is already queued, it will also see the effects of this acknowledgment.
-        if !self.served().pending.is_empty() && !self.looks_at_pending.swap(true, Ordering::Relaxed)
-        {
-            self.main_runtime().spawn(async move {
-                self.looks_at_pending.store(false, Ordering::Relaxed);
-                // A newly elected leader starts serving here, once the acknowledgments give it a
-                // lease.
-                let pending = self.served().pending.clone();
-                pending.into_iter().for_each(|group| self.refresh(group));
-            });
+        if reached != Reached::default() {
+            let runtime = self.main_runtime();
+            runtime.spawn(async move { self.resume_replication(peer, reached) });
         }
     }
 }
@@ -227,29 +266,41 @@ mod tests {
 
     const PEERS: [BrokerId; 2] = [BrokerId(2), BrokerId(3)];
 
+    const INTERVAL: Duration = HEARTBEAT_INTERVAL_MIN;
+
     #[test]
     fn an_early_heartbeat_is_sent_only_to_peers_that_have_responded() {
-        let began = Instant::now();
-        let mut rounds = HeartbeatSchedule::new(began);
-        assert_eq!(rounds.due(began, &PEERS), (PEERS.to_vec(), true));
-        assert_eq!(rounds.wake(0), began + BEAT_EVERY);
-        rounds.record_response(PEERS[0]);
-        rounds.early.extend(PEERS);
-        let soon = began + HEARTBEAT_INTERVAL_MIN;
-        assert_eq!(rounds.wake(0), soon);
-        assert_eq!(rounds.wake(1_000), began + HEARTBEAT_INTERVAL_MIN * 5);
-        assert_eq!(rounds.due(soon, &PEERS), (vec![PEERS[0]], false));
+        let (began, targets) = (Instant::now(), PEERS.map(|peer| (peer, Pace::Fast)));
+        let mut schedule = HeartbeatSchedule::new(began);
+        assert_eq!(schedule.start_round(began, &targets), PEERS);
+        assert_eq!(schedule.wake(INTERVAL), began + BEAT_EVERY);
+        schedule.record_response(PEERS[0]);
+        schedule.add_early(PEERS.to_vec());
+        let soon = began + INTERVAL;
+        assert_eq!(schedule.wake(INTERVAL), soon);
+        assert_eq!(schedule.take_early(began, INTERVAL), []);
+        assert_eq!(schedule.take_early(soon, INTERVAL), [PEERS[0]]);
         // The second peer gets the update after it responds, or in the next regular round, which
         // does not wait for responses.
-        assert_eq!(rounds.wake(0), began + BEAT_EVERY);
-        rounds.record_response(PEERS[1]);
-        assert_eq!(rounds.wake(0), soon + HEARTBEAT_INTERVAL_MIN);
+        assert_eq!(schedule.wake(INTERVAL), began + BEAT_EVERY);
+        schedule.record_response(PEERS[1]);
+        assert_eq!(schedule.wake(INTERVAL), soon + INTERVAL);
         let next = began + BEAT_EVERY;
-        assert_eq!(rounds.due(next, &PEERS), (PEERS.to_vec(), true));
-        assert_eq!(
-            (rounds.wake(0), rounds.under_way[&PEERS[0]]),
-            (next + BEAT_EVERY, 2)
-        );
+        assert_eq!(schedule.start_round(next, &targets), PEERS);
+        assert_eq!(schedule.wake(INTERVAL), next + BEAT_EVERY);
+        assert_eq!(schedule.in_flight[&PEERS[0]], 2);
+    }
+
+    #[test]
+    fn slow_peers_share_one_round_and_need_no_others() {
+        for (second, rounds, heartbeats) in [(Pace::Slow, 20, 20), (Pace::Fast, 100, 110)] {
+            let (began, targets) = (Instant::now(), [(PEERS[0], Pace::Slow), (PEERS[1], second)]);
+            let (mut schedule, mut sent) = (HeartbeatSchedule::new(began), Vec::new());
+            while schedule.next_round < began + Duration::from_secs(10) {
+                sent.push(schedule.start_round(schedule.next_round, &targets).len());
+            }
+            assert_eq!((sent.len(), sent.iter().sum()), (rounds, heartbeats));
+        }
     }
 
     #[test]

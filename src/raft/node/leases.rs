@@ -23,6 +23,8 @@ pub struct CachedLease {
     pub(super) group: PartitionId,
     generation: AtomicU64,
     term: AtomicU64,
+    /// When the group's use is next reported to the failure detector, in seconds since startup.
+    pub(super) report_use_at: AtomicU64,
 }
 
 impl CachedLease {
@@ -33,6 +35,7 @@ impl CachedLease {
             group,
             generation: AtomicU64::new(u64::MAX),
             term: AtomicU64::new(0),
+            report_use_at: AtomicU64::new(0),
         }
     }
 }

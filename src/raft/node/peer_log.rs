@@ -1,6 +1,5 @@
 //! Logs changes in the status of other brokers for operators.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,29 +13,14 @@ use super::state::Node;
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Node {
-    /// Logs the brokers that became reachable or unreachable compared to `reachable`, and updates
-    /// `reachable`.
-    pub(super) fn log_reachability_changes(&self, reachable: &mut BTreeMap<BrokerId, bool>) {
-        let now: BTreeMap<BrokerId, bool> = {
-            let liveness = self.liveness();
-            liveness
-                .peers()
-                .map(|peer| (peer, liveness.is_alive(peer)))
-                .collect()
-        };
-        for (peer, is_reachable) in &now {
-            match (reachable.get(peer), is_reachable) {
-                (Some(false) | None, true) => {
-                    tracing::info!(broker = peer.0, "a broker is reachable")
-                }
-                (Some(true), false) => {
-                    self.suspicions.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(broker = peer.0, "a broker is unreachable");
-                }
-                _ => {}
-            }
+    /// Logs that a broker has become reachable or unreachable.
+    pub(super) fn log_reachability(&self, peer: BrokerId, is_reachable: bool) {
+        if is_reachable {
+            tracing::info!(broker = peer.0, "a broker is reachable");
+        } else {
+            self.suspicions.fetch_add(1, Ordering::Relaxed);
+            tracing::warn!(broker = peer.0, "a broker is unreachable");
         }
-        *reachable = now;
     }
 
     /// Logs that a peer's address reaches a broker of another cluster. That broker's responses are

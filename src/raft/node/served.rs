@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_base::ids::{PartitionId, Term};
 
-use crate::liveness::LeaseInputs;
-
 /// A callback invoked when the local replica of a group starts serving in a term (`Some`) or stops
 /// serving (`None`).
 pub type ServingHook = Box<dyn Fn(PartitionId, Option<Term>) + Send + Sync>;
@@ -18,8 +16,8 @@ pub(super) struct Serving {
     /// The groups that are claimed but not served, because a majority has not acknowledged the
     /// claim recently or at all.
     pub(super) pending: BTreeSet<PartitionId>,
-    /// The lease inputs at the time all groups were last checked.
-    pub(super) inputs: Option<LeaseInputs>,
+    /// The last group of `pending` that was checked periodically.
+    pub(super) last_checked: Option<PartitionId>,
     /// The pending notifications for the hook, oldest first.
     pub(super) news: VecDeque<(PartitionId, Option<Term>)>,
     /// Whether a thread is currently calling the hook. That thread also delivers the notifications

@@ -1,6 +1,6 @@
 //! Determines which groups this broker serves as leader, and notifies the serving hook of changes.
 
-use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::{MutexGuard, order};
@@ -8,6 +8,8 @@ use ottla_base::sync::{MutexGuard, order};
 use super::served::Serving;
 pub use super::served::ServingHook;
 use super::state::Node;
+
+const UNSERVED_PER_TICK: usize = 32;
 
 impl Node {
     pub(super) fn served(&self) -> MutexGuard<'_, Serving, order::Serving> {
@@ -29,21 +31,16 @@ impl Node {
             (self.serving_now(&liveness, group), liveness.claims(group))
         };
 
-        let waits = claims && serving.is_none();
-        let waited = if waits {
-            !served.pending.insert(group)
+        if claims && serving.is_none() {
+            served.pending.insert(group);
         } else {
-            served.pending.remove(&group)
-        };
+            served.pending.remove(&group);
+        }
         let before = match serving {
             Some(term) => served.told.insert(group, term),
             None => served.told.remove(&group),
         };
 
-        if before != serving || waited != waits {
-            // The status changed after the last full check, so force another full check.
-            served.inputs = None;
-        }
         if (before != serving || again) && self.hook.get().is_some() {
             served.news.push_back((group, serving));
         }
@@ -69,25 +66,24 @@ impl Node {
         }
     }
 
-    /// Checks all groups, unless the inputs to their leases are unchanged since the last full
-    /// check.
-    pub(super) fn refresh_all(&self) {
-        let inputs = || self.liveness().inputs(self.now());
-        let before = inputs();
-        let groups: BTreeSet<PartitionId> = {
+    /// Checks the next groups whose lease may have begun or ended.
+    pub(super) fn refresh_changed(&self) {
+        let groups = self.liveness().take_lease_checks();
+        groups.into_iter().for_each(|group| self.refresh(group));
+    }
+
+    /// Checks a few of the groups that are claimed but not served, in rotation. The failure detector
+    /// reports all changes, but a missed one must not leave a group unavailable.
+    pub(super) fn refresh_some_unserved(&self) {
+        let groups: Vec<PartitionId> = {
             let mut served = self.served();
-            if served.inputs.as_ref() == Some(&before) {
-                return;
-            }
-            served.inputs = None;
-            served.told.keys().chain(&served.pending).copied().collect()
+            let start = served.last_checked.map_or(Unbounded, Excluded);
+            let next = served.pending.range((start, Unbounded)).copied();
+            let groups: Vec<PartitionId> = next.take(UNSERVED_PER_TICK).collect();
+            served.last_checked = groups.get(UNSERVED_PER_TICK - 1).copied();
+            groups
         };
         groups.into_iter().for_each(|group| self.refresh(group));
-        // If the inputs changed during the loop, some groups saw stale inputs. Leave `inputs` unset
-        // so that the next call checks all groups again.
-        if inputs() == before {
-            self.served().inputs = Some(before);
-        }
     }
 
     /// Notifies the hook of a group's serving status even if it is unchanged. The hook may not have

@@ -1,5 +1,4 @@
-//! A broker's node: its Raft groups, its leadership claims, and the loop that drives the failure
-//! detector.
+//! A broker's node: its Raft groups, its leadership claims and its view of its peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,57 +7,52 @@ use std::time::Duration;
 
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
-use ottla_base::sync::{Mutex, MutexGuard, end_broker_on_panic, order};
-use ottla_net::BoxFuture;
+use ottla_base::sync::{Mutex, MutexGuard, order};
 use ottla_state::metadata::PartitionScope;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::awake::AwakeGroups;
+use super::election_requests::ElectionRequests;
 use super::full_disks::FullDisks;
 use super::leases::{CachedLease, LivenessGuard, SharedLiveness};
+use super::resync_queue::ResyncQueue;
 use super::served::{self, ServingHook};
-use super::watchdog::Watchdog;
 use crate::lag::Lag;
-use crate::liveness::{Ack, BEAT_EVERY, Beat, Due, Lagging, Liveness, Reached};
+use crate::liveness::{Ack, Beat, Due, Heartbeat, HeartbeatResponse, Lagging, Liveness};
 use crate::transport::Peers;
 use crate::transport::groups::{Groups, ReplicaHandle, ReplicaState};
 
-/// The polling interval while any group is leaderless.
-const LEADERLESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The polling interval of a broker without peers, where no other broker could take over its
-/// groups.
-const SINGLE_BROKER_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// On every Nth tick, the node checks its claimed groups for lost leadership and lagging followers.
-const CLAIMS_EVERY: u32 = 5;
+/// How often a group that clients keep using is reported to the failure detector.
+pub(super) const USE_REPORT_INTERVAL: Duration = Duration::from_secs(8);
 
 /// This broker's view of its peers and of Raft group leadership.
 pub struct Node {
     pub(super) me: BrokerId,
     pub(super) flaws: Flaws,
-    born: Instant,
+    pub(super) born: Instant,
     liveness: SharedLiveness,
     /// Whether the failure detector has peers. Written under its lock.
     has_peers: AtomicBool,
+    /// Whether the cluster is too large for heartbeats between all brokers. Written under that lock.
+    is_sparse: AtomicBool,
     pub(super) serving: Mutex<served::Serving, order::Serving>,
     pub(super) hook: OnceLock<ServingHook>,
     /// Triggers immediate heartbeats after a new claim or a lost peer connection.
     pub(super) news: Notify,
-    /// Notified when the first peer is added.
-    first_peer: Notify,
+    /// Makes the node poll the failure detector before its next tick.
+    pub(super) wake: Notify,
+    pub(super) election_requests: Mutex<ElectionRequests>,
+    pub(super) resyncs: ResyncQueue,
     /// The broker's main runtime. `None` in tests that have no runtime.
     pub(super) work: Option<Handle>,
     /// Progress counters that the main runtime and the heartbeat thread use to detect each other's
     /// stalls.
     pub(super) work_turns: AtomicU64,
     pub(super) beat_rounds: AtomicU64,
-    /// Whether a task is queued to refresh the groups that are waiting for an acknowledgment.
-    pub(super) looks_at_pending: AtomicBool,
     /// For each group, the term whose first entry the local replica has applied. It may be that
     /// term's leader.
     began: Mutex<BTreeMap<PartitionId, Term>, order::Began>,
@@ -74,7 +68,7 @@ pub struct Node {
     pub(super) peers: Arc<Peers>,
     /// When each peer's address was last logged as reaching a broker of another cluster.
     pub(super) foreign_logged_at: Mutex<BTreeMap<BrokerId, Instant>>,
-    lag: Mutex<Lag, order::Lag>,
+    pub(super) lag: Mutex<Lag, order::Lag>,
     pub(super) suspicions: AtomicU64,
     elections: AtomicU64,
     random: Mutex<StdRng, order::Draws>,
@@ -93,7 +87,8 @@ impl Node {
     pub fn new(me: BrokerId, peers: Arc<Peers>, seed: u64, flaws: Flaws) -> Arc<Self> {
         peers.flaws.get_or_init(|| flaws);
         let mut random = StdRng::seed_from_u64(seed);
-        let liveness = SharedLiveness::new(Liveness::new(me, random.random(), Duration::ZERO));
+        let liveness = Liveness::new(me, random.random(), Duration::ZERO).with_flaws(flaws);
+        let liveness = SharedLiveness::new(liveness);
         let (groups, began, lag, random) = (
             Groups::default(),
             Mutex::default(),
@@ -116,11 +111,13 @@ impl Node {
             serving,
             hook,
             news,
-            first_peer: Notify::new(),
+            is_sparse: AtomicBool::new(false),
+            wake: Notify::new(),
+            election_requests: Mutex::default(),
+            resyncs: ResyncQueue::default(),
             work,
             work_turns: AtomicU64::new(0),
             beat_rounds: AtomicU64::new(0),
-            looks_at_pending: AtomicBool::new(false),
             handed_over: Mutex::default(),
             awake: AwakeGroups::default(),
             full_disks: FullDisks::default(),
@@ -159,6 +156,47 @@ impl Node {
         }
     }
 
+    /// Releases the failure detector's lock, and wakes the heartbeat task if it has work.
+    pub(super) fn notify_heartbeats(&self, liveness: LivenessGuard<'_>) {
+        let has_work = liveness.wants_early_heartbeats();
+        drop(liveness);
+        if has_work {
+            self.news.notify_one();
+        }
+    }
+
+    /// Switches to the heartbeats of cluster version 6. All brokers must support them.
+    pub fn use_incremental_heartbeats(&self) {
+        let mut liveness = self.liveness();
+        liveness.use_incremental_heartbeats();
+        self.publish_cluster_size(liveness);
+    }
+
+    /// Returns whether the cluster is so large that idle brokers ask each other for long leases.
+    #[must_use]
+    pub fn wants_long_leases(&self) -> bool {
+        self.is_sparse.load(Ordering::Relaxed)
+    }
+
+    /// Starts to grant long leases. The caller must have durably recorded this, so that the next
+    /// process calls [`Node::inherit_long_leases`].
+    pub fn grant_long_leases(&self) {
+        self.liveness().grant_long_promises();
+    }
+
+    /// Refuses votes until the long leases that the previous process may have granted have expired,
+    /// and returns that time. Must be called before any group is opened.
+    pub fn inherit_long_leases(&self) -> Instant {
+        self.born + self.liveness().inherit_long_promises()
+    }
+
+    /// Gives up long leases, so that groups fail over quickly once this broker has stopped.
+    pub fn prepare_to_stop(&self) {
+        let mut liveness = self.liveness();
+        liveness.prepare_to_stop();
+        self.notify_heartbeats(liveness);
+    }
+
     /// Sets the hook that is notified when this broker starts or stops serving a group. Must be
     /// called once. Earlier changes are not reported.
     pub fn on_serving(&self, hook: ServingHook) {
@@ -190,8 +228,13 @@ impl Node {
     /// same generation, every group that was served between them is still served in the same term.
     #[must_use]
     pub fn lease_generation(&self, now: Instant) -> Option<u64> {
-        self.liveness
-            .generation(now.saturating_duration_since(self.born))
+        let now = now.saturating_duration_since(self.born);
+        // A new generation makes fetch sessions read their idle partitions, which marks them as in use.
+        let period = match self.is_sparse.load(Ordering::Relaxed) {
+            true => now.as_secs() / USE_REPORT_INTERVAL.as_secs(),
+            false => 0,
+        };
+        Some((self.liveness.generation(now)? << 16) + period % (1 << 16))
     }
 
     pub(super) fn serving_now(&self, liveness: &Liveness, group: PartitionId) -> Option<Term> {
@@ -261,7 +304,7 @@ impl Node {
         self.has_peers.load(Ordering::SeqCst)
     }
 
-    /// Returns the peers that this broker can reach directly.
+    /// Returns the peers for which [`Node::is_alive`] holds.
     #[must_use]
     pub fn alive(&self) -> BTreeSet<BrokerId> {
         let liveness = self.liveness();
@@ -278,7 +321,7 @@ impl Node {
         let liveness = self.liveness();
         liveness
             .peers()
-            .filter(|peer| liveness.is_heard_of(*peer, now))
+            .filter(|peer| liveness.is_reported_alive(*peer, now))
             .collect()
     }
 
@@ -286,21 +329,26 @@ impl Node {
     #[must_use]
     pub fn reachable_for(&self, peer: BrokerId) -> Option<Duration> {
         let now = self.now();
-        self.liveness().heard_for(peer, now)
+        self.liveness().reachable_for(peer, now)
     }
 
     /// Removes a broker that has left the cluster.
     pub fn remove_peer(&self, broker: BrokerId) {
         let mut liveness = self.liveness();
         liveness.remove_peer(broker);
-        self.publish_has_peers(&liveness);
-        drop(liveness);
+        self.publish_cluster_size(liveness);
         self.peers.remove(broker);
     }
 
-    fn publish_has_peers(&self, liveness: &Liveness) {
-        let has_peers = liveness.peers().next().is_some();
-        self.has_peers.store(has_peers, Ordering::SeqCst);
+    fn publish_cluster_size(&self, liveness: LivenessGuard<'_>) {
+        let had_peers = self.has_peers.swap(liveness.has_peers(), Ordering::SeqCst);
+        self.is_sparse
+            .store(liveness.is_sparse(), Ordering::Relaxed);
+        self.peers.set_closes_idle(liveness.is_sparse());
+        self.notify_heartbeats(liveness);
+        if !had_peers {
+            self.wake.notify_one();
+        }
     }
 
     /// Returns the replicas that are open on this broker.
@@ -334,17 +382,9 @@ impl Node {
     pub fn add_peer(&self, broker: BrokerId, address: &str) -> Result<(), tonic::transport::Error> {
         self.peers.set_address(broker, address)?;
         let now = self.now();
-        let was_alone = {
-            let mut liveness = self.liveness();
-            let was_alone = liveness.peers().next().is_none();
-            liveness.add_peer(broker, now);
-            self.publish_has_peers(&liveness);
-            was_alone
-        };
-        if was_alone {
-            self.first_peer.notify_one();
-            self.news.notify_one();
-        }
+        let mut liveness = self.liveness();
+        liveness.add_peer(broker, now);
+        self.publish_cluster_size(liveness);
         Ok(())
     }
 
@@ -369,7 +409,9 @@ impl Node {
         self.awake.mark_awake(group);
         // A heartbeat that arrived between the steps above found no replica, so check the peers'
         // claims again.
-        self.liveness().look_again();
+        let mut liveness = self.liveness();
+        liveness.recheck_claims(group);
+        self.notify_heartbeats(liveness);
     }
 
     /// Removes a replica that was closed.
@@ -379,6 +421,7 @@ impl Node {
         let mut began = self.began();
         began.remove(&group);
         self.handed_over.lock().remove(&group);
+        self.lag.lock().remove(group);
         self.liveness().close(group);
         drop(began);
         self.refresh(group);
@@ -462,9 +505,11 @@ impl Node {
         {
             self.handed_over.lock().insert(group, term);
         }
+        self.lag.lock().remove(group);
         self.liveness().withdraw(group);
         drop(began);
         self.refresh(group);
+        self.news.notify_one();
     }
 
     /// Returns a group's leader and its term, based on the heartbeats that this broker receives.
@@ -481,14 +526,14 @@ impl Node {
         // noticed the closed connections.
         self.peers.look_for_ended();
         let now = self.now();
-        self.liveness().told_leader(group, now)
+        self.liveness().leader_for_clients(group, now)
     }
 
     /// Returns whether a broker is reachable, either directly or according to another broker.
     #[must_use]
     pub fn is_reported_alive(&self, broker: BrokerId) -> bool {
         let now = self.now();
-        self.liveness().is_heard_of(broker, now)
+        self.liveness().is_reported_alive(broker, now)
     }
 
     /// Returns whether this broker holds the leader lease for a group and may serve reads.
@@ -501,81 +546,26 @@ impl Node {
     /// Handles a peer's heartbeat and returns the acknowledgment.
     #[must_use]
     pub fn handle_heartbeat(&self, from: BrokerId, beat: Beat) -> Option<Ack> {
-        let stands = |group| {
-            let standing = self.groups.here(group)?.standing();
-            standing
-                .alive
-                .then_some((standing.term, standing.voted_for.broker))
-        };
-        let now = self.now();
-        self.liveness().heard(from, beat, now, stands)
+        let (base, extension) = (beat, None);
+        Some(
+            self.respond_to_heartbeat(from, Heartbeat { base, extension })?
+                .base,
+        )
     }
 
-    /// Sends heartbeats and starts elections until the future is dropped.
-    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let beats = self.peers.beats().unwrap_or_else(Handle::current);
-            // The `JoinSet` aborts the heartbeat task when this future is dropped.
-            let mut sender = JoinSet::new();
-            sender.spawn_on(
-                end_broker_on_panic("the heartbeat task", Arc::clone(&self).send_heartbeats()),
-                &beats,
-            );
-
-            let (mut next_look, mut count, mut heard) = (Instant::now(), 0u32, BTreeMap::new());
-            let mut turns = Watchdog::default();
-            loop {
-                let is_look = Instant::now() >= next_look;
-                self.record_progress(&mut turns, is_look);
-                if is_look {
-                    next_look = Instant::now()
-                        + if self.has_peers() {
-                            BEAT_EVERY
-                        } else {
-                            SINGLE_BROKER_POLL_INTERVAL
-                        };
-                    if count.is_multiple_of(CLAIMS_EVERY) {
-                        self.update_lag(&self.check_claims());
-                    }
-                    self.claim_begun();
-                    self.refresh_all();
-                    self.log_reachability_changes(&mut heard);
-                    count = count.wrapping_add(1);
-                }
-                let (due, has_orphans) = self.due();
-                for due in due {
-                    self.act(due);
-                }
-
-                let wake = if has_orphans {
-                    next_look.min(Instant::now() + LEADERLESS_POLL_INTERVAL)
-                } else {
-                    next_look
-                };
-                let suspects_at = self.liveness().suspects_at().map(|at| self.born + at);
-                let wake = suspects_at.map_or(wake, |at| wake.min(at));
-                if tokio::time::timeout_at(wake, self.first_peer.notified())
-                    .await
-                    .is_ok()
-                {
-                    next_look = Instant::now();
-                }
-            }
-        })
-    }
-
-    /// Finds the lagging followers of the groups that this broker leads, to report them in the next
-    /// heartbeats.
-    fn update_lag(&self, members: &[(PartitionId, Arc<dyn ReplicaHandle>)]) {
-        if !self.has_peers() && self.behind_here().is_empty() {
-            return;
-        }
-        let behind = {
-            let mut lag = self.lag.lock();
-            lag.update(members.iter().map(|(group, member)| (*group, &**member)));
-            lag.behind()
+    pub(crate) fn respond_to_heartbeat(
+        &self,
+        from: BrokerId,
+        heartbeat: Heartbeat,
+    ) -> Option<HeartbeatResponse> {
+        let vote_of = |group| {
+            let state = self.groups.here(group)?.standing();
+            state.alive.then_some((state.term, state.voted_for.broker))
         };
-        self.liveness().set_behind(behind);
+        let mut liveness = self.liveness();
+        let response = liveness.handle_heartbeat(from, heartbeat, self.now(), vote_of);
+        self.notify_heartbeats(liveness);
+        response
     }
 
     /// Returns, for each follower broker, the number of locally led groups in which it lags and its
@@ -608,17 +598,15 @@ impl Node {
         self.liveness().behind(group)
     }
 
-    pub(super) fn due(&self) -> (Vec<Due>, bool) {
-        let now = self.now();
+    pub(super) fn due(&self) -> Vec<Due> {
         let mut random = self.random.lock();
-        let mut liveness = self.liveness();
-        let due = liveness.due(now, &mut |below| random.random_range(0..below));
-        (due, liveness.has_orphans())
+        self.liveness()
+            .due(self.now(), &mut |below| random.random_range(0..below))
     }
 
     /// Runs a due election or Raft heartbeat in a separate task, so that a stuck core cannot block
     /// other groups.
-    fn act(&self, due: Due) {
+    pub(super) fn act(&self, due: Due) {
         let (Due::Elect(group) | Due::Heartbeat(group)) = due;
         let Some(member) = self.groups.here(group) else {
             return;
@@ -634,29 +622,21 @@ impl Node {
         }
     }
 
-    /// Withdraws the claims of replicas that have stopped or lost leadership. Returns the claimed
-    /// groups that are awake.
-    fn check_claims(&self) -> Vec<(PartitionId, Arc<dyn ReplicaHandle>)> {
-        let mut led = Vec::new();
-        for group in self.awake.groups_to_poll() {
-            let Some(term) = self.liveness().claimed_in(group) else {
-                continue;
-            };
-            match self
-                .groups
-                .here(group)
-                .filter(|member| leads(&member.standing(), member.replica(), term))
-            {
-                Some(member) => led.push((group, member)),
-                None => self.liveness().withdraw(group),
-            }
+    /// Returns the local replica of a claimed group. Withdraws the claim instead if the replica has
+    /// stopped or lost leadership.
+    pub(super) fn confirm_claim(&self, group: PartitionId) -> Option<Arc<dyn ReplicaHandle>> {
+        let term = self.liveness().claimed_in(group)?;
+        let replica = self.groups.here(group);
+        let replica = replica.filter(|it| leads(&it.standing(), it.replica(), term));
+        if replica.is_none() {
+            self.liveness().withdraw(group);
         }
-        led
+        replica
     }
 
     /// Claims the groups whose local replica has become the leader since its term's first entry was
     /// applied.
-    fn claim_begun(&self) {
+    pub(super) fn claim_begun(&self) {
         let mut began = self.began();
         let unclaimed: Vec<PartitionId> = {
             let liveness = self.liveness();
@@ -691,27 +671,6 @@ impl Node {
             let another = standing.elected && standing.voted_for != member.replica();
             standing.term > term || (standing.term == term && another)
         })
-    }
-
-    /// Restarts replication to a peer that is reachable again, for the locally led groups in which
-    /// it is missing entries or the last commit notice.
-    pub(super) fn resume_replication(&self, peer: BrokerId, reached: Reached) {
-        let mut groups: BTreeSet<PartitionId> = reached.opened.into_iter().collect();
-        if reached.is_back {
-            let led = self.liveness().claimed_of(false, 1, 0);
-            let lacks = |group: &PartitionId| {
-                self.groups
-                    .here(*group)
-                    .is_some_and(|member| member.lacks(peer))
-            };
-            // Always include the controller group: the peer may not know that its last entry is
-            // committed, and every broker acts on that entry.
-            let hears = |group: &PartitionId| *group == PartitionId::CONTROLLER || lacks(group);
-            groups.extend(led.into_iter().map(|(group, _)| group).filter(hears));
-        }
-        groups
-            .into_iter()
-            .for_each(|group| self.act(Due::Heartbeat(group)));
     }
 }
 

@@ -2,7 +2,7 @@
 //! not to vote against them.
 
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{PartitionId, ReplicaId, Term};
+use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
 
 use super::state::Node;
 use crate::transport::groups::{ReplicaHandle, VoteKind, VotePolicy};
@@ -20,13 +20,6 @@ impl Node {
             self.liveness()
                 .core_lease_ended(group, standing.term, standing.voted_for.broker, now);
         is_over.then_some(standing.term)
-    }
-
-    /// Records that a group's leader has replicated client records. If that leader fails, the
-    /// group's election takes priority over those of idle groups.
-    pub(crate) fn note_records(&self, group: PartitionId) {
-        let now = self.now();
-        self.liveness().note_records(group, now);
     }
 }
 
@@ -71,5 +64,13 @@ impl VotePolicy for Node {
 
     fn did_not_vote(&self, group: PartitionId, candidate: ReplicaId, term: Term) {
         self.liveness().did_not_vote(group, candidate.broker, term);
+    }
+
+    fn vote_failed(&self, group: PartitionId) {
+        self.liveness().vote_failed(group);
+    }
+
+    fn is_down(&self, broker: BrokerId) -> bool {
+        self.liveness().is_down(broker, self.now())
     }
 }

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Poll, ready};
 
-use futures::future::{AbortHandle, Abortable};
+use futures::future::{AbortHandle, Abortable, Either, select};
 use ottla_base::sync::Mutex;
 use tokio::sync::mpsc;
 use tonic::Status;
 
+use super::IDLE_CHECK_INTERVAL;
 use super::channel::{Channel, Destination};
 use super::outbox::{Outbox, Reservation};
 use super::proto::append_reply::Outcome;
@@ -124,15 +125,33 @@ impl AppendStream {
             messages: Arc::clone(messages),
             task,
         });
-        let running = Abortable::new(Box::pin(run(Arc::clone(&this))), registration);
+        let running = Box::pin(run(Arc::clone(&this)));
+        let idle = Box::pin(Arc::clone(&this).until_idle(Arc::clone(destination)));
+        let running = Abortable::new(select(running, idle), registration);
         let (closes, peer) = (CloseOnDrop(Arc::clone(&this)), Arc::clone(destination));
         tokio::spawn(async move {
             let _closes = closes;
-            if let Ok(Err(error)) = running.await {
+            if let Ok(Either::Left((Err(error), _))) = running.await {
                 tracing::debug!(address = peer.address, %error, "the append stream to a peer failed");
             }
         });
         this
+    }
+
+    /// Completes once the stream has had no session for a while, if idle connections are closed.
+    async fn until_idle(self: Arc<Self>, destination: Arc<Destination>) {
+        let mut empty_at = None;
+        loop {
+            tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
+            let mut sessions = self.sessions.lock();
+            let is_empty = sessions.as_ref().is_none_or(BTreeMap::is_empty);
+            let now = is_empty.then(|| self.next_session.load(Ordering::Relaxed));
+            let is_idle = is_empty && std::mem::replace(&mut empty_at, now) == now;
+            if is_idle && destination.closes_idle.load(Ordering::Relaxed) {
+                *sessions = None;
+                return;
+            }
+        }
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -5,7 +5,8 @@
 //! reached the intended broker.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::BrokerId;
 use ottla_base::sync::Mutex;
-use ottla_net::{BoxFuture, Network};
+use ottla_net::{BoxFuture, Network, Reader};
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
@@ -27,7 +28,8 @@ use super::disconnects::{Ended, Watched};
 use super::framed::FramedConnection;
 use super::proto::membership_client::MembershipClient;
 use super::{
-    CLUSTER, HELLO_TIMEOUT, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, PROTOCOL, WINDOW_BYTES, proto,
+    CLUSTER, HEARTBEAT_KEEP_ALIVE, HELLO_TIMEOUT, IDLE_CHECK_INTERVAL, KEEP_ALIVE,
+    KEEP_ALIVE_PATIENCE, PROTOCOL, WINDOW_BYTES, beats, proto,
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,6 +48,8 @@ pub(super) struct Destination {
     pub(super) network: Arc<dyn Network>,
     pub(super) ended: Ended,
     pub(super) flaws: Flaws,
+    /// Whether idle connections are closed.
+    pub(super) closes_idle: Arc<AtomicBool>,
     /// When a connection to the wrong broker was last logged.
     pub(super) logged: Mutex<Option<Instant>>,
 }
@@ -95,6 +99,32 @@ struct Inner {
     /// The runtime for the connection's tasks, or `None` to use the caller's runtime.
     runtime: Option<Handle>,
     attempt: Mutex<Option<Attempt>>,
+    is_used: AtomicBool,
+}
+
+/// Drops a channel's connection once it is idle. Calls in progress keep it open until they end.
+async fn close_when_idle(channel: Weak<Inner>, attempt: Weak<SetOnce<Result<Sender, Failed>>>) {
+    loop {
+        tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
+        let Some(channel) = channel.upgrade() else {
+            return;
+        };
+        let mut slot = channel.attempt.lock();
+        let is_open = |current: &Attempt| {
+            Arc::as_ptr(current) == attempt.as_ptr()
+                && matches!(current.get(), Some(Ok(sender)) if !sender.inner.is_closed())
+        };
+        if !slot.as_ref().is_some_and(is_open) {
+            return;
+        }
+        if !channel.is_used.swap(false, Ordering::Relaxed)
+            && channel.destination.closes_idle.load(Ordering::Relaxed)
+        {
+            let idle = slot.take();
+            drop(slot);
+            return drop(idle);
+        }
+    }
 }
 
 impl Channel {
@@ -109,6 +139,7 @@ impl Channel {
             stream_window_bytes,
             runtime,
             attempt: Mutex::default(),
+            is_used: AtomicBool::new(false),
         }))
     }
 
@@ -140,6 +171,7 @@ impl Channel {
             Some(Ok(sender)) => !sender.inner.is_closed(),
             Some(Err(failed)) => Instant::now() < failed.retry_at,
         };
+        self.0.is_used.store(true, Ordering::Relaxed);
         let attempt = {
             let mut slot = self.0.attempt.lock();
             if let Some(current) = slot.as_ref().filter(is_current) {
@@ -151,9 +183,15 @@ impl Channel {
         let (destination, window) = (Arc::clone(&self.0.destination), self.0.stream_window_bytes);
         let runtime = self.0.runtime.clone().unwrap_or_else(Handle::current);
         let connecting = Connecting(Arc::clone(&attempt));
+        let channel = Arc::downgrade(&self.0);
         runtime.spawn(async move {
-            let Connecting(attempt) = &connecting;
-            drop(attempt.set(destination.connect(window).await));
+            let connected = destination.connect(window).await;
+            let (is_open, attempt) = (connected.is_ok(), Arc::downgrade(&connecting.0));
+            drop(connecting.0.set(connected));
+            drop((connecting, destination));
+            if is_open {
+                close_when_idle(channel, attempt).await;
+            }
         });
         attempt
     }
@@ -187,16 +225,17 @@ impl Destination {
             .map_err(|_| Status::unavailable("the name lookup or the connection timed out"))?;
         let connection = connected.map_err(|error| Status::unavailable(error.to_string()))?;
 
-        let broker = self.broker.unwrap_or(BrokerId(-1));
-        let reader = Watched::new(
-            connection.reader,
-            connection.probe,
-            broker,
-            self.ended.clone(),
-        );
+        // Other connections may be closed while the peer is alive, so they say nothing about it.
+        let (reader, keep_alive) = if stream_window_bytes == beats::WINDOW_BYTES {
+            let (broker, ended) = (self.broker.unwrap_or(BrokerId(-1)), self.ended.clone());
+            let reader = Watched::new(connection.reader, connection.probe, broker, ended);
+            (Box::new(reader) as Reader, HEARTBEAT_KEEP_ALIVE)
+        } else {
+            (connection.reader, KEEP_ALIVE)
+        };
         let (inner, driver) = Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
-            .keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_interval(keep_alive)
             .keep_alive_timeout(KEEP_ALIVE_PATIENCE)
             .keep_alive_while_idle(true)
             .initial_connection_window_size(WINDOW_BYTES)

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{Either, select};
@@ -12,7 +13,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -38,6 +39,13 @@ use crate::commit_wakeups::CommitWakeups;
 use crate::types::{RaftLogId, TypeConfig, encode_vote};
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
+
+/// The delay before a failed request is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The delay while the follower's broker is down. The node ends it when the broker returns.
+const BROKER_DOWN_DELAY: Duration = Duration::from_secs(120);
+/// The same for a snapshot, whose delay openraft cannot end early.
+const SNAPSHOT_BROKER_DOWN_DELAY: Duration = Duration::from_secs(1);
 
 /// The network interface of one Raft group.
 #[derive(Clone, Debug)]
@@ -118,6 +126,14 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
             commits: Arc::clone(self.commits.lock().entry(replica.broker).or_default()),
             log: self.log.clone(),
             wakeups: self.wakeups.clone(),
+            broker_down_delay: BROKER_DOWN_DELAY,
+        }
+    }
+
+    async fn new_snapshot_client(&mut self, replica: ReplicaId, (): &()) -> Peer {
+        Peer {
+            broker_down_delay: SNAPSHOT_BROKER_DOWN_DELAY,
+            ..self.new_client(replica, &()).await
         }
     }
 
@@ -145,11 +161,15 @@ pub struct Peer {
     commits: Arc<CommitDelivery>,
     log: Option<Arc<Log>>,
     wakeups: Option<Arc<CommitWakeups>>,
+    broker_down_delay: Duration,
 }
 
 impl Peer {
     fn link(&self) -> Result<Arc<Link>, Unreachable<TypeConfig>> {
         let broker = self.target.replica.broker;
+        if self.votes.is_down(broker) {
+            return Err(Unreachable::from_string(format!("broker {broker} is down")));
+        }
         self.peers.link(broker).ok_or_else(|| {
             Unreachable::from_string(format!("the address of broker {} is unknown", broker.0))
         })
@@ -210,7 +230,12 @@ impl Peer {
             transfer: request.leadership_transfer,
             ..proto::VoteRequest::default()
         };
-        let reply = self.ask(question, option).await?;
+        let reply = self.ask(question, option).await;
+        let is_refused = !reply.as_ref().is_ok_and(|reply| reply.granted);
+        if is_refused && kind == Kind::Vote && !self.votes.is_down(self.target.replica.broker) {
+            self.votes.vote_failed(self.target.group);
+        }
+        let reply = reply?;
         let vote = wire::vote(&reply.vote).map_err(unreadable)?;
         Ok(VoteResponse::new(
             vote,
@@ -321,6 +346,19 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             None => session::run(self.route(), input),
         };
         futures::future::ready(Ok(answers)).boxed()
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        let (votes, broker) = (Arc::clone(&self.votes), self.target.replica.broker);
+        let while_down = self.broker_down_delay;
+        let delay = move || {
+            if votes.is_down(broker) {
+                while_down
+            } else {
+                RETRY_DELAY
+            }
+        };
+        Some(Backoff::new(std::iter::repeat_with(delay)))
     }
 
     async fn vote(

@@ -63,6 +63,11 @@ pub trait ReplicaHandle: Send + Sync {
         false
     }
 
+    /// Returns whether the replica's core is hibernating.
+    fn is_hibernating(&self) -> bool {
+        false
+    }
+
     /// Returns the replica's Raft state.
     fn standing(&self) -> ReplicaState;
     /// Returns the term of the replica's vote when its core was started. This is a lower bound on
@@ -70,7 +75,7 @@ pub trait ReplicaHandle: Send + Sync {
     fn voted(&self) -> Option<Term>;
     /// On a leader, returns the voters that are not known to have all entries up to `mark`.
     fn behind(&self, mark: Option<RaftIndex>) -> Behind;
-    /// On a leader, returns whether the voter on `broker` is not known to have the whole log and
+    /// On a leader, returns whether the replica on `broker` is not known to have the whole log and
     /// the last commit notice.
     fn lacks(&self, broker: BrokerId) -> bool;
     /// Sends a heartbeat that confirms leadership and carries the commit index to the followers.
@@ -157,6 +162,12 @@ pub trait VotePolicy: Send + Sync + std::fmt::Debug {
     fn votes(&self, group: PartitionId, replica: ReplicaId) -> bool;
     /// Records that a vote allowed by [`VotePolicy::may_vote`] was not granted.
     fn did_not_vote(&self, group: PartitionId, candidate: ReplicaId, term: Term);
+    /// Records that a reachable voter did not grant the local replica's vote request.
+    fn vote_failed(&self, _group: PartitionId) {}
+    /// Returns whether a broker is known to be down, so that requests to it are pointless.
+    fn is_down(&self, _broker: BrokerId) -> bool {
+        false
+    }
 }
 
 /// Returns the log start offset and high watermark of a partition that is open on this broker.

@@ -15,7 +15,7 @@ use super::commits::ApplyBatch;
 use super::groups::ReplicaHandle;
 use super::proto::refusal::Reason;
 use super::{proto, wire};
-use crate::liveness::BUSY_FOR;
+use crate::liveness::IN_USE_FOR;
 use crate::node::Node;
 use crate::reserve::Purpose;
 use crate::types::AppendRequest;
@@ -106,9 +106,9 @@ impl Incoming {
         };
         let (bytes, now) = (wire::size_bytes(&frame) as u64, Instant::now());
         let has_records = wire::has_records(&frame);
-        if has_records && open.noted.is_none_or(|at| now - at > BUSY_FOR / 4) {
+        if has_records && open.noted.is_none_or(|at| now - at > IN_USE_FOR / 4) {
             open.noted = Some(now);
-            self.node.note_records(open.group);
+            self.node.note_group_use(open.group);
         }
         let mut request =
             wire::append(frame).map_err(|error| (Reason::Malformed, error.to_string()))?;

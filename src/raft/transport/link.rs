@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::BrokerId;
@@ -62,7 +62,7 @@ impl Link {
             address,
             cluster,
             network,
-            &Ended::default(),
+            (&Ended::default(), &Arc::default()),
             None,
             Flaws::NONE,
         )
@@ -75,7 +75,7 @@ impl Link {
         address: &str,
         cluster: &str,
         network: &Arc<dyn Network>,
-        ended: &Ended,
+        (ended, closes_idle): (&Ended, &Arc<AtomicBool>),
         beats_on: Option<&Handle>,
         flaws: Flaws,
     ) -> Result<Arc<Self>, tonic::transport::Error> {
@@ -89,6 +89,7 @@ impl Link {
             network: Arc::clone(network),
             ended: ended.clone(),
             flaws,
+            closes_idle: Arc::clone(closes_idle),
             logged: Mutex::default(),
         });
         let channel = || Channel::new(&destination, WINDOW_BYTES, None);
@@ -151,7 +152,7 @@ impl Link {
 
     /// Returns a client for broker heartbeats.
     pub fn liveness(&self) -> LivenessClient<Channel> {
-        LivenessClient::new(self.beats.clone())
+        LivenessClient::new(self.beats.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Drops the heartbeat connection because the wrong broker, `found`, responded on it.

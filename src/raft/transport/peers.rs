@@ -31,6 +31,7 @@ pub struct Peers {
     shard_count: OnceLock<usize>,
     shards: OnceLock<Shards>,
     is_framed: AtomicBool,
+    closes_idle: Arc<AtomicBool>,
     /// Set by the node.
     pub(crate) flaws: OnceLock<Flaws>,
 }
@@ -68,6 +69,7 @@ impl Peers {
             shard_count: OnceLock::new(),
             shards: OnceLock::new(),
             is_framed: AtomicBool::new(false),
+            closes_idle: Arc::default(),
             flaws: OnceLock::new(),
         })
     }
@@ -93,6 +95,11 @@ impl Peers {
     /// must support them.
     pub fn use_framed_appends(&self) {
         self.is_framed.store(true, Ordering::Relaxed);
+    }
+
+    /// Sets whether idle connections are closed. A small cluster keeps them ready for a failover.
+    pub(crate) fn set_closes_idle(&self, closes_idle: bool) {
+        self.closes_idle.store(closes_idle, Ordering::Relaxed);
     }
 
     /// Returns the number of task polls on all shards.
@@ -173,7 +180,7 @@ impl Peers {
             address,
             &self.cluster,
             &self.network,
-            &self.ended,
+            (&self.ended, &self.closes_idle),
             self.beats.as_ref(),
             self.flaws(),
         )?;

@@ -15,7 +15,9 @@ use super::outbox::Outbox;
 use super::proto::liveness_server::LivenessServer;
 use super::proto::replication_server::ReplicationServer;
 use super::service::Service;
-use super::{CLUSTER, FRAME_BYTES_MAX, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, WINDOW_BYTES};
+use super::{
+    CLUSTER, FRAME_BYTES_MAX, HEARTBEAT_KEEP_ALIVE, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, WINDOW_BYTES,
+};
 
 /// The maximum number of calls that a peer may cancel before the server has accepted them.
 const RESETS_MAX: usize = 16_384;
@@ -145,7 +147,11 @@ where
         // Peers cancel votes and heartbeats that time out, many at once after a broker was
         // unreachable. Do not mistake that for a rapid reset attack.
         .max_pending_accept_reset_streams(RESETS_MAX)
-        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_interval(if service.only_beats {
+            HEARTBEAT_KEEP_ALIVE
+        } else {
+            KEEP_ALIVE
+        })
         .keep_alive_timeout(KEEP_ALIVE_PATIENCE)
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_stream_window_size(WINDOW_BYTES)

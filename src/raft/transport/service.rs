@@ -24,7 +24,8 @@ use super::proto::replication_server::{Replication, ReplicationServer};
 use super::proto::vote_request::Kind;
 use super::proto::{self};
 use super::wire::{self, Malformed};
-use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX, cleaned, lending, offsets};
+use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX};
+use super::{cleaned, compare, elections, heartbeat_wire, lending, offsets};
 use crate::node::Node;
 use crate::types::{TypeConfig, encode_vote};
 
@@ -71,7 +72,8 @@ impl Service {
         let replication = ReplicationServer::new(self.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        (replication, LivenessServer::new(self))
+        let liveness = LivenessServer::new(self).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        (replication, liveness)
     }
 
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
@@ -309,6 +311,25 @@ impl Replication for Service {
             offsets::report(self.node.groups(), request.offsets_of).map(Response::new)
         }
     }
+
+    async fn compare(
+        &self,
+        request: Request<proto::CompareRequest>,
+    ) -> Result<Response<proto::CompareReply>, Status> {
+        self.check(&request)?;
+        compare::respond(self.node.groups(), request.into_inner()).map(Response::new)
+    }
+
+    async fn request_elections(
+        &self,
+        request: Request<proto::Groups>,
+    ) -> Result<Response<proto::RequestElectionsReply>, Status> {
+        self.check(&request)?;
+        for group in request.get_ref().groups.iter().take(elections::GROUPS_MAX) {
+            self.node.note_group_use(wire::group(group)?);
+        }
+        Ok(Response::new(proto::RequestElectionsReply {}))
+    }
 }
 
 /// Passes a vote request to a replica, if the failure detector allows the vote.
@@ -345,8 +366,8 @@ impl Liveness for Service {
     ) -> Result<Response<proto::BeatReply>, Status> {
         self.check(&request)?;
         let is_disk_full = request.get_ref().is_disk_full;
-        let (from, beat) = wire::beat(request.into_inner())?;
-        let ack = self.node.handle_heartbeat(from, beat);
+        let (from, beat) = heartbeat_wire::heartbeat(request.into_inner())?;
+        let ack = self.node.respond_to_heartbeat(from, beat);
         let ack = ack.ok_or_else(|| {
             Status::not_found(format!(
                 "broker {} does not belong to this cluster, or has already sent a newer heartbeat",
@@ -354,6 +375,6 @@ impl Liveness for Service {
             ))
         })?;
         self.node.full_disks.set(from, is_disk_full);
-        Ok(Response::new(wire::put_ack(ack)))
+        Ok(Response::new(heartbeat_wire::put_response(ack)))
     }
 }

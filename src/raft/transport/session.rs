@@ -207,6 +207,10 @@ where
 
     /// Stages a request to be sent next, or returns the reason why it cannot be sent.
     fn prepare(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), &'static str> {
+        let broker = self.route.target.replica.broker;
+        if self.session.is_none() && self.route.votes.is_down(broker) {
+            return Err("the broker is down");
+        }
         let fills = self.route.fills(&request);
         self.reopen_if_needed();
         let (Some(session), Some(link)) = (&self.session, &self.link) else {

@@ -11,7 +11,7 @@ use ottla_base::ids::{
 use ottla_protocol::batch::{BatchHeader, MAGIC, crc_matches, crc32c};
 
 use super::proto::{self, append_reply, entry, refusal};
-use crate::liveness::{Ack, Beat, Relay};
+use crate::liveness::{Ack, Beat, Lagging, Relay};
 use crate::types::{
     Command, RaftEntry, RaftLogId, RaftVote, TypeConfig, decode_membership, decode_vote,
     encode_membership, encode_vote, log_id, raft_log_id,
@@ -229,19 +229,46 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).expect("a broker does not live for half a million years")
 }
 
-/// Encodes a broker heartbeat.
-pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
+pub(super) fn put_claims(claims: Vec<(PartitionId, Term)>) -> Vec<proto::Claim> {
     let claim = |(group, term): (PartitionId, Term)| proto::Claim {
         group: Some(put_group(group)),
         term: term.0,
     };
-    let relay = |relay: Relay| proto::Relay {
-        broker: relay.broker.0,
-        claimed: relay.claimed.into_iter().map(claim).collect(),
+    claims.into_iter().map(claim).collect()
+}
+
+pub(super) fn claims(wire: &[proto::Claim]) -> Result<Vec<(PartitionId, Term)>, Malformed> {
+    let claim = |claim: &proto::Claim| {
+        let named = claim.group.as_ref();
+        let named = named.ok_or(Malformed("missing group in a leadership claim"))?;
+        Ok((group(named)?, Term(claim.term)))
     };
+    wire.iter().map(claim).collect()
+}
+
+pub(super) fn put_lagging(lagging: Lagging) -> Vec<proto::Behind> {
     let behind = |(group, brokers): (PartitionId, Vec<BrokerId>)| proto::Behind {
         group: Some(put_group(group)),
         brokers: brokers.into_iter().map(|broker| broker.0).collect(),
+    };
+    lagging.into_iter().map(behind).collect()
+}
+
+pub(super) fn lagging(wire: &[proto::Behind]) -> Result<Lagging, Malformed> {
+    let behind = |behind: &proto::Behind| {
+        let named = behind.group.as_ref();
+        let named = named.ok_or(Malformed("missing group in a lag report"))?;
+        let brokers = behind.brokers.iter().copied().map(BrokerId);
+        Ok((group(named)?, brokers.collect()))
+    };
+    wire.iter().map(behind).collect()
+}
+
+/// Encodes a broker heartbeat.
+pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
+    let relay = |relay: Relay| proto::Relay {
+        broker: relay.broker.0,
+        claimed: put_claims(relay.claimed),
     };
     proto::BeatRequest {
         from: from.0,
@@ -249,51 +276,34 @@ pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
         sent_us: micros(beat.sent),
         since: beat.since,
         version: beat.version,
-        claimed: beat.claimed.into_iter().map(claim).collect(),
+        claimed: put_claims(beat.claimed),
         withdrawn: beat.withdrawn.into_iter().map(put_group).collect(),
         refusals: beat.refusals,
         relays: beat.relays.into_iter().map(relay).collect(),
-        behind: beat.behind.into_iter().map(behind).collect(),
+        behind: put_lagging(beat.behind),
         is_disk_full: None,
+        extension: None,
     }
 }
 
 /// Decodes a broker heartbeat and its sender.
 pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
-    let claim = |claim: &proto::Claim| {
-        let named = claim
-            .group
-            .as_ref()
-            .ok_or(Malformed("missing group in a leadership claim"))?;
-        Ok((group(named)?, Term(claim.term)))
-    };
     let relay = |relay: &proto::Relay| {
-        let claimed = relay.claimed.iter().map(claim).collect::<Result<_, _>>()?;
         Ok(Relay {
             broker: BrokerId(relay.broker),
-            claimed,
+            claimed: claims(&relay.claimed)?,
         })
-    };
-    let behind = |behind: &proto::Behind| {
-        let named = behind
-            .group
-            .as_ref()
-            .ok_or(Malformed("missing group in a lag report"))?;
-        Ok((
-            group(named)?,
-            behind.brokers.iter().copied().map(BrokerId).collect(),
-        ))
     };
     let beat = Beat {
         boot: wire.boot,
         sent: Duration::from_micros(wire.sent_us),
         since: wire.since,
         version: wire.version,
-        claimed: wire.claimed.iter().map(claim).collect::<Result<_, _>>()?,
+        claimed: claims(&wire.claimed)?,
         withdrawn: wire.withdrawn.iter().map(group).collect::<Result<_, _>>()?,
         refusals: wire.refusals,
         relays: wire.relays.iter().map(relay).collect::<Result<_, _>>()?,
-        behind: wire.behind.iter().map(behind).collect::<Result<_, _>>()?,
+        behind: lagging(&wire.behind)?,
     };
     Ok((BrokerId(wire.from), beat))
 }
@@ -317,6 +327,7 @@ pub fn put_ack(ack: Ack) -> proto::BeatReply {
         refused,
         unheard,
         by,
+        extension: None,
     }
 }
 

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
@@ -123,7 +124,7 @@ fn interleaved_leadership_changes_notify_the_hook_of_the_current_state_last() {
             spawn(|node| node.began_term(GROUP, Term(1))),
             spawn(|node| node.withdraw(GROUP)),
             spawn(|node| node.renotify_hook(GROUP)),
-            spawn(Node::refresh_all),
+            spawn(Node::refresh_changed),
         ];
         let asks = {
             let (node, told) = (Arc::clone(&node), Arc::clone(&told));

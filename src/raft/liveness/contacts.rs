@@ -1,0 +1,182 @@
+//! Decides which peers this broker exchanges heartbeats with, and at which pace (decision 27).
+//!
+//! In a small cluster, all peers are *contacts*. In a large one, a broker needs heartbeats from its
+//! *neighbors*, with which it shares a group, and the controller leader needs them from everyone. A
+//! peer that needs this broker's heartbeats is a contact too.
+
+use std::time::Duration;
+
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{BrokerId, PartitionId};
+
+use super::detector::Liveness;
+use super::timing::Pace;
+
+/// Up to this cluster size, every broker sends fast heartbeats to every other broker.
+pub const FULL_MESH_BROKERS_MAX: usize = 7;
+/// The minimum interval between early heartbeats to all contacts. It grows with their number.
+const BROADCAST_INTERVAL_MIN: Duration = Duration::from_millis(50);
+const BROADCAST_INTERVAL_PER_CONTACT: Duration = Duration::from_millis(1);
+
+impl Liveness {
+    /// Switches to the heartbeats of cluster version 6.
+    pub(crate) fn use_incremental_heartbeats(&mut self) {
+        (self.is_incremental, self.are_contacts_outdated) = (true, true);
+    }
+
+    pub(crate) const fn is_incremental(&self) -> bool {
+        self.is_incremental
+    }
+
+    /// Starts to grant the long promises of slow heartbeats. The caller must ensure that the next
+    /// process calls [`Liveness::inherit_long_promises`].
+    pub(crate) fn grant_long_promises(&mut self) {
+        self.grants_long_promises = true;
+    }
+
+    /// Refuses votes until the long promises of the previous process have ended, and returns when.
+    pub(crate) fn inherit_long_promises(&mut self) -> Duration {
+        if !self.flaws.has(Flaw::LongPromiseForgotten) {
+            self.votes_from = self.started + Pace::Slow.promise();
+        }
+        self.votes_from
+    }
+
+    /// Keeps all leases short, so that groups fail over quickly once this broker has stopped.
+    pub(crate) fn prepare_to_stop(&mut self) {
+        self.is_stopping = true;
+        self.early_peers.extend(&self.contacts);
+    }
+
+    /// Returns whether the cluster is too large for heartbeats between all brokers.
+    pub(crate) const fn is_sparse(&self) -> bool {
+        self.is_incremental && self.peer_count >= FULL_MESH_BROKERS_MAX
+    }
+
+    /// Adds the peers that are needed to the contacts, if they may have changed.
+    pub(super) fn update_contacts(&mut self, now: Duration) {
+        if !std::mem::take(&mut self.are_contacts_outdated) {
+            return;
+        }
+        let needs_all = !self.is_sparse() || self.claims(PartitionId::CONTROLLER);
+        let first_pace = if self.is_sparse() {
+            Pace::Slow
+        } else {
+            Pace::Fast
+        };
+        let mut changed = Vec::new();
+        for (broker, peer) in &mut self.peers {
+            let is_needed = !peer.is_gone && (needs_all || self.neighbors.contains_key(broker));
+            if std::mem::replace(&mut peer.is_needed, is_needed) == is_needed {
+                continue;
+            }
+            changed.push(*broker);
+            if !is_needed {
+                continue;
+            }
+            self.contacts.insert(*broker);
+            self.early_peers.insert(*broker);
+            if peer.is_heard() {
+                // It may have stopped its heartbeats because this broker did not need them.
+                peer.last_sign = peer.last_sign.max(now);
+            } else {
+                (peer.heard, peer.suspected, peer.disconnected) = (None, false, None);
+                (peer.last_sign, peer.pace) = (now, first_pace);
+            }
+        }
+        for broker in changed {
+            self.update_reachability(broker);
+        }
+    }
+
+    /// Suspects the contacts that have been silent for too long, and drops those that are no longer
+    /// needed.
+    pub(super) fn expire_contacts(&mut self, now: Duration) {
+        let (mut suspected, mut dropped) = (Vec::new(), Vec::new());
+        for broker in &self.contacts {
+            let peer = self.peers.get_mut(broker).expect("a contact is a peer");
+            if !peer.suspected && now >= peer.suspect_at().max(self.patient_until) {
+                peer.suspected = true;
+                suspected.push(*broker);
+            }
+            if peer.suspected && !peer.is_needed && now >= peer.needs_us_until {
+                dropped.push(*broker);
+            }
+        }
+        for broker in suspected {
+            self.update_reachability(broker);
+        }
+        for broker in dropped {
+            self.drop_contact(broker);
+        }
+    }
+
+    /// Returns the pace that this broker asks a peer for.
+    pub(super) fn wanted_pace(&self, to: BrokerId, now: Duration) -> Pace {
+        let is_in_use = self.peers.get(&to).is_some_and(|it| now < it.in_use_until);
+        let controller = self.groups.get(&PartitionId::CONTROLLER);
+        let backs_controller =
+            self.claims(PartitionId::CONTROLLER) && controller.is_some_and(|it| it.has_voter(to));
+        if !self.is_sparse() || self.is_stopping || is_in_use || backs_controller {
+            Pace::Fast
+        } else {
+            Pace::Slow
+        }
+    }
+
+    /// Returns the peers to send regular heartbeats to, each with the pace at which to send them.
+    pub(crate) fn heartbeat_targets(&mut self, now: Duration) -> Vec<(BrokerId, Pace)> {
+        self.update_contacts(now);
+        let target = |broker: &BrokerId| {
+            let peer = &self.peers[broker];
+            // Slow down only after the peer has agreed to it, or has become unreachable.
+            let may_slow_down = peer.support.is_slow() || peer.is_down(now);
+            let pace = match self.wanted_pace(*broker, now) {
+                Pace::Slow if may_slow_down => Pace::Slow,
+                _ => Pace::Fast,
+            };
+            (peer.is_needed || now < peer.needs_us_until).then_some((*broker, pace))
+        };
+        self.contacts.iter().filter_map(target).collect()
+    }
+
+    /// Returns whether [`Liveness::take_early_targets`] has new work.
+    pub(crate) fn wants_early_heartbeats(&self) -> bool {
+        let has_report = self.publishes_directory() && self.has_unreported_changes;
+        self.are_contacts_outdated
+            || self.has_new_claims
+            || !self.early_peers.is_empty()
+            || (has_report && !self.is_broadcast_pending)
+    }
+
+    /// Returns the peers that need a heartbeat before their next regular one, and the time at which
+    /// to call this again, if any.
+    pub(crate) fn take_early_targets(
+        &mut self,
+        now: Duration,
+    ) -> (Vec<BrokerId>, Option<Duration>) {
+        self.update_contacts(now);
+        let mut targets = std::mem::take(&mut self.early_peers);
+        let has_new_claims = std::mem::take(&mut self.has_new_claims);
+        let has_report = std::mem::take(&mut self.has_unreported_changes);
+        self.is_broadcast_pending |= has_new_claims || (has_report && self.publishes_directory());
+
+        let is_up = |broker: &&BrokerId| self.peers.get(broker).is_some_and(|it| !it.is_down(now));
+        if self.is_broadcast_pending && (now >= self.next_broadcast || !self.is_sparse()) {
+            let contacts = u32::try_from(self.contacts.len()).unwrap_or(u32::MAX);
+            let pause = BROADCAST_INTERVAL_MIN.max(BROADCAST_INTERVAL_PER_CONTACT * contacts);
+            (self.is_broadcast_pending, self.next_broadcast) = (false, now + pause);
+            targets.extend(self.contacts.iter().filter(is_up));
+        } else if has_new_claims {
+            // A new leader cannot serve until its neighbors have acknowledged the claim.
+            targets.extend(self.neighbors.keys().filter(is_up));
+        }
+
+        targets.retain(|broker| {
+            let peer = self.peers.get(broker).filter(|peer| !peer.is_gone);
+            peer.is_some_and(|peer| peer.is_needed || now < peer.needs_us_until)
+        });
+        let again = self.is_broadcast_pending.then_some(self.next_broadcast);
+        (targets.into_iter().collect(), again)
+    }
+}

@@ -1,0 +1,308 @@
+//! Creates heartbeats, and handles the heartbeats and responses of peers.
+
+use std::mem::take;
+use std::time::Duration;
+
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::{BrokerId, PartitionId};
+
+use super::detector::{Liveness, Stand};
+use super::messages::{
+    Ack, Beat, ClaimsDelta, Heartbeat, HeartbeatExtension, HeartbeatResponse, Reached,
+    ResponseExtension,
+};
+use super::support::Support;
+use super::timing::{BEAT_EVERY, Pace};
+
+/// A peer that is not responding gets no more changes than this. It is asked for its version first.
+const UNSOLICITED_CHANGES_MAX: u64 = 256;
+
+impl Liveness {
+    /// Returns the next heartbeat for a peer.
+    pub(crate) fn heartbeat(&mut self, to: BrokerId, now: Duration) -> Heartbeat {
+        self.update_contacts(now);
+        let pace = self.wanted_pace(to, now);
+        let shortens = pace == Pace::Fast && !self.flaws.has(Flaw::LongLeaseKept);
+        let peer = self.peers.get_mut(&to);
+        if peer.is_some_and(|peer| shortens && peer.support.shorten(now)) {
+            self.renew_lease_deadline(true, now);
+        }
+
+        let unknown = Support::default();
+        let peer = self.peers.get(&to);
+        let support = peer.map_or(&unknown, |peer| &peer.support);
+        let is_responding = support.fresh_until(now).is_some();
+        let delta = self.claims_delta(support.claims_version, is_responding);
+        let (refusals, accepted_version) = (support.refusals, support.accepted_version);
+        let wants_heartbeats = peer.is_some_and(|peer| peer.is_needed);
+
+        let extension = self.is_incremental.then(|| HeartbeatExtension {
+            pace,
+            wants_heartbeats,
+            accepted_version,
+            directory: is_responding.then(|| self.directory_update(to)).flatten(),
+        });
+        let base = Beat {
+            boot: self.boot,
+            sent: now,
+            since: delta.since,
+            version: delta.version,
+            claimed: delta.claimed,
+            withdrawn: delta.withdrawn,
+            refusals,
+            relays: self.relays(to, now),
+            behind: delta.behind,
+        };
+        Heartbeat { base, extension }
+    }
+
+    /// Returns the changes to this broker's claims for a peer that has the version `known`.
+    fn claims_delta(&self, known: u64, is_responding: bool) -> ClaimsDelta {
+        let version = self.claims.version();
+        let mut delta = ClaimsDelta::default();
+        if is_responding || version.saturating_sub(known) <= UNSOLICITED_CHANGES_MAX {
+            (delta.since, delta.claimed, delta.withdrawn) = self.claims.since(known);
+            delta.version = version;
+        } else {
+            // An empty change. Based on version 0, it would withdraw all claims.
+            delta.since = if known == 0 { u64::MAX } else { known };
+            delta.version = delta.since;
+        }
+
+        let lagging = |group: &PartitionId| Some((*group, self.lagging.get(group)?.clone()));
+        delta.behind = if self.is_incremental {
+            delta
+                .claimed
+                .iter()
+                .filter_map(|(it, _)| lagging(it))
+                .collect()
+        } else if is_responding {
+            self.lagging.keys().filter_map(lagging).collect()
+        } else {
+            Vec::new()
+        };
+        delta
+    }
+
+    /// Handles a peer's heartbeat. `vote_of` returns the vote of a group's local replica. Returns
+    /// `None` if the sender is unknown or a later heartbeat has already arrived.
+    pub(crate) fn handle_heartbeat(
+        &mut self,
+        from: BrokerId,
+        heartbeat: Heartbeat,
+        now: Duration,
+        vote_of: impl Fn(PartitionId) -> Option<Stand>,
+    ) -> Option<HeartbeatResponse> {
+        self.update_contacts(now);
+        let Heartbeat { base, extension } = heartbeat;
+        let peer = self.peers.get(&from)?;
+        if peer.is_gone || !peer.is_next(&base) {
+            return None;
+        }
+        let asked = extension.as_ref().map_or(Pace::Fast, |it| it.pace);
+        let wants_heartbeats = extension.as_ref().is_none_or(|it| it.wants_heartbeats);
+        self.record_arrival(from, &base, (asked, wants_heartbeats), now);
+
+        for relay in base.relays {
+            for (group, term) in &relay.claimed {
+                self.note_leader(*group, *term);
+            }
+            self.relayed.learn(relay, now);
+        }
+        let mut delta = ClaimsDelta {
+            since: base.since,
+            version: base.version,
+            claimed: base.claimed,
+            withdrawn: base.withdrawn,
+            behind: base.behind,
+        };
+        let all_behind = extension.is_none().then(|| take(&mut delta.behind));
+        self.apply_claims(from, delta);
+        self.check_claims(from, vote_of);
+
+        let granted = if self.grants_long_promises {
+            asked
+        } else {
+            Pace::Fast
+        };
+        let peer = self.peers.get_mut(&from)?;
+        peer.promised_until = match asked {
+            // The sender has shortened its lease before it asked for a short promise.
+            Pace::Fast => now + granted.promise(),
+            Pace::Slow => peer.promised_until.max(now + granted.promise()),
+        };
+        let version = peer.claims.version();
+        let (refusals, refused) = match all_behind {
+            Some(behind) => {
+                peer.behind = behind.into_iter().collect();
+                peer.refusals(base.refusals)
+            }
+            None => (0, None),
+        };
+
+        let extension = extension.map(|extension| ResponseExtension {
+            pace: granted,
+            accepted: self.peers[&from].accepted_since(extension.accepted_version),
+            directory: extension
+                .directory
+                .and_then(|it| self.apply_directory(from, it, now)),
+        });
+        let base = Ack {
+            to: base.boot,
+            sent: base.sent,
+            version,
+            refusals,
+            refused,
+            unheard: self.unreachable_neighbors(),
+            by: Some((self.me, self.boot)),
+        };
+        Some(HeartbeatResponse { base, extension })
+    }
+
+    /// Records that a peer is alive, and the pace and the heartbeats that it asks for.
+    fn record_arrival(
+        &mut self,
+        from: BrokerId,
+        beat: &Beat,
+        (pace, wants_heartbeats): (Pace, bool),
+        now: Duration,
+    ) {
+        let is_new_boot = self.peers[&from].boot != Some(beat.boot);
+        if is_new_boot {
+            self.restart_peer(from, beat.boot, true, now);
+        }
+        let peer = self.peers.get_mut(&from).expect("the sender is a peer");
+        let (was_heard, disconnected) = (peer.is_heard(), peer.disconnected);
+        let was_served = peer.is_needed || now < peer.needs_us_until;
+        (peer.sent, peer.heard, peer.last_sign) = (Some(beat.sent), Some(now), now);
+        (peer.pace, peer.suspected, peer.is_boot_direct) = (pace, false, true);
+        peer.needs_us_until = if wants_heartbeats {
+            now + pace.promise()
+        } else {
+            now
+        };
+        // A heartbeat that was sent before the connection closed may be read only now.
+        peer.disconnected = disconnected.filter(|at| !is_new_boot && now < *at + BEAT_EVERY);
+
+        if !was_heard {
+            peer.steady_since = Some(now);
+        }
+        if !was_heard || is_new_boot || (wants_heartbeats && !was_served) {
+            self.contacts.insert(from);
+            self.early_peers.insert(from);
+        }
+        if !was_heard || disconnected != peer.disconnected {
+            self.update_reachability(from);
+        }
+    }
+
+    /// Compares a peer's unchecked claims with the local replicas.
+    fn check_claims(&mut self, from: BrokerId, vote_of: impl Fn(PartitionId) -> Option<Stand>) {
+        let peer = self.peers.get_mut(&from).expect("the sender is a peer");
+        let mut changed = Vec::new();
+        for group in take(&mut peer.unchecked) {
+            let Some(claim) = peer.claims.get_mut(group) else {
+                continue;
+            };
+            let is_accepted = match (self.groups.get_mut(&group), vote_of(group)) {
+                (Some(state), Some((term, voted_for))) => {
+                    // A vote that the core reports needs no record, unless it also ends a claim of
+                    // this broker that has not been withdrawn yet.
+                    let own = self
+                        .claims
+                        .get(group)
+                        .map_or(term, |(own, _)| own.min(term));
+                    state.votes.retain(|vote| vote.term > own);
+                    let follows = term < claim.term || (term == claim.term && voted_for == from);
+                    follows && state.voted() <= Some(claim.term)
+                }
+                _ => false,
+            };
+            let was_checked = std::mem::replace(&mut claim.is_checked, true);
+            if peer.set_accepted(group, is_accepted) || !was_checked {
+                changed.push(group);
+            }
+        }
+        for group in changed {
+            self.check_leader(group);
+        }
+    }
+
+    /// Handles a peer's response to a heartbeat, and returns what has become reachable.
+    pub(crate) fn handle_response(
+        &mut self,
+        from: BrokerId,
+        mut response: HeartbeatResponse,
+        now: Duration,
+    ) -> Reached {
+        self.update_contacts(now);
+        if !self.contacts.contains(&from) || !self.verify_responder(from, &response.base, now) {
+            return Reached::default();
+        }
+        // Record an expiry that this response would hide. Groups may have stopped serving meanwhile.
+        self.replace_expired_lease_deadline(now);
+
+        let (sent, unheard) = (response.base.sent, take(&mut response.base.unheard));
+        let directory = response
+            .extension
+            .as_mut()
+            .and_then(|it| it.directory.take());
+        let peer = self.peers.get_mut(&from).expect("a contact is a peer");
+        let (was_responding, known) = (peer.support.bounds_leases, peer.support.claims_version);
+        let Some(change) = peer.support.apply(response, &self.claims) else {
+            return Reached::default();
+        };
+        peer.unheard = unheard;
+        // A response to a heartbeat from before the connection closed does not prove anything.
+        let has_reconnected = peer.disconnected.take_if(|at| *at <= sent).is_some();
+        let is_reset = peer.support.claims_version < known;
+
+        // Send what was held back while the peer was not responding, or what it has lost.
+        if (!was_responding && peer.support.fresh_until(now).is_some()) || is_reset {
+            let lacks_claims = peer.support.claims_version < self.claims.version();
+            if lacks_claims || self.publishes_directory() {
+                self.early_peers.insert(from);
+            }
+        }
+        if has_reconnected {
+            self.update_reachability(from);
+        }
+        for group in change.groups {
+            self.check_lease(group);
+        }
+        self.renew_lease_deadline(change.may_revoke, now);
+        if let Some(ack) = directory {
+            self.directory_acked(from, ack);
+        }
+        if change.reached.is_back {
+            self.request_controller_heartbeats(1, now);
+        }
+        change.reached
+    }
+
+    /// Returns whether a response is from the peer's current process. Detects a restart, because a
+    /// restarted peer may respond before it sends a heartbeat.
+    fn verify_responder(&mut self, from: BrokerId, ack: &Ack, now: Duration) -> bool {
+        let Some((broker, boot)) = ack.by.filter(|_| ack.to == self.boot) else {
+            return ack.to == self.boot;
+        };
+        let peer = &self.peers[&from];
+        let is_other = peer.boot.is_some_and(|known| known != boot);
+        // The response may be from an earlier process whose own heartbeats never arrived.
+        let is_late = is_other && peer.booted.is_some_and(|booted| ack.sent <= booted);
+        if broker != from || peer.is_past_boot(boot) || is_late {
+            return false;
+        }
+        if is_other {
+            self.restart_peer(from, boot, true, now);
+        }
+
+        if self.peers[&from].support.boot != Some(boot) {
+            self.reset_support(from);
+            self.peers
+                .entry(from)
+                .and_modify(|it| it.support.boot = Some(boot));
+        }
+        true
+    }
+}

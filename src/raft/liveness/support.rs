@@ -1,0 +1,181 @@
+//! The leader's side of the heartbeats to one peer: which claims the peer supports, and until when.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_base::ids::PartitionId;
+
+use super::claims::Claims;
+use super::messages::{AcceptedDelta, HeartbeatResponse, Reached};
+use super::timing::Pace;
+
+/// A peer's support for this broker's claims, according to its last heartbeat response.
+#[derive(Debug, Default)]
+pub(super) struct Support {
+    /// The boot id of the process that responded.
+    pub(super) boot: Option<u64>,
+    /// When the last acknowledged heartbeat was sent.
+    acked_sent: Option<Duration>,
+    /// When the lease from that heartbeat expires.
+    until: Duration,
+    /// The pace of that lease.
+    pace: Pace,
+    /// When the last fast heartbeat was sent. It replaces the peer's longer promises.
+    fast_sent: Option<Duration>,
+    /// The version of this broker's claims that the peer has.
+    pub(super) claims_version: u64,
+    /// Claims up to this version are older than the peer's first response.
+    inherited_version: u64,
+    pub(super) accepted: BTreeSet<PartitionId>,
+    pub(super) accepted_version: u64,
+    /// Below cluster version 6: the claims that the peer refuses, and their digest.
+    refused: BTreeSet<PartitionId>,
+    pub(super) refusals: u64,
+    /// Whether `until` is included in the shared lease deadline.
+    pub(super) bounds_leases: bool,
+}
+
+/// The effect of a heartbeat response.
+#[derive(Default)]
+pub(super) struct SupportChange {
+    pub(super) reached: Reached,
+    /// The groups that may have gained or lost the peer's support.
+    pub(super) groups: Vec<PartitionId>,
+    pub(super) may_revoke: bool,
+}
+
+impl Support {
+    /// Returns when the peer's support expires, or `None` if it has expired.
+    pub(super) fn fresh_until(&self, now: Duration) -> Option<Duration> {
+        (now < self.until).then_some(self.until)
+    }
+
+    /// Returns whether the peer supports the claim on `group` that was made in `version`.
+    pub(super) fn gives_lease(&self, group: PartitionId, version: u64, now: Duration) -> bool {
+        now < self.until && self.claims_version >= version && self.accepted.contains(&group)
+    }
+
+    pub(super) fn is_slow(&self) -> bool {
+        self.pace == Pace::Slow
+    }
+
+    /// Forgets all responses. A fast heartbeat that is in flight may still reach the new process.
+    pub(super) fn reset(&mut self) {
+        *self = Self {
+            fast_sent: self.fast_sent,
+            ..Self::default()
+        };
+    }
+
+    /// Ends the support until the peer's next response.
+    pub(super) fn expire(&mut self) {
+        (self.until, self.pace) = (Duration::ZERO, Pace::Fast);
+    }
+
+    /// Shortens the lease before a fast heartbeat is sent, because the peer shortens its promise as
+    /// soon as the heartbeat arrives. Returns whether the lease was longer.
+    pub(super) fn shorten(&mut self, now: Duration) -> bool {
+        let limit = now + Pace::Fast.lease();
+        let was_longer = self.until > limit;
+        (self.until, self.pace, self.fast_sent) = (self.until.min(limit), Pace::Fast, Some(now));
+        was_longer
+    }
+
+    /// Applies a response. Returns `None` if it is outdated or cannot be interpreted.
+    pub(super) fn apply(
+        &mut self,
+        response: HeartbeatResponse,
+        claims: &Claims,
+    ) -> Option<SupportChange> {
+        let HeartbeatResponse { base, extension } = response;
+        if self.acked_sent.is_some_and(|before| before > base.sent) {
+            return None;
+        }
+        let (granted, delta) = match extension {
+            Some(extension) if extension.accepted.since > self.accepted_version => return None,
+            Some(extension) => (extension.pace, extension.accepted),
+            None if base.refused.is_none() && base.refusals != self.refusals => return None,
+            None => {
+                self.refusals = base.refusals;
+                let delta = self.delta_from_refusals(base.refused, base.version, claims);
+                (Pace::Fast, delta)
+            }
+        };
+
+        if self.acked_sent.is_none() {
+            self.inherited_version = claims.version();
+        }
+        let mut change = self.update_accepted(delta, claims);
+        change.may_revoke |= base.version < self.claims_version;
+        // Two missed heartbeats suggest that replication requests have failed too.
+        let gap = self.pace.interval() * 5 / 2;
+        change.reached.is_back = self.acked_sent.is_none_or(|at| base.sent >= at + gap);
+
+        let is_superseded = self.fast_sent.is_some_and(|fast| fast >= base.sent);
+        self.pace = if is_superseded { Pace::Fast } else { granted };
+        let until = base.sent + self.pace.lease();
+        change.may_revoke |= until < self.until;
+        (self.acked_sent, self.until, self.claims_version) = (Some(base.sent), until, base.version);
+        Some(change)
+    }
+
+    fn update_accepted(&mut self, delta: AcceptedDelta, claims: &Claims) -> SupportChange {
+        let mut removed = delta.removed;
+        if delta.since == 0 {
+            let kept: BTreeSet<&PartitionId> = delta.added.iter().collect();
+            removed.extend(self.accepted.iter().filter(|it| !kept.contains(it)));
+        }
+        removed.retain(|group| self.accepted.remove(group));
+
+        // If the peer accepts a claim that is not new to it, it has just opened the replica.
+        let known = self.claims_version.max(self.inherited_version);
+        let is_old = |group| claims.get(group).is_some_and(|(_, since)| since <= known);
+        let added = delta.added.iter().copied();
+        let opened = added.filter(|it| self.accepted.insert(*it) && is_old(*it));
+        let opened = opened.collect();
+
+        self.accepted_version = delta.version;
+        SupportChange {
+            reached: Reached {
+                is_back: false,
+                opened,
+            },
+            may_revoke: removed.iter().any(|group| claims.get(*group).is_some()),
+            groups: [removed, delta.added].concat(),
+        }
+    }
+
+    /// Converts a response of cluster versions below 6, which lists the refused claims.
+    fn delta_from_refusals(
+        &mut self,
+        refused: Option<Vec<PartitionId>>,
+        version: u64,
+        claims: &Claims,
+    ) -> AcceptedDelta {
+        // Without a new version, a peer that is far behind would be compared on every response.
+        let (since, claimed, withdrawn) = if version == self.claims_version {
+            (1, Vec::new(), Vec::new())
+        } else if version < self.claims_version {
+            claims.since(0)
+        } else {
+            claims.since(self.claims_version)
+        };
+        let mut groups: BTreeSet<PartitionId> = withdrawn.into_iter().collect();
+        groups.extend(claimed.into_iter().map(|(group, _)| group));
+        if let Some(refused) = refused {
+            let before = std::mem::replace(&mut self.refused, refused.into_iter().collect());
+            groups.extend(before.symmetric_difference(&self.refused));
+        }
+
+        let (added, removed) = groups.into_iter().partition(|group| {
+            let is_known = |(_, since)| since <= version;
+            claims.get(*group).is_some_and(is_known) && !self.refused.contains(group)
+        });
+        AcceptedDelta {
+            since,
+            version: 0,
+            added,
+            removed,
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The failure detector's periodic work, and its answers about time.
+
+use std::time::Duration;
+
+use ottla_base::ids::{BrokerId, PartitionId};
+
+use super::detector::{Due, Liveness};
+use super::peer::Peer;
+
+impl Liveness {
+    /// Advances the time and returns what has to be done. `draw` returns a random number below its
+    /// argument.
+    pub fn due(&mut self, now: Duration, draw: &mut impl FnMut(u64) -> u64) -> Vec<Due> {
+        self.record_tick(now);
+        self.update_contacts(now);
+        self.expire_contacts(now);
+        self.replace_expired_lease_deadline(now);
+        self.relayed.remove_expired(now);
+
+        let failed = self.take_failed_peers();
+        self.advance_elections(&failed, now, draw);
+        for group in self.leader_checks.take_batch() {
+            self.schedule_election(group, now, draw);
+        }
+        let elections = self.start_elections(now, draw).into_iter().map(Due::Elect);
+        self.take_controller_heartbeat(now)
+            .into_iter()
+            .chain(elections)
+            .collect()
+    }
+
+    /// Returns whether any group may be waiting for an election, in which case [`Liveness::due`]
+    /// should be called more often.
+    #[must_use]
+    pub fn has_pending_elections(&self) -> bool {
+        self.elections.len() > 0 || !self.leader_checks.is_empty()
+    }
+
+    /// Returns when the next peer is suspected unless its heartbeat arrives.
+    #[must_use]
+    pub fn suspects_at(&self) -> Option<Duration> {
+        let contacts = self.contacts.iter().map(|broker| &self.peers[broker]);
+        let first = contacts
+            .filter(|it| it.is_heard())
+            .map(Peer::suspect_at)
+            .min();
+        first.map(|first| first.max(self.patient_until))
+    }
+
+    /// Returns whether a broker is unreachable and has been silent for at least the given duration.
+    #[must_use]
+    pub fn is_silent_for(&self, broker: BrokerId, at_least: Duration, now: Duration) -> bool {
+        let is_silent = |peer: &Peer| !peer.is_alive() && now >= peer.last_sign + at_least;
+        broker != self.me && self.peers.get(&broker).is_none_or(is_silent)
+    }
+
+    /// Returns the time since a broker's last heartbeat, or `None` if none has arrived.
+    #[must_use]
+    pub fn silence(&self, broker: BrokerId, now: Duration) -> Option<Duration> {
+        Some(now.saturating_sub(self.peers.get(&broker)?.heard?))
+    }
+
+    /// Returns how long a peer's heartbeats have been arriving without a restart or an interruption.
+    #[must_use]
+    pub fn reachable_for(&self, peer: BrokerId, now: Duration) -> Option<Duration> {
+        let peer = self.peers.get(&peer).filter(|peer| peer.is_heard())?;
+        Some(now.saturating_sub(peer.steady_since?))
+    }
+
+    /// Returns whether a peer neither sends heartbeats nor responds to them, so that requests to it
+    /// are pointless.
+    pub(crate) fn is_down(&self, broker: BrokerId, now: Duration) -> bool {
+        self.peers
+            .get(&broker)
+            .is_some_and(|peer| peer.is_down(now))
+    }
+
+    /// Returns the groups that this broker leads and in which a peer's replica follows it.
+    pub(crate) fn groups_followed_by(&self, broker: BrokerId) -> Vec<PartitionId> {
+        let peer = self.peers.get(&broker).into_iter();
+        peer.flat_map(|it| &it.support.accepted).copied().collect()
+    }
+}

@@ -1,0 +1,85 @@
+//! Tests what a leader sends while a follower's broker is down, and what it wakes when the broker
+//! returns.
+
+use std::time::Duration;
+
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::{Offset, Term};
+use tokio::time::sleep;
+
+use crate::cluster_kit::Cluster;
+
+/// Longer than a delayed commit notice, and than all attempts of a comparison.
+const SETTLED: Duration = Duration::from_secs(5);
+
+/// Starts three brokers, with broker 1 as the leader of a group that has one record.
+async fn start(flaws: Flaws) -> (Cluster, Term) {
+    let cluster = Cluster::start_with(3, 3, flaws).await;
+    (1..=3).for_each(|broker| cluster.node(broker).use_incremental_heartbeats());
+    let term = cluster.elect(1).await;
+    cluster.propose(1, term, "a record").await.unwrap();
+    sleep(SETTLED).await;
+    (cluster, term)
+}
+
+async fn hibernate(cluster: &Cluster, broker: i32) {
+    let group = cluster.group(broker);
+    let _ = group.take_used();
+    assert!(group.hibernate().await, "broker {broker} should hibernate");
+    sleep(SETTLED).await;
+}
+
+fn applied(cluster: &Cluster, broker: i32) -> Option<Offset> {
+    cluster.applied_state(broker).map(|state| state.next_offset)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_does_not_retry_a_follower_whose_broker_is_down() {
+    let (mut cluster, term) = start(Flaws::NONE).await;
+    cluster.kill(3).await;
+    sleep(SETTLED).await;
+    cluster.propose(1, term, "another record").await.unwrap();
+    sleep(SETTLED).await;
+
+    // Broker 2 has no group to replicate, so it only sends broker heartbeats.
+    let attempts = |cluster: &Cluster| [1, 2].map(|from| cluster.refused(from, 3));
+    let before = attempts(&cluster);
+    sleep(Duration::from_secs(10)).await;
+    let after = attempts(&cluster);
+    assert_eq!(after[0] - before[0], after[1] - before[1]);
+
+    cluster.boot(3).await;
+    sleep(SETTLED).await;
+    assert_eq!(applied(&cluster, 3), Some(Offset(2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_follower_that_has_everything_wakes_no_other_replica() {
+    let (mut cluster, _) = start(Flaws::NONE).await;
+    hibernate(&cluster, 1).await;
+    hibernate(&cluster, 2).await;
+    cluster.group(3).checkpoint().await;
+    sleep(SETTLED).await;
+    cluster.kill(3).await;
+    sleep(SETTLED).await;
+    cluster.boot(3).await;
+    sleep(SETTLED).await;
+    assert!(cluster.group(1).is_hibernating() && cluster.group(2).is_hibernating());
+}
+
+/// Returns whether a follower applies the record again after it has forgotten that it is committed.
+async fn forgotten_commit_is_repeated(flaws: Flaws) -> bool {
+    let (mut cluster, _) = start(flaws).await;
+    hibernate(&cluster, 1).await;
+    cluster.kill(3).await;
+    cluster.boot(3).await;
+    assert_ne!(applied(&cluster, 3), Some(Offset(1)));
+    sleep(SETTLED).await;
+    applied(&cluster, 3) == Some(Offset(1))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_comparison_finds_a_follower_that_has_forgotten_a_commit() {
+    assert!(forgotten_commit_is_repeated(Flaws::NONE).await);
+    assert!(!forgotten_commit_is_repeated(Flaws::plant(Flaw::ComparisonAssumedEqual)).await);
+}

@@ -1,0 +1,161 @@
+//! Converts the parts of broker heartbeats that cluster version 6 adds to and from the wire format.
+
+use ottla_base::ids::{BrokerId, PartitionId};
+
+use super::proto::{self, broker_update};
+use super::wire::{self, Malformed};
+use crate::liveness::{
+    AcceptedDelta, BrokerStatus, BrokerUpdate, ClaimsDelta, ClaimsPosition, DirectoryAck,
+    DirectoryUpdate, Heartbeat, HeartbeatExtension, HeartbeatResponse, Pace, ResponseExtension,
+};
+
+const fn pace(is_slow: bool) -> Pace {
+    if is_slow { Pace::Slow } else { Pace::Fast }
+}
+
+fn put_groups(groups: Vec<PartitionId>) -> Vec<proto::Group> {
+    groups.into_iter().map(wire::put_group).collect()
+}
+
+fn groups(groups: &[proto::Group]) -> Result<Vec<PartitionId>, Malformed> {
+    groups.iter().map(wire::group).collect()
+}
+
+pub(crate) fn put_heartbeat(from: BrokerId, heartbeat: Heartbeat) -> proto::BeatRequest {
+    let extension = heartbeat.extension.map(|it| proto::BeatExtension {
+        is_slow: it.pace == Pace::Slow,
+        wants_heartbeats: it.wants_heartbeats,
+        accepted_version: it.accepted_version,
+        directory: it.directory.map(|directory| proto::DirectoryUpdate {
+            sequence: directory.sequence,
+            wants_positions: directory.wants_positions,
+            brokers: directory.brokers.into_iter().map(put_broker).collect(),
+        }),
+    });
+    proto::BeatRequest {
+        extension,
+        ..wire::put_beat(from, heartbeat.base)
+    }
+}
+
+fn put_broker(update: BrokerUpdate) -> proto::BrokerUpdate {
+    let status = match update.status {
+        BrokerStatus::Down => broker_update::Status::Down,
+        BrokerStatus::Disconnected => broker_update::Status::Disconnected,
+        BrokerStatus::Alive => broker_update::Status::Alive,
+    };
+    let claims = update.claims.map(|(boot, delta)| proto::ClaimChanges {
+        boot,
+        since: delta.since,
+        version: delta.version,
+        claimed: wire::put_claims(delta.claimed),
+        withdrawn: put_groups(delta.withdrawn),
+        behind: wire::put_lagging(delta.behind),
+    });
+    proto::BrokerUpdate {
+        broker: update.broker.0,
+        status: status.into(),
+        claims,
+    }
+}
+
+pub(crate) fn heartbeat(
+    mut request: proto::BeatRequest,
+) -> Result<(BrokerId, Heartbeat), Malformed> {
+    let extension = request.extension.take().map(|it| {
+        Ok(HeartbeatExtension {
+            pace: pace(it.is_slow),
+            wants_heartbeats: it.wants_heartbeats,
+            accepted_version: it.accepted_version,
+            directory: it.directory.map(directory).transpose()?,
+        })
+    });
+    let (extension, (from, base)) = (extension.transpose()?, wire::beat(request)?);
+    Ok((from, Heartbeat { base, extension }))
+}
+
+fn directory(update: proto::DirectoryUpdate) -> Result<DirectoryUpdate, Malformed> {
+    Ok(DirectoryUpdate {
+        sequence: update.sequence,
+        wants_positions: update.wants_positions,
+        brokers: update
+            .brokers
+            .into_iter()
+            .map(broker)
+            .collect::<Result<_, _>>()?,
+    })
+}
+
+fn broker(update: proto::BrokerUpdate) -> Result<BrokerUpdate, Malformed> {
+    let status = match update.status() {
+        broker_update::Status::Down => BrokerStatus::Down,
+        broker_update::Status::Disconnected => BrokerStatus::Disconnected,
+        broker_update::Status::Alive => BrokerStatus::Alive,
+        broker_update::Status::Unspecified => return Err(Malformed("unknown broker status")),
+    };
+    let claims = update.claims.map(|it| {
+        let delta = ClaimsDelta {
+            since: it.since,
+            version: it.version,
+            claimed: wire::claims(&it.claimed)?,
+            withdrawn: groups(&it.withdrawn)?,
+            behind: wire::lagging(&it.behind)?,
+        };
+        Ok((it.boot, delta))
+    });
+    Ok(BrokerUpdate {
+        broker: BrokerId(update.broker),
+        status,
+        claims: claims.transpose()?,
+    })
+}
+
+pub(crate) fn put_response(response: HeartbeatResponse) -> proto::BeatReply {
+    let position = |(broker, it): (BrokerId, ClaimsPosition)| proto::ClaimsPosition {
+        broker: broker.0,
+        boot: it.boot,
+        version: it.version,
+    };
+    let extension = response.extension.map(|it| proto::BeatReplyExtension {
+        is_slow: it.pace == Pace::Slow,
+        accepted_since: it.accepted.since,
+        accepted_version: it.accepted.version,
+        accepted: put_groups(it.accepted.added),
+        no_longer_accepted: put_groups(it.accepted.removed),
+        directory: it.directory.map(|ack| proto::DirectoryAck {
+            sequence: ack.sequence,
+            is_complete: ack.is_complete,
+            positions: ack.positions.into_iter().map(position).collect(),
+        }),
+    });
+    proto::BeatReply {
+        extension,
+        ..wire::put_ack(response.base)
+    }
+}
+
+pub(crate) fn response(reply: proto::BeatReply) -> Result<HeartbeatResponse, Malformed> {
+    let position = |it: proto::ClaimsPosition| {
+        let (boot, version) = (it.boot, it.version);
+        (BrokerId(it.broker), ClaimsPosition { boot, version })
+    };
+    let base = wire::ack(&reply)?;
+    let extension = reply.extension.map(|it| {
+        Ok(ResponseExtension {
+            pace: pace(it.is_slow),
+            accepted: AcceptedDelta {
+                since: it.accepted_since,
+                version: it.accepted_version,
+                added: groups(&it.accepted)?,
+                removed: groups(&it.no_longer_accepted)?,
+            },
+            directory: it.directory.map(|ack| DirectoryAck {
+                sequence: ack.sequence,
+                is_complete: ack.is_complete,
+                positions: ack.positions.into_iter().map(position).collect(),
+            }),
+        })
+    });
+    let extension = extension.transpose()?;
+    Ok(HeartbeatResponse { base, extension })
+}
