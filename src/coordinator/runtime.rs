@@ -316,6 +316,9 @@ impl<S: Shard> Task<S> {
                     // responses may be stale.
                     break;
                 }
+                if !records.is_empty() {
+                    replica.mark_in_use(Instant::now());
+                }
                 let purpose = if out.may_use_reserve {
                     Purpose::Commands
                 } else {

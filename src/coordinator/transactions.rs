@@ -299,7 +299,15 @@ impl Transactions {
         if let Some((leader, _)) = self.node.leader(id) {
             return Some((leader, false));
         }
-        self.node.leader_for_clients(id).filter(|_| may_relay)?;
+        if self.node.leader_for_clients(id).is_none() {
+            // The transaction cannot end until the partition has a leader.
+            let replicas = self.controller.read(|controller| controller.holders(id));
+            self.node.request_election(id, &replicas);
+            return None;
+        }
+        if !may_relay {
+            return None;
+        }
         // Pick a different relay every second, because not all peers may be able to reach the
         // leader.
         let others = self.node.alive();

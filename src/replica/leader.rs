@@ -403,6 +403,13 @@ impl Leader {
         }
     }
 
+    /// Frees the overlay's memory if the overlay is empty.
+    pub(super) fn shrink(&mut self) {
+        if self.is_idle() && !self.poisoned {
+            self.rebuild(self.term, self.next);
+        }
+    }
+
     /// Discards the overlay and restarts from the committed state. All appended entries must be
     /// applied.
     ///

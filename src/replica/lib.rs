@@ -5,6 +5,7 @@
 //! watermarks are published), `read-past-hw` (reads stop at the published high watermark), and
 //! `reply-names-its-entry` (see [`leader`]).
 
+mod activity;
 mod append;
 mod compaction_status;
 mod deprecated;
@@ -13,6 +14,7 @@ mod open;
 mod proposals;
 mod publisher;
 mod read;
+mod request_queue;
 pub mod set;
 mod state;
 mod submission;
@@ -21,6 +23,8 @@ pub mod watermarks;
 
 #[cfg(test)]
 mod full_disk_tests;
+#[cfg(test)]
+mod hibernation_tests;
 #[cfg(any(test, feature = "test-kit"))]
 pub mod test_kit;
 

@@ -1,4 +1,4 @@
-//! Starts a replica's Raft group and leader task.
+//! Starts a replica's Raft group.
 
 use std::sync::Arc;
 
@@ -8,21 +8,21 @@ use ottla_net::BoxFuture;
 use ottla_raft::{Group, GroupConfig, StartError};
 use ottla_state::partition::PartitionState;
 use ottla_state::topic_config::TopicConfig;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::leader::{Leader, PredictedPosition};
+use crate::proposals::ProposalTracker;
 use crate::publisher::Publisher;
+use crate::request_queue::RequestQueue;
 use crate::state::{Replica, set_flush_intervals};
-use crate::submit;
 
 /// The number of batches and commands that can be queued for a partition's leader task. The server
 /// bounds their total size.
 pub(super) const SUBMIT_QUEUE: usize = 512;
 
 impl Replica {
-    /// Starts the partition's Raft group and leader task. If this replica is the only voter, it is
-    /// the leader on return.
+    /// Starts the partition's Raft group. If this replica is the only voter, it is the leader on
+    /// return. `_spawn` is never called, because the leader task starts on demand.
     ///
     /// # Errors
     /// Fails if the stored state cannot be used or the Raft core stops.
@@ -31,11 +31,29 @@ impl Replica {
         machine: Arc<Mutex<PartitionState, order::Partition>>,
         config: Arc<TopicConfig>,
         published: Arc<Publisher>,
-        spawn: impl FnOnce(BoxFuture<'static, ()>),
+        _spawn: impl FnOnce(BoxFuture<'static, ()>),
+    ) -> Result<Arc<Self>, StartError> {
+        Self::open_with(group, machine, config, published, false).await
+    }
+
+    /// Like [`Replica::open`]. With `may_hibernate`, the replica starts without a Raft core if it
+    /// can (see [`Group::open_hibernating`]).
+    ///
+    /// # Errors
+    /// Fails if the stored state cannot be used or the Raft core stops.
+    pub async fn open_with(
+        group: GroupConfig,
+        machine: Arc<Mutex<PartitionState, order::Partition>>,
+        config: Arc<TopicConfig>,
+        published: Arc<Publisher>,
+        may_hibernate: bool,
     ) -> Result<Arc<Self>, StartError> {
         let (flusher, flaws) = (Arc::clone(&group.flusher), group.node.flaws());
         let coordinates = machine.lock().values().is_some();
-        let group = Group::open(group).await?;
+        let group = match may_hibernate {
+            true => Group::open_hibernating(group).await?,
+            false => Group::open(group).await?,
+        };
 
         let leader = Arc::new(Mutex::new(Leader::new(
             Term(0),
@@ -44,20 +62,21 @@ impl Replica {
                 base_offset: Offset(0),
             },
         )));
-        let (requests, queue) = mpsc::channel(SUBMIT_QUEUE);
         let id = group.id();
         set_flush_intervals(&group, &config);
         let config = Mutex::new(config);
         let metrics = flusher.metrics();
         let traffic = metrics.topic_traffic(id.topic);
-        let replica = Arc::new(Self {
+        let replica = Arc::new_cyclic(|this| Self {
+            this: this.clone(),
             id,
             opened: Instant::now(),
             group,
             machine,
             published,
-            requests,
-            leader,
+            requests: RequestQueue::new(SUBMIT_QUEUE),
+            proposals: ProposalTracker::new(leader, flaws),
+            is_written: false.into(),
             flusher,
             config,
             compaction: Mutex::default(),
@@ -66,23 +85,14 @@ impl Replica {
             coordinates,
         });
 
-        spawn(replica.group.run_on_shard(submit::run(
-            Arc::downgrade(&replica),
-            Arc::clone(&replica.leader),
-            flaws,
-            queue,
-        )));
-        let node = &replica.published.node;
-        node.open(
-            id,
-            replica.group.member(),
-            replica.group.voters(),
-            replica.group.order(),
-        );
+        replica.group.register();
+        if coordinates {
+            replica.published.node.set_coordinator(id);
+        }
         // The first entry of a term may have been applied before the replica was registered with
         // the node.
         if let Some(term) = replica.published.blank() {
-            node.began_term(id, term);
+            replica.published.node.began_term(id, term);
         }
         Ok(replica)
     }

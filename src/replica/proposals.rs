@@ -55,6 +55,13 @@ impl ProposalTracker {
         }
     }
 
+    /// Frees the buffers of completed proposals.
+    pub(super) fn shrink(&self) {
+        if !self.flaws.has(Flaw::OverlaySurvives) {
+            self.leader.lock().shrink();
+        }
+    }
+
     /// Decides what to do with a batch, and records it as in flight if it is to be proposed.
     /// `progress` is called under the leader lock. Only a proposed batch needs disk space, so a
     /// duplicate gets its response even on a full disk.

@@ -1,8 +1,8 @@
 //! Publishes a partition's applied state to readers, housekeeping and the failure detector.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ottla_base::ids::{PartitionId, ReplicaId, Term};
 use ottla_base::sync::Mutex;
@@ -10,6 +10,7 @@ use ottla_raft::node::CachedLease;
 use ottla_raft::{AppliedState, Node, Observer};
 use tokio::sync::Notify;
 
+use crate::activity::Activity;
 use crate::watermarks::PublishedWatermarks;
 
 /// Publishes the applied state of a partition's Raft group.
@@ -27,6 +28,8 @@ pub struct Publisher {
     /// Set when the log start offset advances, and cleared when the log below it is purged.
     pub(super) purgeable: AtomicBool,
     pub(super) housekeeping: Arc<Notify>,
+    /// Set when the replica is added to the broker's replica set.
+    activity: OnceLock<Arc<Activity>>,
 }
 
 impl Publisher {
@@ -46,7 +49,24 @@ impl Publisher {
             touched,
             purgeable,
             housekeeping,
+            activity: OnceLock::new(),
         })
+    }
+
+    /// Lists the partition in `activity`, now and whenever it wakes or is touched.
+    pub(super) fn report_to(&self, activity: &Arc<Activity>) {
+        self.activity.get_or_init(|| Arc::clone(activity));
+        activity.add_awake(self.id);
+        activity.touched.lock().insert(self.id);
+    }
+
+    /// Makes housekeeping visit the partition in its next round.
+    pub(super) fn touch(&self) {
+        if !self.touched.swap(true, Ordering::AcqRel)
+            && let Some(activity) = self.activity.get()
+        {
+            activity.touched.lock().insert(self.id);
+        }
     }
 
     /// Returns the latest term whose first entry has been applied.
@@ -58,6 +78,12 @@ impl Publisher {
 impl Observer for Publisher {
     fn voters(&self, voters: &[BTreeSet<ReplicaId>]) {
         self.node.set_voters(self.id, voters);
+    }
+
+    fn woke(&self) {
+        if let Some(activity) = self.activity.get() {
+            activity.add_awake(self.id);
+        }
     }
 
     fn applied(&self, state: AppliedState) {
@@ -76,9 +102,11 @@ impl Observer for Publisher {
             self.node.began_term(self.id, term);
         }
 
-        self.touched.store(true, Ordering::Relaxed);
         if moved {
             self.purgeable.store(true, Ordering::Relaxed);
+        }
+        self.touch();
+        if moved {
             self.housekeeping.notify_one();
         }
     }

@@ -1,6 +1,7 @@
 //! The set of partitions hosted on this broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,6 +9,7 @@ use ottla_base::ids::PartitionId;
 use ottla_base::sync::RwLock;
 use ottla_state::metadata::PartitionScope;
 
+use crate::activity::Activity;
 use crate::state::Replica;
 
 /// A partition hosted on this broker.
@@ -31,6 +33,7 @@ impl HostedPartition {
 pub struct ReplicaSet {
     set: RwLock<Set>,
     version: AtomicU64,
+    activity: Arc<Activity>,
 }
 
 #[derive(Default)]
@@ -115,10 +118,55 @@ impl ReplicaSet {
         open.collect()
     }
 
+    /// Returns up to `limit` open replicas whose ids follow `after`, ordered by id.
+    #[must_use]
+    pub fn open_after(&self, after: Option<PartitionId>, limit: usize) -> Vec<Arc<Replica>> {
+        let (set, start) = (self.read(), after.map_or(Bound::Unbounded, Bound::Excluded));
+        let following = set.held.range((start, Bound::Unbounded));
+        let open = following.filter_map(|(_, held)| match held {
+            HostedPartition::Online(replica) => Some(Arc::clone(replica)),
+            HostedPartition::Offline(_) => None,
+        });
+        open.take(limit).collect()
+    }
+
+    /// Returns the open replicas that are not hibernating, ordered by id. This includes replicas
+    /// whose Raft core has stopped. The cost does not depend on the number of other replicas.
+    #[must_use]
+    pub fn awake(&self) -> Vec<Arc<Replica>> {
+        let ids: Vec<PartitionId> = self.activity.awake.lock().iter().copied().collect();
+        let if_awake = |id| self.get(id).filter(|it| !it.group().is_hibernating());
+        let unlist = |id| {
+            self.activity.awake.lock().remove(&id);
+            // The replica may have woken just before it was removed from the list.
+            if_awake(id).inspect(|_| self.activity.add_awake(id))
+        };
+        ids.into_iter()
+            .filter_map(|id| if_awake(id).or_else(|| unlist(id)))
+            .collect()
+    }
+
+    /// Waits until a replica wakes, opens or closes. A change since the last call also counts. Only
+    /// one task may wait.
+    pub async fn awake_changed(&self) {
+        self.activity.changed.notified().await;
+    }
+
+    /// Returns the partitions that were touched since the last call. A partition is only listed
+    /// again after [`Replica::take_touched`]. A finished flush does not list a partition.
+    #[must_use]
+    pub fn take_touched(&self) -> BTreeSet<PartitionId> {
+        std::mem::take(&mut *self.activity.touched.lock())
+    }
+
     /// Adds or replaces a partition.
     pub fn insert(&self, id: PartitionId, held: HostedPartition) {
         // The old replica is dropped after the lock is released, since it may take other locks.
-        let _before = self.write().put(id, Some(held));
+        let _before = self.write().put(id, Some(held.clone()));
+        match held {
+            HostedPartition::Online(replica) => replica.published.report_to(&self.activity),
+            HostedPartition::Offline(_) => self.activity.changed.notify_one(),
+        }
     }
 
     /// Marks a partition as offline if `replica` is still its open replica. Returns whether the
@@ -140,7 +188,9 @@ impl ReplicaSet {
 
     /// Removes a partition and returns it.
     pub fn remove(&self, id: PartitionId) -> Option<HostedPartition> {
-        self.write().put(id, None)
+        let removed = self.write().put(id, None);
+        self.activity.changed.notify_one();
+        removed
     }
 
     fn write(&self) -> ottla_base::sync::WriteGuard<'_, Set> {

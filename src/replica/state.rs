@@ -1,7 +1,7 @@
 //! An open replica: its watermarks, configs, retention and commands.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use ottla_base::flaws::{Flaw, Flaws};
@@ -22,12 +22,12 @@ use ottla_state::producer_state::ExpiredProducer;
 use ottla_state::topic_config::{Durability, TopicConfig};
 use ottla_state::transaction_state::TransactionalProducer;
 use ottla_state::{CommittedEntry, Payload, StateMachine};
-use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant};
 
 use crate::compaction_status::CompactionStatus;
-use crate::leader::Leader;
+use crate::proposals::ProposalTracker;
 use crate::publisher::Publisher;
+use crate::request_queue::RequestQueue;
 use crate::submission::{Request, Submission, SubmitError};
 use crate::watermarks;
 use crate::watermarks::Watermarks;
@@ -37,13 +37,17 @@ pub(super) const NEW_FOR: Duration = Duration::from_secs(1);
 
 /// A partition's replica on this broker.
 pub struct Replica {
+    /// The reference that a new leader task gets.
+    pub(super) this: Weak<Self>,
     pub(super) id: PartitionId,
     pub(super) opened: Instant,
     pub(super) group: Group,
     pub(super) machine: Arc<Mutex<PartitionState, order::Partition>>,
     pub(super) published: Arc<Publisher>,
-    pub(super) requests: mpsc::Sender<Request>,
-    pub(super) leader: Arc<Mutex<Leader, order::Leader>>,
+    pub(super) requests: RequestQueue<Request>,
+    pub(super) proposals: ProposalTracker,
+    /// Set when the leader task handles a batch.
+    pub(super) is_written: AtomicBool,
     pub(super) flusher: Arc<Flusher>,
     pub(super) config: Mutex<Arc<TopicConfig>, order::Config>,
     pub(super) compaction: Mutex<CompactionStatus>,
@@ -142,10 +146,47 @@ impl Replica {
         marks
     }
 
+    /// Records a client's request. If the partition loses its leader, its election goes first.
+    pub fn mark_in_use(&self, now: Instant) {
+        self.published.node.note_use(&self.published.lease, now);
+    }
+
     /// Returns the log start offset, whether or not this replica is serving.
     #[must_use]
     pub fn log_start(&self) -> Offset {
         self.published.marks.get().log_start
+    }
+
+    /// Returns the first offset of the oldest open transaction, whether or not this replica is
+    /// serving.
+    #[must_use]
+    pub fn first_open_transaction(&self) -> Option<Offset> {
+        self.published.marks.get().transactions.first_open
+    }
+
+    /// Like [`Log::end_offset_for_epoch`], but also knows the leader's epoch before that epoch has
+    /// an entry.
+    #[must_use]
+    pub fn end_offset_for_epoch(&self, epoch: Term) -> Option<(Term, Offset)> {
+        // Read the log end first. If the lookup then fails, no later epoch had begun.
+        let end = self.log().state();
+        self.log().end_offset_for_epoch(epoch).or_else(|| {
+            let current = self.group.term().filter(|current| epoch <= *current)?;
+            let found = if epoch == current {
+                current
+            } else {
+                end.last?.term
+            };
+            Some((found, end.log_end_offset))
+        })
+    }
+
+    /// Like [`Log::epoch_at`], but also knows the leader's epoch before that epoch has an entry.
+    #[must_use]
+    pub fn epoch_at(&self, offset: Offset) -> Option<Term> {
+        let is_end = offset >= self.log().state().log_end_offset;
+        let current = self.group.term().filter(|_| is_end);
+        current.or_else(|| self.log().epoch_at(offset))
     }
 
     /// Returns the current term if this replica is serving as leader.
@@ -164,7 +205,7 @@ impl Replica {
     /// Until that batch is retried, the producer's later batches are neither accepted nor rejected
     /// as out of order.
     pub fn expect_retry(&self, header: &BatchHeader) {
-        self.leader.lock().expect_retry(header);
+        self.proposals.leader.lock().expect_retry(header);
     }
 
     /// Returns whether the replica was opened very recently in a multi-broker cluster. The replica
@@ -180,13 +221,7 @@ impl Replica {
     }
 
     pub(super) async fn submit_for(&self, submission: Submission, purpose: Purpose) {
-        if let Err(mpsc::error::SendError(Request::Batch(refused, _))) = self
-            .requests
-            .send(Request::Batch(submission, purpose))
-            .await
-        {
-            (refused.done)(Err(SubmitError::NotLeader));
-        }
+        self.enqueue(Request::Batch(submission, purpose)).await;
     }
 
     /// Advances the log start offset to `offset` and waits until the change is committed. Used by
@@ -231,14 +266,7 @@ impl Replica {
     pub async fn command(&self, command: Bytes) -> Result<(), SubmitError> {
         let (done, outcome) = tokio::sync::oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
-        if self
-            .requests
-            .send(Request::Command(command, done))
-            .await
-            .is_err()
-        {
-            return Err(SubmitError::NotLeader);
-        }
+        self.enqueue(Request::Command(command, done)).await;
         outcome.await.unwrap_or(Err(SubmitError::NotLeader))
     }
 
@@ -280,8 +308,8 @@ impl Replica {
                 .set_page_cache(config.durability == Durability::PageCache);
             set_flush_intervals(&self.group, &config);
             *present = config;
-            self.published.touched.store(true, Ordering::Relaxed);
             drop(present);
+            self.published.touch();
             self.published.housekeeping.notify_one();
         }
     }
@@ -297,7 +325,41 @@ impl Replica {
     pub fn take_touched(&self) -> bool {
         // A follower applies entries late, but must record its flushed mark on time.
         let has_flushed = self.group.flusher().take_flushed();
-        self.published.touched.swap(false, Ordering::Relaxed) || has_flushed
+        self.published.touched.swap(false, Ordering::AcqRel) || has_flushed
+    }
+
+    /// Returns whether a batch was submitted since the last call.
+    #[must_use]
+    pub fn take_written(&self) -> bool {
+        self.is_written.swap(false, Ordering::Relaxed)
+    }
+
+    /// Calls [`Group::hibernate`], and on success frees the leader's buffers and starts a flush of
+    /// any unsynced records.
+    pub async fn hibernate(&self) -> bool {
+        if !self.group.hibernate().await {
+            return false;
+        }
+        self.proposals.shrink();
+        // Housekeeping only watches awake replicas for finished flushes.
+        let flusher = self.group.flusher();
+        if !flusher.has_synced_acks() || flusher.has_flushed() {
+            self.published.touch();
+        }
+        true
+    }
+
+    /// Releases what a background task has loaded from the log, if this replica is hibernating.
+    pub fn shrink_if_hibernating(&self) {
+        if self.group.is_hibernating() {
+            self.log().shrink();
+        }
+    }
+
+    /// Like [`Replica::take_purgeable`], but does not clear the flag.
+    #[must_use]
+    pub fn is_purgeable(&self) -> bool {
+        self.published.purgeable.load(Ordering::Relaxed)
     }
 
     /// Returns whether the log start offset has advanced since the last call, which means that the
@@ -323,13 +385,13 @@ impl Replica {
     /// Schedules a purge of the log in the next housekeeping round.
     pub fn purge_soon(&self) {
         self.published.purgeable.store(true, Ordering::Relaxed);
-        self.published.touched.store(true, Ordering::Relaxed);
+        self.published.touch();
     }
 
     /// Requests a compaction pass over all eligible records, including the active segment.
     pub fn request_cleaning(&self) {
         self.set_compaction_status(|status| status.requests = status.requests.saturating_add(1));
-        self.published.touched.store(true, Ordering::Relaxed);
+        self.published.touch();
         self.published.housekeeping.notify_one();
     }
 

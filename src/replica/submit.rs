@@ -1,47 +1,52 @@
 //! The leader task. It reserves disk space, validates and proposes batches, and responds once the
 //! entries that a response depends on are applied.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use ottla_base::flaws::{Flaw, Flaws};
-use ottla_base::sync::{Mutex, order};
+use ottla_base::flaws::Flaw;
 use ottla_log::LogError;
-use ottla_net::BoxFuture;
 use ottla_protocol::batch::HEADER_BYTES;
 use ottla_raft::reserve::{Purpose, reserve};
 use ottla_raft::types::ConditionalPayload;
 use ottla_raft::{Command, ProposeError};
-use tokio::sync::mpsc;
 
-use crate::leader::{BatchResponse, Leader, PredictedPosition, ReplicaProgress};
+use crate::leader::{BatchResponse, PredictedPosition, ReplicaProgress};
 use crate::proposals::{BatchAction, MissingPrecondition, ProposalTracker};
 use crate::state::Replica;
 use crate::submission::{Request, Submission, SubmitCallback, SubmitError, Submitted};
 
-/// Runs the leader task until the replica is dropped.
-pub(super) fn run(
-    replica: Weak<Replica>,
-    leader: Arc<Mutex<Leader, order::Leader>>,
-    flaws: Flaws,
-    mut queue: mpsc::Receiver<Request>,
-) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let shared = ProposalTracker::new(Arc::clone(&leader), flaws);
-        while let Some(request) = queue.recv().await {
-            let Some(replica) = replica.upgrade() else {
-                return;
-            };
+impl Replica {
+    /// Queues a request for the leader task, and starts that task if it is not running.
+    pub(super) async fn enqueue(&self, request: Request) {
+        if self.requests.push(request).await {
+            self.start_leader_task();
+        }
+    }
 
-            match request {
-                Request::Batch(submission, purpose) => {
-                    propose_batch(&replica, &shared, submission, purpose).await
-                }
-                Request::Command(body, done) => {
-                    propose_command(&replica, &shared, body, done).await
-                }
+    fn start_leader_task(&self) {
+        let replica = self.this.upgrade().expect("the caller has a reference");
+        // Box the future, because an enclosing async block would hold a second copy of it.
+        self.group
+            .spawn_on_shard("a leader task", Box::pin(run(replica)));
+    }
+}
+
+/// Runs the leader task until its queue is empty.
+async fn run(replica: Arc<Replica>) {
+    // Positions can only be predicted once the term's blank entry is in the log.
+    replica.group.begin_term().await;
+    while let Some(request) = replica.requests.pop() {
+        match request {
+            Request::Batch(submission, purpose) => {
+                replica.is_written.store(true, Ordering::Relaxed);
+                propose_batch(&replica, &replica.proposals, submission, purpose).await;
+            }
+            Request::Command(body, done) => {
+                propose_command(&replica, &replica.proposals, body, done).await;
             }
         }
-    })
+    }
 }
 
 fn check_reserved(replica: &Replica, reserved: Result<(), LogError>) -> Result<(), SubmitError> {

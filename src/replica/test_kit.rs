@@ -57,6 +57,20 @@ pub async fn open(
     config: Arc<TopicConfig>,
     machine: PartitionState,
 ) -> TestPartition {
+    open_with(disk, config, machine, false).await
+}
+
+/// Opens a regular partition without starting its Raft core.
+pub async fn open_hibernating(disk: MemDisk, config: Arc<TopicConfig>) -> TestPartition {
+    open_with(disk, config, PartitionState::default(), true).await
+}
+
+async fn open_with(
+    disk: MemDisk,
+    config: Arc<TopicConfig>,
+    machine: PartitionState,
+    may_hibernate: bool,
+) -> TestPartition {
     let shared: Arc<dyn ottla_log::disk::Disk> = Arc::new(disk.clone());
     let journal = Journal::open(Arc::clone(&shared))
         .or_else(|_| Journal::create(Arc::clone(&shared)))
@@ -104,11 +118,9 @@ pub async fn open(
         snapshots: SnapshotSource::AtLogStart,
         seed: 5,
     };
-    let replica = Replica::open(group, machine, config, published, |task| {
-        drop(tokio::spawn(task))
-    })
-    .await
-    .unwrap();
+    let replica = Replica::open_with(group, machine, config, published, may_hibernate)
+        .await
+        .unwrap();
     replica.serves(replica.group().term());
     TestPartition {
         replica,

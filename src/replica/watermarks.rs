@@ -81,6 +81,19 @@ struct State {
     one_time: Vec<(Weak<ReadyList>, usize)>,
 }
 
+impl State {
+    /// Removes the one-time subscriptions of dropped lists, and all but the latest one of each list.
+    /// Leaves at least half of the capacity free, so that the cost per subscription is constant.
+    fn prune_one_time(&mut self) {
+        let mut seen = BTreeSet::new();
+        self.one_time.reverse();
+        self.one_time
+            .retain(|(list, _)| list.strong_count() > 0 && seen.insert(list.as_ptr()));
+        self.one_time.reverse();
+        self.one_time.reserve(self.one_time.len());
+    }
+}
+
 impl PublishedWatermarks {
     fn lock(&self) -> ottla_base::sync::MutexGuard<'_, State, order::Watermarks> {
         self.state.lock()
@@ -140,14 +153,17 @@ impl PublishedWatermarks {
     }
 
     /// Like [`PublishedWatermarks::subscribe`], but only for the next change, so that an abandoned
-    /// fetch session does not slow down every append. Replaces an earlier such subscription of
-    /// `list`.
+    /// fetch session does not slow down every append. If `list` is already subscribed in this way,
+    /// it may also be notified under its earlier token.
     #[must_use]
     pub fn subscribe_once(&self, list: &Arc<ReadyList>, token: usize) -> Watermarks {
         let mut state = self.lock();
         state
             .one_time
-            .retain(|(other, _)| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(list));
+            .pop_if(|(last, _)| last.strong_count() == 0 || last.as_ptr() == Arc::as_ptr(list));
+        if state.one_time.len() == state.one_time.capacity() {
+            state.prune_one_time();
+        }
         state.one_time.push((Arc::downgrade(list), token));
         state.marks
     }
@@ -183,6 +199,22 @@ mod tests {
         assert_eq!(list.take(), BTreeSet::from([2]));
         published.update(|marks| marks.high_watermark = Offset(6));
         assert!(list.take().is_empty());
+    }
+
+    #[test]
+    fn repeated_and_abandoned_one_time_subscriptions_do_not_accumulate() {
+        let published = PublishedWatermarks::default();
+        let lists: Vec<_> = (0..100).map(|_| ReadyList::new()).collect();
+        for token in 0..50 {
+            for list in &lists {
+                let abandoned = ReadyList::new();
+                let _ = published.subscribe_once(&abandoned, token);
+                let _ = published.subscribe_once(list, token);
+            }
+        }
+        assert!(published.lock().one_time.capacity() <= 4 * lists.len());
+        published.update(|marks| marks.high_watermark = Offset(5));
+        assert!(lists.iter().all(|list| list.take().contains(&49)));
     }
 
     #[test]
