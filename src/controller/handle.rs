@@ -1,7 +1,7 @@
 //! This broker's handle to the controller, for reading and changing cluster metadata.
 //!
 //! Every broker has a copy of the controller state and computes changes locally. The controller
-//! leader proposes a change only if the state is unchanged since the change was computed
+//! leader proposes a change only if nothing that it depends on has changed since it was computed
 //! (`decided-on-newest`). Otherwise the broker recomputes it. The leader commits one change at a
 //! time and responds once it is applied, so no change depends on uncommitted state. The originating
 //! broker also applies the change before it responds. A broker catches up with the leader before
@@ -32,6 +32,8 @@ use ottla_state::metadata::{ClusterMetadata, Record, record};
 use ottla_state::topic_config::{BrokerValues, TopicConfig, Values};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
+
+use crate::pacing::{BroadcastPacer, conflict_backoff};
 
 /// Notifies this broker's tasks when the controller applies entries.
 #[derive(Debug)]
@@ -94,6 +96,8 @@ impl Observer for ControllerObserver {
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff before a change is retried.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// How long a change waits for this broker's earlier changes before it is forwarded to the leader.
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often [`ControllerHandle::wait_served`] polls for partitions that other brokers have started
 /// serving.
 const SERVED_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -119,6 +123,14 @@ pub enum ChangeError<E> {
     Unavailable(#[from] Unavailable),
 }
 
+/// The outcome of one attempt at a change.
+enum ChangeAttempt<T> {
+    Applied(T),
+    NoLeader,
+    /// The state changed concurrently and now has this version.
+    Conflict(RaftIndex),
+}
+
 /// The unused part of the most recently reserved block of producer ids.
 #[derive(Debug, Default)]
 struct ProducerIds {
@@ -132,6 +144,9 @@ pub struct ControllerHandle {
     machine: Arc<StateMutex<ClusterMetadata, order::Controller>>,
     wake: Arc<ControllerObserver>,
     order: Arc<Mutex<()>>,
+    /// Held while this broker computes a change and forwards it to the leader.
+    forwarding: Mutex<()>,
+    heartbeats: StateMutex<BroadcastPacer>,
     producer_ids: Mutex<ProducerIds>,
     served: Notify,
     broker: BrokerId,
@@ -156,6 +171,8 @@ impl ControllerHandle {
             machine,
             wake,
             order,
+            forwarding: Mutex::default(),
+            heartbeats: StateMutex::default(),
             producer_ids,
             served,
             broker,
@@ -265,58 +282,72 @@ impl ControllerHandle {
         &self,
         decide: impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), E>,
     ) -> Result<T, ChangeError<E>> {
-        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let (deadline, mut conflicts) = (Instant::now() + LEADER_TIMEOUT, 0);
         loop {
-            match self.try_change(&decide).await? {
-                Some(value) => return Ok(value),
-                None if Instant::now() < deadline => tokio::time::sleep(RETRY_BACKOFF).await,
-                None => return Err(Unavailable.into()),
-            }
+            let backoff = match self.try_change(&decide).await? {
+                ChangeAttempt::Applied(value) => return Ok(value),
+                _ if Instant::now() >= deadline => return Err(Unavailable.into()),
+                ChangeAttempt::NoLeader => RETRY_BACKOFF,
+                ChangeAttempt::Conflict(version) => {
+                    conflicts += 1;
+                    conflict_backoff(conflicts - 1, (self.broker.0, version.0))
+                }
+            };
+            tokio::time::sleep(backoff).await;
         }
     }
 
-    /// Makes one attempt at a change. Returns `None` if there is currently no leader or the state
-    /// changed concurrently.
+    /// Makes one attempt at a change.
     async fn try_change<T, E>(
         &self,
         decide: &impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), E>,
-    ) -> Result<Option<T>, ChangeError<E>> {
+    ) -> Result<ChangeAttempt<T>, ChangeError<E>> {
         if self.leads() {
             let Some((order, term)) = self.begin().await else {
-                return Ok(None);
+                return Ok(ChangeAttempt::NoLeader);
             };
             let (records, value) = self.read(decide).map_err(ChangeError::Refused)?;
             if records.is_empty() {
-                return Ok(self.leads().then_some(value));
+                return Ok(if self.leads() {
+                    ChangeAttempt::Applied(value)
+                } else {
+                    ChangeAttempt::NoLeader
+                });
             }
             return match self
                 .commit(order, term, record::encode_entry(&records))
                 .await
             {
-                ChangeOutcome::Applied(_) => Ok(Some(value)),
-                ChangeOutcome::NotLeader => Ok(None),
+                ChangeOutcome::Applied(_) => Ok(ChangeAttempt::Applied(value)),
+                ChangeOutcome::NotLeader => Ok(ChangeAttempt::NoLeader),
                 _ => Err(Unavailable.into()),
             };
         }
 
         let Some(link) = self.leader_link() else {
-            return Ok(None);
+            return Ok(ChangeAttempt::NoLeader);
         };
         let Ok(Some(newest)) = calls::barrier(&link).await else {
-            return Ok(None);
+            return Ok(ChangeAttempt::NoLeader);
         };
         if !self.wait_applied(newest).await {
             return Err(Unavailable.into());
         }
 
+        // This broker's changes would conflict with each other, so they take turns. A change that
+        // waits too long goes ahead anyway, because the one before it may have hit a failed leader.
+        let _turn = tokio::time::timeout(TURN_TIMEOUT, self.forwarding.lock()).await;
         let (version, decided) = self.read(|controller| (controller.version(), decide(controller)));
         let (records, value) = decided.map_err(ChangeError::Refused)?;
         if records.is_empty() {
-            return Ok(Some(value));
+            return Ok(ChangeAttempt::Applied(value));
         }
         match calls::change(&link, version, record::encode_entry(&records)).await {
-            Ok(ChangeOutcome::Applied(index)) if self.wait_applied(index).await => Ok(Some(value)),
-            Ok(ChangeOutcome::Conflict(_) | ChangeOutcome::NotLeader) => Ok(None),
+            Ok(ChangeOutcome::Applied(index)) if self.wait_applied(index).await => {
+                Ok(ChangeAttempt::Applied(value))
+            }
+            Ok(ChangeOutcome::Conflict(newest)) => Ok(ChangeAttempt::Conflict(newest)),
+            Ok(ChangeOutcome::NotLeader) => Ok(ChangeAttempt::NoLeader),
             Ok(ChangeOutcome::Applied(_) | ChangeOutcome::Unknown | ChangeOutcome::Full)
             | Err(_) => Err(Unavailable.into()),
         }
@@ -328,18 +359,19 @@ impl ControllerHandle {
         self.node().peers().link(leader)
     }
 
-    /// Commits a change that another broker computed from the state at `version`, if that version
-    /// is still current.
+    /// Commits a change that another broker computed from the state at `version`, if the change
+    /// is still valid.
     pub async fn propose(&self, version: RaftIndex, entry: Bytes) -> ChangeOutcome {
-        if record::decode_entry(&entry).is_err() {
+        let Ok(records) = record::decode_entry(&entry) else {
             // Never propose an undecodable entry, because no replica could apply it.
             return ChangeOutcome::Unknown;
-        }
+        };
         let Some((order, term)) = self.begin().await else {
             return ChangeOutcome::NotLeader;
         };
-        let newest = self.read(ClusterMetadata::version);
-        if newest == version {
+        let (newest, is_valid) =
+            self.read(|it| (it.version(), it.is_still_valid(&records, version)));
+        if is_valid {
             self.commit(order, term, entry).await
         } else {
             ChangeOutcome::Conflict(newest)
@@ -361,6 +393,28 @@ impl ControllerHandle {
             .term()
             .filter(|term| self.wake.term() == Some(*term))?;
         self.leads().then_some((order, term))
+    }
+
+    /// Sends a Raft heartbeat to all brokers. In a large cluster, the heartbeat may be delayed so
+    /// that it serves several callers.
+    pub async fn heartbeat_soon(&self) {
+        let (brokers, now) = (self.read(ClusterMetadata::broker_count), Instant::now());
+        let Some(at) = self.heartbeats.lock().schedule(brokers, now) else {
+            return;
+        };
+        if at > now {
+            tokio::time::sleep_until(at).await;
+        }
+        self.group.heartbeat().await;
+    }
+
+    /// Sends a Raft heartbeat to all brokers, unless the cluster is large and one was sent recently.
+    pub async fn heartbeat_if_due(&self) {
+        let brokers = self.read(ClusterMetadata::broker_count);
+        let is_due = self.heartbeats.lock().try_now(brokers, Instant::now());
+        if is_due {
+            self.group.heartbeat().await;
+        }
     }
 
     /// Returns the applied index if this broker is the controller leader. The index covers all

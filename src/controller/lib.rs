@@ -3,10 +3,12 @@
 //! - [`handle`]: reads and changes cluster metadata.
 //! - [`quorum`]: reports the status of the controller quorum.
 //! - [`leadership`]: performs planned transfers of partition leadership.
+//! - [`pacing`]: limits the rate of operations that involve every broker.
 
 mod deprecated;
 pub mod handle;
 pub mod leadership;
+pub mod pacing;
 pub mod quorum;
 
 pub use handle::ControllerHandle;

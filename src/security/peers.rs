@@ -13,7 +13,7 @@ use ottla_base::sync::Mutex;
 use ottla_config::ClientCertificates;
 use ottla_config::reloaded::Reloaded;
 use ottla_metrics::SecurityMetrics;
-use ottla_net::{BoxFuture, Connection, Listener, Network, tls_error};
+use ottla_net::{BoxFuture, Connection, Listener, Network, descriptor_limit, tls_error};
 use rustls::pki_types::ServerName;
 use tokio::time::{Instant, timeout};
 
@@ -25,6 +25,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// descriptors. At the limit, a new connection evicts the oldest handshake, so that stalled
 /// unauthenticated clients cannot lock out brokers.
 const HANDSHAKES_MAX: usize = 64;
+/// The limit on the inter-broker port, if there are enough file descriptors. All brokers connect to
+/// a new controller leader at once, and must not evict each other.
+const PEER_HANDSHAKES_MAX: usize = 1024;
 /// The minimum interval between handshake failure warnings, because brokers reconnect several times
 /// per second.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -76,10 +79,15 @@ impl Network for SecureNetwork {
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let (listener, shared) = (self.0.network.bind(address).await?, Arc::clone(&self.0));
+            let handshakes_max = match shared.callers {
+                AcceptedPeers::Brokers { .. } => peer_handshakes_max(descriptor_limit()),
+                AcceptedPeers::All => HANDSHAKES_MAX,
+            };
             Ok(Box::new(SecureListener {
                 listener,
                 shared,
                 handshakes: Default::default(),
+                handshakes_max,
             }) as Box<dyn Listener>)
         })
     }
@@ -197,6 +205,14 @@ struct SecureListener {
     listener: Box<dyn Listener>,
     shared: Arc<Shared>,
     handshakes: tokio::sync::Mutex<VecDeque<BoxFuture<'static, Option<Connection>>>>,
+    handshakes_max: usize,
+}
+
+/// Returns the handshake limit of the inter-broker port: a quarter of the file descriptors that are
+/// reserved for inter-broker connections, which are an eighth of all.
+fn peer_handshakes_max(descriptors: u64) -> usize {
+    let share = usize::try_from(descriptors / 32).unwrap_or(usize::MAX);
+    share.clamp(HANDSHAKES_MAX, PEER_HANDSHAKES_MAX)
 }
 
 impl SecureListener {
@@ -225,7 +241,7 @@ impl SecureListener {
                 }
                 accepted = accepting => {
                     handshakes.push_back(Box::pin(handshake(Arc::clone(&self.shared), accepted?)));
-                    if handshakes.len() > HANDSHAKES_MAX {
+                    if handshakes.len() > self.handshakes_max {
                         handshakes.pop_front();
                     }
                 }
@@ -269,5 +285,16 @@ impl Listener for SecureListener {
 
     fn is_public(&self) -> bool {
         self.listener.is_public()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_inter_broker_handshake_limit_grows_with_the_open_file_limit() {
+        let limits = [1024, 20_000, u64::MAX].map(peer_handshakes_max);
+        assert_eq!(limits, [64, 625, 1024]);
     }
 }
