@@ -14,6 +14,7 @@ pub mod config;
 pub mod consume;
 pub mod data_dir;
 mod decoded;
+mod descriptors;
 pub mod dev;
 pub mod doctor;
 pub mod group;

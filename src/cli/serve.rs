@@ -11,12 +11,13 @@ use ottla_command::exit::Exit;
 use ottla_command::value;
 use ottla_config::{Config, Flag, kafka_hint};
 use ottla_console as console;
-use ottla_log::disk::mmap::{MmapDisk, MmapOptions, files_max};
+use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{LoadError, environment, load};
+use crate::descriptors::DescriptorBudget;
 use crate::logging;
 
 /// Run a broker.
@@ -78,10 +79,6 @@ fn exit_with_parent(parent: i32) -> std::io::Result<()> {
     }
 }
 
-/// The file descriptors reserved for listeners, inter-broker connections and directories. The
-/// reserve is capped at a quarter of the limit.
-const SPARE_DESCRIPTORS: u64 = 256;
-
 /// Runs `ottla serve`.
 #[must_use]
 pub fn run(args: &Args) -> Exit {
@@ -125,9 +122,14 @@ pub fn run(args: &Args) -> Exit {
 
 async fn serve(mut config: Config) -> Exit {
     let started = Instant::now();
-    config.limits.connections =
-        fit_connections(config.limits.connections, raise_descriptor_limit());
-    let disk = match MmapDisk::open(config.broker.data_dir.clone(), MmapOptions::default()) {
+    let budget = DescriptorBudget {
+        limit: raise_descriptor_limit(),
+        has_peers: !config.cluster.seeds.is_empty(),
+    };
+    config.limits.connections = fit_connections(config.limits.connections, budget);
+    let mut options = MmapOptions::default();
+    options.open_files = budget.cached_files(options.open_files, config.limits.connections);
+    let disk = match MmapDisk::open(config.broker.data_dir.clone(), options) {
         Ok(disk) => Arc::new(disk),
         Err(error) => {
             tracing::error!(data_dir = %config.broker.data_dir.display(), %error, "could not open the data directory");
@@ -272,8 +274,8 @@ fn raise_descriptor_limit() -> u64 {
 
 /// Returns the configured connection limit, reduced if there are too few file descriptors. The
 /// broker rejects connections beyond this limit.
-fn fit_connections(configured: u32, descriptors: u64) -> u32 {
-    let fitting = connections_with(descriptors).min(configured);
+fn fit_connections(configured: u32, budget: DescriptorBudget) -> u32 {
+    let fitting = budget.connections_max().min(configured);
     if fitting < configured {
         tracing::warn!(
             configured,
@@ -282,18 +284,6 @@ fn fit_connections(configured: u32, descriptors: u64) -> u32 {
         );
     }
     fitting
-}
-
-/// Returns the number of client connections that fit within a file descriptor limit.
-pub(super) fn connections_with(descriptors: u64) -> u32 {
-    let room = descriptors - log_files(descriptors) - (descriptors / 4).min(SPARE_DESCRIPTORS);
-    u32::try_from(room.max(1)).unwrap_or(u32::MAX)
-}
-
-/// Returns the maximum number of file descriptors that log files may use.
-fn log_files(descriptors: u64) -> u64 {
-    let resting = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
-    u64::try_from(files_max(resting)).unwrap_or(u64::MAX)
 }
 
 /// Returns the kernel's boot id. If it cannot be read, returns a random id, so that every start is
@@ -305,30 +295,5 @@ fn boot_id() -> String {
             tracing::warn!(%error, "could not read the kernel's boot id");
             format!("unknown-{:016x}", rand::random::<u64>())
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_connection_limit_reserves_file_descriptors_for_log_files() {
-        for descriptors in [100, 1024, 4096, 1 << 20] {
-            let connections = u64::from(fit_connections(u32::MAX, descriptors));
-            assert!(
-                connections > descriptors / 8,
-                "{connections} of {descriptors}"
-            );
-            assert!(
-                connections + log_files(descriptors) < descriptors,
-                "{connections} of {descriptors}"
-            );
-        }
-        assert_eq!(
-            fit_connections(10_000, 20_000),
-            10_000,
-            "the default connection limit fits"
-        );
     }
 }

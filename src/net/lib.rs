@@ -108,11 +108,19 @@ pub trait Network: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokioNetwork;
 
-/// The maximum number of connections waiting to be accepted.
-const BACKLOG: u32 = 1024;
+/// The maximum number of connections waiting to be accepted. The kernel lowers it to
+/// `net.core.somaxconn`. All clients reconnect at once after a restart, and one that finds the queue
+/// full retries only after a second.
+const BACKLOG: u32 = 65_535;
 /// The upper bound for high file descriptor numbers, regardless of the open file limit. The kernel
 /// allocates 8 bytes for every number up to the highest one in use.
 const HIGH_DESCRIPTORS_END: u64 = 1 << 16;
+
+/// Returns the process's open file limit.
+#[must_use]
+pub fn descriptor_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
 
 /// A listener on every address that a host name resolves to. For example, `localhost` resolves to
 /// both `::1` and `127.0.0.1`, and some clients only try one of them.
@@ -273,10 +281,7 @@ where
 /// dies. Linux closes descriptors from highest to lowest, so this connection closes before the log
 /// files and client connections.
 fn with_high_descriptor(stream: TcpStream) -> io::Result<TcpStream> {
-    let limit = getrlimit(Resource::Nofile)
-        .current
-        .unwrap_or(u64::MAX)
-        .min(HIGH_DESCRIPTORS_END);
+    let limit = descriptor_limit().min(HIGH_DESCRIPTORS_END);
     let lowest = i32::try_from(limit - limit / 8).unwrap_or(i32::MAX);
     let socket = stream.into_std()?;
     // If no high number is free, keep the original descriptor.

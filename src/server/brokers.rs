@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 use ottla_config::{HostPort, Protocol};
 use ottla_protocol::value::Text;
+use ottla_state::metadata::{Broker, ClusterMetadata};
 
 use crate::context::Context;
 use crate::session::Session;
@@ -34,25 +35,51 @@ impl Session {
     /// name that this session uses.
     #[must_use]
     pub fn reach(&self, context: &Context, first: BrokerEndpoint) -> Option<BrokerEndpoint> {
-        let (id, name) = (first.id, &self.listener.config.name);
-        let at = |host: &str, port: u16| BrokerEndpoint {
-            host: host.into(),
-            port: port.into(),
-            ..first.clone()
-        };
-        if id == context.broker {
-            let HostPort { host, port } = &self.listener.advertised;
-            return Some(at(host, *port));
-        }
         context
             .controller
-            .read(|controller| match controller.access().listeners.get(&id) {
-                Some(all) => all
-                    .iter()
-                    .find(|listener| listener.name == *name)
-                    .map(|it| at(&it.host, it.port)),
-                None => (name == Protocol::Plaintext.name()).then(|| first.clone()),
-            })
+            .read(|controller| self.reach_in(context, controller, first))
+    }
+
+    /// Returns the live brokers' endpoints for the listener name that this session uses, sorted by
+    /// id, and the live brokers that have no such listener.
+    #[must_use]
+    pub fn live_brokers(&self, context: &Context) -> (Vec<BrokerEndpoint>, Vec<BrokerId>) {
+        let alive = context.alive();
+        let (mut reached, mut without_listener) = (Vec::with_capacity(alive.len()), Vec::new());
+        context.controller.read(|controller| {
+            let live = controller.brokers().filter(|(id, _)| alive.contains(id));
+            for first in live.filter_map(|(id, broker)| context.endpoint_of(id, broker)) {
+                let id = first.id;
+                match self.reach_in(context, controller, first) {
+                    Some(endpoint) => reached.push(endpoint),
+                    None => without_listener.push(id),
+                }
+            }
+        });
+        (reached, without_listener)
+    }
+
+    fn reach_in(
+        &self,
+        context: &Context,
+        controller: &ClusterMetadata,
+        first: BrokerEndpoint,
+    ) -> Option<BrokerEndpoint> {
+        let name = &self.listener.config.name;
+        let (host, port) = if first.id == context.broker {
+            let HostPort { host, port } = &self.listener.advertised;
+            (host, *port)
+        } else if let Some(all) = controller.access().listeners.get(&first.id) {
+            let listener = all.iter().find(|listener| listener.name == *name)?;
+            (&listener.host, listener.port)
+        } else {
+            return (name == Protocol::Plaintext.name()).then_some(first);
+        };
+        Some(BrokerEndpoint {
+            host: host.as_str().into(),
+            port: port.into(),
+            ..first
+        })
     }
 }
 
@@ -72,32 +99,40 @@ impl Context {
         if broker == self.broker {
             return Some(self.local_endpoint());
         }
-        self.controller.read(|controller| {
-            let endpoints = controller.broker(broker)?.endpoints.as_ref()?;
-            Some(BrokerEndpoint {
-                id: broker,
-                host: endpoints.kafka_host.as_str().into(),
-                port: endpoints.kafka_port.into(),
-                rack: (!endpoints.rack.is_empty()).then(|| endpoints.rack.as_str().into()),
-            })
+        self.controller
+            .read(|controller| self.endpoint_of(broker, controller.broker(broker)?))
+    }
+
+    fn endpoint_of(&self, id: BrokerId, broker: &Broker) -> Option<BrokerEndpoint> {
+        if id == self.broker {
+            return Some(self.local_endpoint());
+        }
+        let endpoints = broker.endpoints.as_ref()?;
+        Some(BrokerEndpoint {
+            id,
+            host: endpoints.kafka_host.as_str().into(),
+            port: endpoints.kafka_port.into(),
+            rack: (!endpoints.rack.is_empty()).then(|| endpoints.rack.as_str().into()),
         })
     }
 
     /// Returns the live brokers, including this one, sorted by id.
     #[must_use]
     pub fn brokers(&self) -> Vec<BrokerEndpoint> {
-        let mut brokers = self.all_brokers();
-        brokers.retain(|broker| self.is_alive(broker.id));
+        let (mut brokers, alive) = (self.all_brokers(), self.alive());
+        brokers.retain(|broker| alive.contains(&broker.id));
         brokers
     }
 
     /// Returns all brokers with a known address, including offline ones, sorted by id.
     #[must_use]
     pub fn all_brokers(&self) -> Vec<BrokerEndpoint> {
-        let ids: Vec<BrokerId> = self
-            .controller
-            .read(|controller| controller.brokers().map(|(id, _)| id).collect());
-        ids.into_iter().filter_map(|id| self.endpoint(id)).collect()
+        self.controller.read(|controller| {
+            let brokers = controller.brokers();
+            brokers
+                .filter_map(|(id, broker)| self.endpoint_of(id, broker))
+                .collect()
+        })
     }
 
     /// Returns whether a broker is alive, meaning that it is reachable from this broker or that

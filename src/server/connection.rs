@@ -12,11 +12,12 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::task::Poll;
+use std::task::{self, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -26,9 +27,8 @@ use ottla_net::{Connection, Reader, Writer};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::frame;
 use ottla_protocol::frame::SIZE_BYTES;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::mpsc::error::TryRecvError;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, Sleep};
 
 use crate::admission::AdmittedConnection;
@@ -39,23 +39,22 @@ use crate::dispatch::Peer;
 use crate::handlers::batch_sampler::BatchSampler;
 use crate::memory::MemoryPermit;
 use crate::reply::{ConnectionError, Reply, ReplySlot, detect_other_protocol};
+use crate::reply_queue::ReplyQueue;
 use crate::session::Session;
 use crate::stop::ShutdownSignal;
 
-/// The maximum number of queued replies per connection. Further requests stay unread in the socket.
-const REPLIES_WAITING_MAX: usize = 64;
 /// The maximum total size of a connection's queued ready replies, excluding the reply that is being
 /// written.
 const REPLY_BYTES_WAITING_MAX: usize = 1 << 20;
-/// Replies below this size do not count toward the limit on queued bytes, because
-/// [`REPLIES_WAITING_MAX`] already bounds them.
+/// Replies below this size do not count toward the limit on queued bytes, because the length
+/// of the [`ReplyQueue`] already bounds them.
 const REPLY_BYTES_COUNTED: usize = 4 << 10;
 /// The initial memory reservation for a frame, which grows as bytes arrive. It is small enough that
 /// most of the budget stays free even if every connection announces a large frame.
 const INITIAL_FRAME_BUFFER_BYTES: usize = 8 << 10;
-/// The read buffer size of an idle connection.
-const IDLE_BUFFER_BYTES: usize = 4 << 10;
-/// How long a connection keeps a read buffer sized for its previous frame before it shrinks the
+/// The size of the stack buffer that an idle connection reads into.
+const STACK_BUFFER_BYTES: usize = 4 << 10;
+/// How long a connection keeps a read buffer sized for its previous frame before it frees the
 /// buffer.
 const BUFFER_KEEP_TIME: Duration = Duration::from_secs(1);
 /// Leftover bytes of the next frame are copied to a new buffer if they are fewer than this limit.
@@ -103,7 +102,7 @@ pub(super) async fn serve(
     let AdmittedConnection {
         connection,
         session,
-        sign_in,
+        mut sign_in,
     } = admitted;
     let Connection {
         reader,
@@ -111,7 +110,7 @@ pub(super) async fn serve(
         peer,
         ..
     } = connection;
-    let (slots, queue) = mpsc::channel(REPLIES_WAITING_MAX);
+    let queue = ReplyQueue::new();
     // Set to true when the peer disconnects or the broker shuts down, so that waiting fetches
     // return immediately.
     let (closing, closed) = watch::channel(false);
@@ -125,12 +124,12 @@ pub(super) async fn serve(
 
     let mut frames = FrameReader::new(reader);
     let reading = async {
-        let outcome = read_requests(&context, &peer, sign_in, &mut frames, &slots, stop).await;
-        drop(slots);
+        let outcome = read_requests(&context, &peer, &mut sign_in, &mut frames, &queue, stop).await;
+        queue.close();
         closing.send_replace(true);
         outcome
     };
-    let writing = write_replies(&context, &peer, writer, queue);
+    let writing = write_replies(&context, &peer, writer, &queue);
     tokio::pin!(reading, writing);
     let first_to_end = poll_fn(|task| {
         if let Poll::Ready(written) = writing.as_mut().poll(task) {
@@ -139,7 +138,7 @@ pub(super) async fn serve(
         if let Poll::Ready(outcome) = reading.as_mut().poll(task) {
             return Poll::Ready(Either::Right(outcome));
         }
-        // The reader does not wake the writer when it queues a reply (see `next_reply`).
+        // The reader does not wake the writer when it queues a reply (see `ReplyQueue::pop`).
         writing.as_mut().poll(task).map(Either::Left)
     });
     match first_to_end.await {
@@ -153,22 +152,12 @@ pub(super) async fn serve(
     }
 }
 
-/// Returns the next queued reply, without registering a waker. [`serve`] polls the writer after the
-/// reader instead, because tokio wakes a second thread whenever a task wakes itself.
-async fn next_reply(queue: &mut mpsc::Receiver<QueuedReply>) -> Option<QueuedReply> {
-    poll_fn(|_| match queue.try_recv() {
-        Err(TryRecvError::Empty) => Poll::Pending,
-        received => Poll::Ready(received.ok()),
-    })
-    .await
-}
-
 async fn read_requests(
     context: &Arc<Context>,
     peer: &Peer,
-    mut sign_in: SaslState,
+    sign_in: &mut SaslState,
     frames: &mut FrameReader,
-    slots: &mpsc::Sender<QueuedReply>,
+    queue: &ReplyQueue<QueuedReply>,
     stop: &ShutdownSignal,
 ) -> Result<(), ConnectionError> {
     let room = Arc::new(Semaphore::new(REPLY_BYTES_WAITING_MAX));
@@ -190,7 +179,7 @@ async fn read_requests(
                 .expect("every frame contains an API key"),
         );
         let read_at = Instant::now();
-        let slot = dispatch::dispatch(context, peer, &mut sign_in, frame, &mut memory).await?;
+        let slot = dispatch::dispatch(context, peer, sign_in, frame, &mut memory).await?;
 
         // Do not execute requests that were pipelined after a request that closes the connection.
         let is_last = matches!(slot, ReplySlot::Ready(Reply::Last(_)));
@@ -201,8 +190,6 @@ async fn read_requests(
             0 => None,
             bytes => Arc::clone(&room).acquire_many_owned(bytes).await.ok(),
         };
-        // The send fails if the writer has exited because the peer stopped reading or a reply
-        // closed the connection.
         let queued = QueuedReply {
             slot,
             api_key,
@@ -210,7 +197,8 @@ async fn read_requests(
             _memory: memory,
             _waiting: waiting,
         };
-        if slots.send(queued).await.is_err() || is_last {
+        queue.push(queued).await;
+        if is_last {
             break;
         }
     }
@@ -344,26 +332,26 @@ impl FrameReader {
         let began = Instant::now();
         // Size the buffer for the previous frame, so that a similar frame arrives in one read and
         // is never copied.
-        let mut room =
-            (self.last_frame_bytes + PREFIX_BYTES).clamp(IDLE_BUFFER_BYTES, READ_AHEAD_BYTES_MAX);
-        loop {
-            self.buffer = BytesMut::with_capacity(room);
-            let until = if room > IDLE_BUFFER_BYTES {
-                idle.min(BUFFER_KEEP_TIME)
-            } else {
-                idle
-            };
-            self.idle_timer.as_mut().reset(began + until);
+        let expected = (self.last_frame_bytes + PREFIX_BYTES).min(READ_AHEAD_BYTES_MAX);
+        if expected > STACK_BUFFER_BYTES {
+            self.buffer = BytesMut::with_capacity(expected);
+            let until = began + idle.min(BUFFER_KEEP_TIME);
+            self.idle_timer.as_mut().reset(until);
             tokio::select! {
                 biased;
                 read = self.reader.read_buf(&mut self.buffer) => return Ok(read?),
                 () = &mut self.idle_timer => {}
             }
-            if until == idle {
-                return Err(ConnectionError::Idle);
-            }
-            room = IDLE_BUFFER_BYTES;
         }
+
+        self.buffer = BytesMut::new();
+        self.idle_timer.as_mut().reset(began + idle);
+        self.buffer = tokio::select! {
+            biased;
+            read = poll_fn(|task| poll_read_available(&mut self.reader, task)) => read?,
+            () = &mut self.idle_timer => return Err(ConnectionError::Idle),
+        };
+        Ok(self.buffer.len())
     }
 
     /// Reads the rest of a frame whose first bytes are in the buffer.
@@ -435,6 +423,18 @@ impl FrameReader {
     }
 }
 
+/// Reads the available bytes into a buffer of exactly their size. A connection therefore holds no
+/// buffer while it waits for a request, and a waiting fetch holds only its own frame.
+fn poll_read_available(
+    reader: &mut Reader,
+    task: &mut task::Context<'_>,
+) -> Poll<io::Result<BytesMut>> {
+    let mut stack = [const { MaybeUninit::uninit() }; STACK_BUFFER_BYTES];
+    let mut buffer = ReadBuf::uninit(&mut stack);
+    ready!(Pin::new(reader).poll_read(task, &mut buffer))?;
+    Poll::Ready(Ok(BytesMut::from(buffer.filled())))
+}
+
 /// The length of a request's prefix: the frame size and the API key.
 const PREFIX_BYTES: usize = SIZE_BYTES + 2;
 /// The number of extra bytes to read past the end of a frame, in case the next frame has already
@@ -445,12 +445,12 @@ async fn write_replies(
     context: &Context,
     peer: &Peer,
     mut writer: Writer,
-    mut queue: mpsc::Receiver<QueuedReply>,
+    queue: &ReplyQueue<QueuedReply>,
 ) -> Result<(), ConnectionError> {
     // Small Produce responses that are ready to send. One fsync often completes several requests,
     // so their responses share one write.
     let mut gathered: Vec<Bytes> = Vec::new();
-    while let Some(queued) = next_reply(&mut queue).await {
+    while let Some(queued) = queue.pop().await {
         let is_produce = queued.api_key == ApiKey::Produce.key();
         let reply = match queued.slot {
             ReplySlot::Ready(reply) => reply,
@@ -556,7 +556,7 @@ mod tests {
         const IDLE: Duration = Duration::from_secs(10);
         let (mut client, server) = tokio::io::duplex(64);
         let mut frames = FrameReader::new(Box::new(server));
-        for last_frame_bytes in [0, 2 * IDLE_BUFFER_BYTES, 0] {
+        for last_frame_bytes in [0, 2 * STACK_BUFFER_BYTES, 0] {
             frames.last_frame_bytes = last_frame_bytes;
             let send = async {
                 tokio::time::advance(IDLE * 3 / 4).await;
@@ -570,6 +570,24 @@ mod tests {
         let read = frames.first_bytes(IDLE).await;
         assert!(matches!(read, Err(ConnectionError::Idle)));
         assert_eq!(began.elapsed().as_secs(), IDLE.as_secs());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_connection_holds_no_read_buffer() {
+        const IDLE: Duration = Duration::from_secs(10);
+        let (mut client, server) = tokio::io::duplex(64);
+        let mut frames = FrameReader::new(Box::new(server));
+        for last_frame_bytes in [0, 2 * STACK_BUFFER_BYTES] {
+            frames.last_frame_bytes = last_frame_bytes;
+            let waited = tokio::time::timeout(IDLE / 2, frames.first_bytes(IDLE)).await;
+            assert!(waited.is_err());
+            assert_eq!(frames.buffer.capacity(), 0);
+        }
+
+        frames.last_frame_bytes = 0;
+        client.write_all(&[0; 50]).await.unwrap();
+        assert_eq!(frames.first_bytes(IDLE).await.unwrap(), 50);
+        assert_eq!(frames.buffer.capacity(), 50);
     }
 
     #[test]

@@ -21,6 +21,7 @@ pub mod listener;
 pub mod log_limiter;
 pub mod memory;
 pub mod reply;
+mod reply_queue;
 pub mod session;
 mod stop;
 pub mod throttle;
@@ -184,5 +185,19 @@ async fn run_connection(
             tracing::info!(%peer, %error, "closed a connection")
         }
         Err(error) => tracing::warn!(%peer, %error, "closed a connection"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_future_of_a_connection_is_at_most_six_kibibytes() {
+        fn future_bytes<A, B, C, D, F>(_: impl FnOnce(A, B, C, D) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = future_bytes(run_connection);
+        assert!(bytes <= 6 << 10, "{bytes} bytes: box the large futures");
     }
 }

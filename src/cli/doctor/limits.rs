@@ -9,8 +9,8 @@ use rustix::process::{Resource, getrlimit};
 
 use super::cluster::Cluster;
 use super::finding::{Check, Finding, Observation, Severity};
+use crate::descriptors::DescriptorBudget;
 use crate::host::{LocalBroker, Process};
-use crate::serve::connections_with;
 
 /// The open file limit that `docs/guides/operations.md` recommends.
 const OPEN_FILES_ADVISED: u64 = 65_536;
@@ -114,15 +114,16 @@ pub(super) fn evaluate(
     let mut found = vec![Check::MapCount.of(&limits.maps, |limit| maps(*limit))];
     if let Some(config) = config {
         let replicas = cluster.map_or(0, |cluster| cluster.replicas_on(config.broker.id.0));
-        found.push(Check::OpenFiles.of(&limits.files, |files| {
-            open_files(files, config.limits.connections)
-        }));
+        found.push(Check::OpenFiles.of(&limits.files, |files| open_files(files, config)));
         found.push(Check::Memory.of(&limits.memory, |limit| memory(*limit, config, replicas)));
     }
     found
 }
 
-fn open_files(files: &Files, configured: u32) -> Finding {
+fn open_files(files: &Files, config: &Config) -> Finding {
+    let configured = config.limits.connections;
+    let has_peers = !config.cluster.seeds.is_empty();
+    let connections_with = |limit| DescriptorBudget { limit, has_peers }.connections_max();
     let Files {
         limit,
         process,

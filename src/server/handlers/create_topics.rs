@@ -1,6 +1,7 @@
 //! CreateTopics, and automatic topic creation for Metadata requests.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
@@ -287,10 +288,19 @@ pub(super) async fn wait_until_served(call: &Call, topics: &[TopicId], deadline:
         Some(HostedPartition::Offline(_)) => true,
         Some(HostedPartition::Online(_)) | None => context.leader(*id).is_some(),
     };
-    context
-        .controller
-        .wait_served(left, || partitions.iter().all(is_served))
-        .await
+    // Each new leader triggers a check, so resume after the partitions that were already served.
+    let served = AtomicUsize::new(0);
+    let are_served = || {
+        let from = served.load(Ordering::Relaxed);
+        let until = from
+            + partitions[from..]
+                .iter()
+                .take_while(|id| is_served(id))
+                .count();
+        served.store(until, Ordering::Relaxed);
+        until == partitions.len()
+    };
+    context.controller.wait_served(left, are_served).await
 }
 
 fn result(

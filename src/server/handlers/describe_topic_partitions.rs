@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_base::ids::PartitionIndex;
+use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -11,8 +11,9 @@ use ottla_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPart
 use ottla_protocol::value::Text;
 use ottla_state::access::{Operation, ResourceType};
 use ottla_state::metadata::names::{check_name, is_internal};
+use ottla_state::metadata::{ClusterMetadata, Topic};
 
-use super::topic_view::{self, TopicView};
+use super::topic_view;
 use crate::call::Call;
 
 /// The maximum number of partitions per response, regardless of the client's limit (Kafka's
@@ -51,26 +52,29 @@ pub async fn handle(
         .unwrap_or(0)
     };
     if wants_all {
-        let views: Vec<TopicView> = call.context.controller.read(|controller| {
-            // A page holds at most `limit` topics. One extra topic is needed for the cursor of the
-            // next page.
+        let views: Vec<TopicSlice> = call.context.controller.read(|controller| {
             let (acls, client) = (&controller.access().acls, call.client());
             let is_seen = |name: &str| {
                 !call.is_restricted()
                     || acls.allows(client, Operation::Describe, ResourceType::Topic, name)
             };
-            let topics = controller
+            let (mut views, mut left) = (Vec::new(), limit);
+            for topic in controller
                 .topics_from(&cursor_name)
                 .filter(|topic| is_seen(&topic.name))
-                .take(limit + 1);
-            topics
-                .map(|topic| TopicView::of(controller, topic))
-                .collect()
+            {
+                let view = TopicSlice::of(controller, topic, start(&topic.name), left);
+                // The first topic after a full page is only needed for the next cursor.
+                let is_last = left == 0;
+                left -= view.partitions.len();
+                views.push(view);
+                if is_last {
+                    break;
+                }
+            }
+            views
         });
-        for view in views {
-            let from = start(&view.name);
-            page.add(call, view, from);
-        }
+        views.into_iter().for_each(|view| page.add(call, view));
     } else {
         let names: BTreeSet<Text> = request.topics.into_iter().map(|topic| topic.name).collect();
         for name in names.into_iter().filter(|name| *name >= cursor_name) {
@@ -88,12 +92,9 @@ pub async fn handle(
             match call.context.controller.read(|controller| {
                 controller
                     .topic(&name)
-                    .map(|topic| TopicView::of(controller, topic))
+                    .map(|topic| TopicSlice::of(controller, topic, start(&name), page.left))
             }) {
-                Some(view) => {
-                    let from = start(&view.name);
-                    page.add(call, view, from);
-                }
+                Some(view) => page.add(call, view),
                 None => page.topics.push(unknown(call, name)),
             }
         }
@@ -158,6 +159,38 @@ fn unknown(call: &Call, name: Text) -> DescribeTopicPartitionsResponseTopic {
     }
 }
 
+/// The part of a topic that fits on a page, copied from the controller state.
+struct TopicSlice {
+    id: TopicId,
+    name: Text,
+    /// The partitions, each with the broker ids of its replicas in assignment order.
+    partitions: Vec<(PartitionIndex, Vec<i32>)>,
+    /// The first partition that did not fit.
+    next: Option<PartitionIndex>,
+}
+
+impl TopicSlice {
+    /// Copies at most `most` partitions, starting at index `from`.
+    fn of(controller: &ClusterMetadata, topic: &Topic, from: usize, most: usize) -> Self {
+        let index =
+            |at| PartitionIndex(i32::try_from(at).expect("a partition index fits in an i32"));
+        let mut indexes = (from..topic.partitions.len()).map(index);
+        let copy = |partition| {
+            let replicas = controller.reported_replicas(PartitionId {
+                topic: topic.id,
+                partition,
+            });
+            (partition, replicas.map(|it| it.broker.0).collect())
+        };
+        Self {
+            id: topic.id,
+            name: topic.name.as_str().into(),
+            partitions: indexes.by_ref().take(most).map(copy).collect(),
+            next: indexes.next(),
+        }
+    }
+}
+
 /// The partitions of one response.
 struct Page {
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
@@ -178,27 +211,23 @@ impl Page {
         self.next.is_some()
     }
 
-    /// Adds a topic's partitions, starting at index `from`, until the page is full.
-    fn add(&mut self, call: &Call, view: TopicView, from: usize) {
+    /// Adds a slice of a topic, unless the page is already full.
+    fn add(&mut self, call: &Call, view: TopicSlice) {
         if self.is_full(&view.name) {
             return;
         }
-        let TopicView {
+        let TopicSlice {
             id,
             name,
             partitions,
+            next,
         } = view;
-        let end = partitions.len().min(from.saturating_add(self.left));
-        if end < partitions.len() {
-            let partition_index =
-                i32::try_from(end.max(from)).expect("a partition index fits in an i32");
-            self.next = Some(Cursor {
-                topic_name: name.clone(),
-                partition_index,
-            });
-        }
+        self.next = next.map(|next| Cursor {
+            topic_name: name.clone(),
+            partition_index: next.0,
+        });
 
-        let taken = partitions.into_iter().take(end).skip(from);
+        let taken = partitions.into_iter();
         let described =
             taken.map(
                 |(index, replica_nodes)| DescribeTopicPartitionsResponsePartition {

@@ -602,6 +602,7 @@ impl Fetch {
             self.has_failure |= matches!(part.place, PartitionLocation::Unserved);
             return;
         };
+        replica.mark_in_use(self.now);
         self.bytes -= std::mem::take(&mut part.bytes);
 
         let is_copied = self.call.session.listener.config.protocol.has_tls();
@@ -638,10 +639,11 @@ impl Fetch {
         let read = match position {
             Ok(None) if part.is_idle => Ok((FetchedBatches::default(), EpochEndOffset::default())),
             Ok(None) => {
+                // Box the reads so that a waiting fetch does not pay for the size of their futures.
+                let patience = &mut self.patience;
                 let read = if self.read_committed {
-                    let read = replica
-                        .read_committed(marks, offset, limit, &mut self.patience)
-                        .await;
+                    let read =
+                        Box::pin(replica.read_committed(marks, offset, limit, patience)).await;
                     read.map(|(fetched, found)| {
                         aborted = found;
                         // kafkajs needs aborted transactions sorted by first offset, or it delivers
@@ -650,7 +652,7 @@ impl Fetch {
                         fetched
                     })
                 } else {
-                    replica.read(marks, offset, limit, &mut self.patience).await
+                    Box::pin(replica.read(marks, offset, limit, patience)).await
                 };
                 // The read may have waited for the disk.
                 self.now = Instant::now();
@@ -704,7 +706,6 @@ fn validate_position(
     if want.last_fetched_epoch >= 0 {
         let epoch = u64::try_from(want.last_fetched_epoch).expect("not negative");
         let (found, end) = replica
-            .log()
             .end_offset_for_epoch(Term(epoch))
             .ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
         if want.offset < marks.log_start.0 {
@@ -821,4 +822,18 @@ fn add_results(call: &Call, answers: Vec<PartitionFetchResult>, response: &mut F
             },
         )
         .collect();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiting_fetch_is_at_most_two_kibibytes() {
+        fn future_bytes<A, B, C, F>(_: impl FnOnce(A, B, C) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = future_bytes(execute_fetch);
+        assert!(bytes <= 2 << 10, "{bytes} bytes: box the large futures");
+    }
 }

@@ -13,7 +13,7 @@
 //! The current time is passed in as an argument, and no function in this module waits. Lock order:
 //! the cache, then a session.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -142,6 +142,11 @@ struct Cache {
     slots: usize,
     random: StdRng,
     sessions: BTreeMap<i32, CacheEntry>,
+    /// The session ids, least recently used first. Every client without a session asks for one in
+    /// each request, so finding a session to evict must not scan the cache.
+    by_last_use: BTreeSet<(Instant, i32)>,
+    /// The ids of the established sessions, by number of partitions.
+    established_by_size: BTreeSet<(usize, i32)>,
     /// The total number of partitions across all sessions.
     partitions: usize,
 }
@@ -152,6 +157,14 @@ struct CacheEntry {
     created: Instant,
     last_used: Instant,
     partitions: usize,
+}
+
+impl CacheEntry {
+    /// Returns the session's number of partitions if it has been in use for long enough to be
+    /// evicted in favor of a larger one.
+    fn established_size(&self) -> Option<usize> {
+        (self.last_used.duration_since(self.created) > EVICTION_AGE).then_some(self.partitions)
+    }
 }
 
 /// One session's partitions, in the order in which they are read.
@@ -191,6 +204,8 @@ impl FetchSessionCache {
                 slots,
                 random,
                 sessions: BTreeMap::new(),
+                by_last_use: BTreeSet::new(),
+                established_by_size: BTreeSet::new(),
                 partitions: 0,
             }),
         }
@@ -341,9 +356,20 @@ impl Cache {
             self.remove(id);
             return Ok(SessionUpdate::Closed(ask.wanted));
         }
+
+        let size_before = slot.established_size();
+        self.by_last_use.remove(&(slot.last_used, id));
+        self.by_last_use.insert((now, id));
         slot.last_used = now;
         self.partitions = self.partitions - slot.partitions + session.places.len();
         slot.partitions = session.places.len();
+        let size = slot.established_size();
+        if size != size_before {
+            if let Some(size) = size_before {
+                self.established_by_size.remove(&(size, id));
+            }
+            self.established_by_size.extend(size.map(|size| (size, id)));
+        }
         if self.partitions > PARTITIONS_MAX {
             // The client will request a new session, be denied one, and fetch without a session.
             self.remove(id);
@@ -363,6 +389,8 @@ impl Cache {
     fn remove(&mut self, id: i32) {
         if let Some(slot) = self.sessions.remove(&id) {
             self.partitions -= slot.partitions;
+            self.by_last_use.remove(&(slot.last_used, id));
+            self.established_by_size.remove(&(slot.partitions, id));
         }
     }
 
@@ -393,6 +421,7 @@ impl Cache {
         };
         let session = Arc::new(Mutex::new(session));
         self.partitions += answers.len();
+        self.by_last_use.insert((now, id));
         self.sessions.insert(
             id,
             CacheEntry {
@@ -409,17 +438,11 @@ impl Cache {
     /// an idle session, and otherwise picks the smallest established session if it is smaller than
     /// the new one. Returns whether a session was evicted.
     fn evict(&mut self, partitions: usize, now: Instant) -> bool {
-        let stale = self
-            .sessions
-            .iter()
-            .min_by_key(|(id, slot)| (slot.last_used, **id));
-        let stale = stale.filter(|(_, slot)| now.duration_since(slot.last_used) > EVICTION_AGE);
-        let victim = stale.map(|(id, _)| *id).or_else(|| {
-            let settled =
-                |slot: &CacheEntry| slot.last_used.duration_since(slot.created) > EVICTION_AGE;
-            let candidates = self.sessions.iter().filter(|(_, slot)| settled(slot));
-            let smallest = candidates.min_by_key(|(id, slot)| (slot.partitions, **id))?;
-            (smallest.1.partitions < partitions).then_some(*smallest.0)
+        let oldest = self.by_last_use.first();
+        let idle = oldest.filter(|(last_used, _)| now.duration_since(*last_used) > EVICTION_AGE);
+        let victim = idle.map(|(_, id)| *id).or_else(|| {
+            let (size, id) = self.established_by_size.first()?;
+            (*size < partitions).then_some(*id)
         });
         if let Some(id) = victim {
             self.remove(id);

@@ -55,6 +55,9 @@ pub(super) async fn call_coordinator(
         .controller
         .read(|controller| controller.coordinator_for(CoordinatorKind::Group, group))
         .ok_or(ErrorCode::NOT_COORDINATOR)?;
+    if let Some(replica) = call.context.replicas.get(id) {
+        replica.mark_in_use(tokio::time::Instant::now());
+    }
     call_partition_coordinator(call, id, alone, work).await
 }
 

@@ -175,6 +175,7 @@ async fn look_up_offset(
         .replicas
         .get(id)
         .ok_or_else(|| error::missing_partition(&call.context, id))?;
+    replica.mark_in_use(tokio::time::Instant::now());
     let marks = replica.watermarks();
     if replica_id != THIS_REPLICA {
         error::leader_epoch(marks.term, asked.current_leader_epoch)?;
@@ -192,7 +193,7 @@ async fn look_up_offset(
     };
     Ok(match wanted {
         OffsetQuery::Latest => at(end, marks.term),
-        OffsetQuery::Earliest => at(marks.log_start, replica.log().epoch_at(marks.log_start)),
+        OffsetQuery::Earliest => at(marks.log_start, replica.epoch_at(marks.log_start)),
         OffsetQuery::Tiered => OffsetLookup {
             offset: UNKNOWN,
             timestamp: UNKNOWN,

@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use ottla_base::ids::TopicId;
+use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -33,6 +33,10 @@ const IDS_FROM: i16 = 12;
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
 /// The maximum time that one request spends on auto-creating topics.
 const CREATE_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// If a topic has more leaderless partitions than this, the client is unlikely to be waiting for all
+/// of them.
+const AWAITED_PARTITIONS_MAX: usize = 64;
 
 /// Handles one Metadata request.
 pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
@@ -71,16 +75,12 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
     topics.sort_by_key(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
 
     let context = &call.context;
-    let mut brokers = Vec::new();
-    for broker in context.brokers() {
-        let id = broker.id.0;
-        match call.session.reach(context, broker) {
-            Some(reached) => brokers.push(to_response_broker(reached)),
-            None => hide_leader(call, &mut topics, id),
-        }
+    let (brokers, without_listener) = call.session.live_brokers(context);
+    for broker in without_listener {
+        hide_leader(call, &mut topics, broker.0);
     }
     let mut response = MetadataResponse {
-        brokers,
+        brokers: brokers.into_iter().map(to_response_broker).collect(),
         cluster_id: Some(context.cluster_id.as_str().into()),
         controller_id: context.controller_for_clients(),
         topics,
@@ -156,7 +156,8 @@ fn all(call: &Call) -> Vec<MetadataResponseTopic> {
     seen.sort_unstable_by_key(|view| view.id);
     let served = seen
         .into_iter()
-        .map(|view| describe_some(call, view, |stands| !stands.awaits_first_leader));
+        .map(|view| describe_some(call, view, |state| !state.awaits_first_leader));
+    let served = served.map(|topic| handle_leaderless(call, topic, false));
     let mut topics: Vec<_> = served
         .filter(|topic| !topic.partitions.is_empty())
         .collect();
@@ -273,7 +274,46 @@ fn failed(error_code: ErrorCode, name: Option<Text>, topic_id: TopicId) -> Metad
 }
 
 fn describe(call: &Call, view: TopicView) -> MetadataResponseTopic {
-    describe_some(call, view, |_| true)
+    handle_leaderless(call, describe_some(call, view, |_| true), true)
+}
+
+/// Speeds up the elections that the client may be waiting for (decision 27). If a topic has few
+/// leaderless partitions and `is_named` in the request, all of them go first. If it has many, each
+/// gets a provisional leader with an unknown epoch, and the first request there starts its election.
+fn handle_leaderless(
+    call: &Call,
+    mut topic: MetadataResponseTopic,
+    is_named: bool,
+) -> MetadataResponseTopic {
+    let (context, topic_id) = (&call.context, topic.topic_id);
+    let is_leaderless =
+        |it: &MetadataResponsePartition| it.error_code == ErrorCode::LEADER_NOT_AVAILABLE;
+    let are_many = topic
+        .partitions
+        .iter()
+        .filter(|it| is_leaderless(it))
+        .count()
+        > AWAITED_PARTITIONS_MAX;
+    for partition in topic.partitions.iter_mut().filter(|it| is_leaderless(it)) {
+        let id = PartitionId {
+            topic: topic_id,
+            partition: PartitionIndex(partition.partition_index),
+        };
+        let replicas: Vec<BrokerId> = partition
+            .replica_nodes
+            .iter()
+            .copied()
+            .map(BrokerId)
+            .collect();
+        if !are_many {
+            if is_named {
+                context.node.request_election(id, &replicas);
+            }
+        } else if let Some(leader) = topic_view::provisional_leader(context, id, &replicas) {
+            (partition.error_code, partition.leader_id) = (ErrorCode::NONE, leader.0);
+        }
+    }
+    topic
 }
 
 /// Returns the topic with the partitions that `is_shown` selects.
@@ -288,15 +328,15 @@ fn describe_some(
         partitions,
     } = view;
     let partitions = partitions.into_iter().filter_map(|(index, replica_nodes)| {
-        let stands = topic_view::partition(&call.context, id, index, &replica_nodes);
-        is_shown(&stands).then_some(MetadataResponsePartition {
-            error_code: stands.error_code,
+        let state = topic_view::partition(&call.context, id, index, &replica_nodes);
+        is_shown(&state).then_some(MetadataResponsePartition {
+            error_code: state.error_code,
             partition_index: index.0,
-            leader_id: stands.leader_id,
-            leader_epoch: stands.leader_epoch,
+            leader_id: state.leader_id,
+            leader_epoch: state.leader_epoch,
             replica_nodes,
-            isr_nodes: stands.isr,
-            offline_replicas: stands.offline,
+            isr_nodes: state.isr,
+            offline_replicas: state.offline,
         })
     });
     MetadataResponseTopic {

@@ -63,7 +63,7 @@ fn end_of_epoch(
         .ok_or_else(|| error::missing_partition(&call.context, id))?;
     error::leader_epoch(replica.term(), asked.current_leader_epoch)?;
     let epoch = u64::try_from(asked.leader_epoch).ok().map(Term);
-    let end = epoch.and_then(|epoch| replica.log().end_offset_for_epoch(epoch));
+    let end = epoch.and_then(|epoch| replica.end_offset_for_epoch(epoch));
     let (leader_epoch, end_offset) =
         end.map_or((-1, -1), |(term, offset)| (term.epoch(), offset.0));
     Ok(EpochEndOffset {

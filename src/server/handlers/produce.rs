@@ -289,6 +289,7 @@ async fn submit(
         return known(add_leader_hint(call, id, response));
     };
 
+    replica.mark_in_use(Instant::now());
     let bytes = data
         .records
         .map(|records| records.into_bytes())

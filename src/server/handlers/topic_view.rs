@@ -117,3 +117,24 @@ pub(super) fn partition(
         }
     }
 }
+
+/// Returns the broker that is expected to lead a leaderless partition once a client asks for it.
+/// Returns `None` for a new partition, whose first election is already under way.
+pub(super) fn provisional_leader(
+    context: &Context,
+    id: PartitionId,
+    replicas: &[BrokerId],
+) -> Option<BrokerId> {
+    let had_leader = match context.replicas.held(id) {
+        Some(HostedPartition::Offline(_)) => return None,
+        // After a restart of the whole cluster, only the log shows that there was a leader.
+        Some(HostedPartition::Online(replica)) => {
+            let last = replica.log().state().last;
+            last.is_some_and(|last| last.term > Term(0))
+        }
+        None => false,
+    };
+    // A sole replica needs no election, so it can only be leaderless because it has failed.
+    let can_elect = replicas.len() > 1 && (had_leader || context.node.has_seen_leader(id));
+    context.node.expected_leader(replicas).filter(|_| can_elect)
+}

@@ -312,6 +312,33 @@ fn a_full_cache_evicts_idle_or_smaller_sessions_but_not_new_ones() {
 }
 
 #[test]
+fn the_eviction_order_follows_sessions_that_are_used_resized_and_closed() {
+    let (sessions, start) = (FetchSessionCache::new(2, 1), Instant::now());
+    let (grown, other) = (
+        open(&sessions, &[0], start),
+        open(&sessions, &[0, 1], start),
+    );
+    let later = start + EVICTION_AGE + Duration::from_secs(1);
+    let fetch = |request| run(&sessions, request, later, |_| data(0, b"")).error;
+    for id in [grown, other] {
+        assert_eq!(fetch(session_request(id, 1, &[], &[])), ErrorCode::NONE);
+    }
+    let more = session_request(grown, 2, &[1, 2, 3], &[]);
+    assert_eq!(fetch(more), ErrorCode::NONE);
+    assert_eq!(open(&sessions, &[0, 1], later), 0);
+
+    let new = open(&sessions, &[0, 1, 2], later);
+    assert!(!sessions.cache.lock().sessions.contains_key(&other));
+    for id in [grown, new] {
+        assert_eq!(fetch(session_request(id, -1, &[], &[])), ErrorCode::NONE);
+    }
+    let cache = sessions.cache.lock();
+    assert_eq!(cache.sessions.len(), 0);
+    assert_eq!(cache.by_last_use.len(), 0);
+    assert_eq!(cache.established_by_size.len(), 0);
+}
+
+#[test]
 fn a_duplicate_partition_keeps_its_first_position_and_its_last_fetch_offset() {
     let (sessions, now) = (FetchSessionCache::new(2, 1), Instant::now());
     let mut twice = session_request(0, -1, &[3, 4, 3], &[]);
