@@ -9,7 +9,7 @@ use ottla_base::ids::{Offset, PartitionId};
 use ottla_controller::ControllerHandle;
 use ottla_raft::Node;
 use ottla_replica::ReplicaSet;
-use ottla_state::metadata::PartitionScope;
+use ottla_state::metadata::{ClusterMetadata, PartitionScope};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -135,9 +135,7 @@ impl CatchUpCheck {
             return false;
         };
         let replaces_voter = voters.iter().any(|voter| voter.broker == group.me().broker);
-        let brokers = self
-            .controller
-            .read(|controller| controller.brokers().count());
+        let brokers = self.controller.read(ClusterMetadata::broker_count);
         let has_enough_voters = voters.len() >= 3 || brokers < 3 || is_late;
         voters.contains(&group.me()) || (!replaces_voter && has_enough_voters)
     }

@@ -20,7 +20,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_raft::{Node, Peers};
 use ottla_rpc::Peer;
 use ottla_security::Security;
-use ottla_state::metadata::{DirectoryId, Endpoints};
+use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use storage::{open_data_dir, start_flusher};
@@ -30,6 +30,7 @@ use crate::env::{Env, Tuning};
 use crate::error::BrokerError;
 use crate::identity::{DataDir, IdentityError, RunState};
 use crate::listeners::Listeners;
+use crate::long_leases;
 use crate::partitions;
 use crate::partitions::Partitions;
 use crate::reassignment::Reassignment;
@@ -81,7 +82,9 @@ impl BrokerComponents {
             .await?
             .watch(&journal);
         let (tasks, seed) = (Arc::<Tasks>::default(), random.random());
-        let node = start_node(config, env, &home, port, &known, &tasks)?;
+        let had_long_leases = port.is_some() && long_leases::were_granted(&env.disk).await?;
+        let node = start_node(config, env, &home, port, &known, &tasks, had_long_leases)?;
+        let inherited_until = had_long_leases.then(|| node.inherit_long_leases());
 
         let replica_repair = partitions::online_repair::ReplicaRepair::new(&metrics, &node);
         let parts = partitions::open::ControllerParts {
@@ -97,7 +100,17 @@ impl BrokerComponents {
         };
         let controller =
             replica_repair.set_controller(Arc::new(partitions::open::controller(parts).await?));
-        upgrade::enable_framed_appends_when_supported(&node, &controller, &tasks);
+        upgrade::enable_features_when_supported(&node, &controller, &tasks);
+        if port.is_some() {
+            let (node, controller) = (Arc::clone(&node), Arc::clone(&controller));
+            let disk = Arc::clone(&env.disk);
+            tasks.spawn(long_leases::grant_when_needed(
+                node,
+                controller,
+                disk,
+                inherited_until,
+            ));
+        }
 
         let replicas = Arc::default();
         let membership =
@@ -251,6 +264,7 @@ fn start_node(
     port: Option<&registration::InterBrokerPort>,
     known: &[Peer],
     tasks: &Tasks,
+    had_long_leases: bool,
 ) -> Result<Arc<Node>, BrokerError> {
     let (me, beats) = (config.broker.id, port.map(|port| port.beats.handle()));
     let (network, pace) = (
@@ -260,6 +274,13 @@ fn start_node(
     let peers = Peers::paced(network, &home.identity.cluster_id, pace, beats);
     peers.set_shards(config.broker.raft_shards.into());
     let node = Node::new(me, peers, env.seed.rotate_left(17), env.flaws);
+    // Avoid heartbeats to every broker of a large cluster while the controller's state is loading.
+    // The directory of a broker that has just joined has the format of the cluster version.
+    let joined_version = ClusterVersion(home.identity.format_version);
+    if had_long_leases || (!known.is_empty() && joined_version >= ClusterVersion::SPARSE_HEARTBEATS)
+    {
+        node.use_incremental_heartbeats();
+    }
     if let Some(port) = port {
         for (other, address) in known.iter().filter(|(other, _)| *other != me) {
             node.add_peer(*other, address).map_err(|error| {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_base::clock::Clock;
-use ottla_base::ids::{PartitionId, PartitionIndex, ReplicaId};
+use ottla_base::ids::ReplicaId;
 use ottla_config::Config;
 use ottla_controller::ControllerHandle;
 use ottla_flush::Flusher;
@@ -15,6 +15,7 @@ use ottla_net::BoxFuture;
 use ottla_raft::Node;
 use ottla_raft::liveness::SUSPECT_AFTER;
 use ottla_security::Security;
+use ottla_state::metadata::ClusterMetadata;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -24,6 +25,7 @@ use crate::cluster_metrics::ClusterMetricsCollector;
 use crate::error::BrokerError;
 use crate::group_metrics::GroupMetricsCollector;
 use crate::history;
+use crate::partition_scan::PartitionScan;
 use crate::partitions::Partitions;
 use crate::resource_metrics::ResourceMetricsCollector;
 use crate::transaction_metrics::TransactionMetricsCollector;
@@ -79,8 +81,8 @@ impl Health for HealthProbe {
     }
 
     fn update_metrics(&self) -> BoxFuture<'_, ()> {
-        self.cluster.count();
         Box::pin(async {
+            self.cluster.count().await;
             self.groups.count().await;
             tokio::join!(self.transactions.count(), self.resources.count());
         })
@@ -106,6 +108,7 @@ impl HealthProbe {
             controller: Arc::clone(controller),
             replicas: Arc::clone(replicas),
             metrics: Arc::clone(metrics),
+            last_scan: tokio::sync::Mutex::default(),
         };
         let groups = GroupMetricsCollector::of(partitions);
         let transactions = TransactionMetricsCollector {
@@ -200,21 +203,22 @@ pub(super) async fn start_admin(
 /// client whose connection is refused tries another broker instead.
 pub(super) async fn wait_for_leaders(node: &Node, controller: &ControllerHandle) {
     let lives = |replica: &ReplicaId| !node.is_silent_for(replica.broker, SUSPECT_AFTER);
-    let knows = || {
-        controller.read(|controller| {
-            controller.topics().all(|topic| {
-                (0..).zip(&topic.partitions).all(|(at, replicas)| {
-                    let id = PartitionId {
-                        topic: topic.id,
-                        partition: PartitionIndex(at),
-                    };
-                    node.leader_for_clients(id).is_some() || !replicas.iter().any(lives)
-                })
-            })
-        })
-    };
     let until = Instant::now() + LEADER_DISCOVERY_TIMEOUT;
-    while !knows() && Instant::now() < until {
-        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+    let mut scan = PartitionScan::default();
+    let copy = |_: &ClusterMetadata, id, replicas: &[ReplicaId]| (id, replicas.to_vec());
+    while Instant::now() < until
+        && let Some(slice) = scan.next_slice(controller, copy).await
+    {
+        for (id, replicas) in slice {
+            while node.leader_for_clients(id).is_none()
+                && replicas.iter().any(lives)
+                && controller.has_partition(id)
+            {
+                if Instant::now() >= until {
+                    return;
+                }
+                tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+            }
+        }
     }
 }

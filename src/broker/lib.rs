@@ -2,6 +2,7 @@
 //! and the simulation all use this code.
 
 mod admin_listener;
+mod announcements;
 mod audit;
 mod bootstrap;
 mod caught_up;
@@ -17,7 +18,9 @@ mod history;
 pub mod identity;
 mod lifecycle;
 mod listeners;
+mod long_leases;
 mod otlp;
+mod partition_scan;
 mod partitions;
 mod reassignment;
 mod registration;

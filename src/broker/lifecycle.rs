@@ -243,6 +243,7 @@ impl Broker {
         // Drain the audit queue before transferring leaderships, because the audit topic may have
         // no other replica.
         audit::drain(&self.parts.security).await;
+        self.parts.partitions.node.prepare_to_stop();
         if let Some(reassignment) = &self.parts.reassignment {
             reassignment.transfer_all_leaderships().await;
         }

@@ -1,13 +1,16 @@
 //! Carries out replica reassignments and leadership transfers.
 //!
-//! - [`group_members`]: each leader adds and removes members of its own Raft groups, and transfers
-//!   leadership.
+//! - [`group_members`]: each leader adds and removes members of its own Raft groups.
+//! - [`leaders`]: returns leaderships to preferred replicas, and transfers them before shutdown.
+//! - [`availability`]: tracks how long brokers have been reachable.
 //! - [`rebalance`]: the controller leader reassigns replicas to balance them across brokers.
 //! - [`full_disk`]: a broker with a full disk transfers its leaderships.
 //! - [`pending_checks`]: tracks the partitions whose membership needs to be checked.
 
+pub(super) mod availability;
 pub(super) mod full_disk;
 pub(super) mod group_members;
+pub(super) mod leaders;
 pub(super) mod pending_checks;
 pub(super) mod rebalance;
 
@@ -36,6 +39,8 @@ pub(super) struct Reassignment {
     pub(super) elected: Mutex<BTreeSet<PartitionId>>,
     /// Notified when this broker becomes the leader of a partition that is being reassigned.
     pub(super) took_over: Notify,
+    /// Notified when this broker becomes the leader of any partition.
+    pub(super) any_elected: Notify,
 }
 
 impl Reassignment {
@@ -55,12 +60,14 @@ impl Reassignment {
             balances: config.cluster.balance,
             elected: Mutex::default(),
             took_over: Notify::new(),
+            any_elected: Notify::new(),
         })
     }
 
     /// Records that this broker has become the leader of a partition.
     pub(super) fn on_elected(&self, id: PartitionId) {
         self.elected.lock().insert(id);
+        self.any_elected.notify_one();
         if self
             .controller
             .read(|controller| controller.pending_reassignment(id).is_some())

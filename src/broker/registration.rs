@@ -1,7 +1,7 @@
 //! Cluster membership: registers this broker, handles membership RPCs from other brokers, and
 //! tracks their addresses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use ottla_config::Config;
 use ottla_controller::ControllerHandle;
 use ottla_controller::handle::ChangeError;
 use ottla_controller::leadership::elect_preferred;
+use ottla_controller::pacing::SMALL_CLUSTER_MAX;
 use ottla_coordinator::Transactions;
 use ottla_log::disk::Disk;
 use ottla_net::{BoxFuture, Network};
@@ -27,11 +28,13 @@ use ottla_rpc::{
 };
 use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
 use ottla_state::metadata::{
-    ClusterMetadata, ClusterVersion, ControllerError, DirectoryId, Endpoints,
+    BROKERS_MAX, ClusterMetadata, ClusterVersion, ControllerError, DirectoryId, Endpoints,
 };
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
+use crate::announcements::{Announcements, all_addresses};
 use crate::audit;
 use crate::env::Env;
 use crate::error::BrokerError;
@@ -42,6 +45,9 @@ use crate::tasks::Tasks;
 
 /// How long a broker waits before polling the seeds again.
 pub(super) const SEED_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a starting broker of a large cluster waits before it announces itself again. Each Hello
+/// response lists all brokers.
+const LARGE_CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a broker must be unreachable before a broker with the same id and a different data
 /// directory can replace it.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,9 +63,27 @@ pub(super) struct Membership {
     replicas: Arc<ReplicaSet>,
     /// The addresses at which other brokers and clients reach this one.
     endpoints: Endpoints,
-    /// The addresses of other brokers, as last read from the controller's state.
-    met: Mutex<BTreeMap<BrokerId, String>>,
+    met: Mutex<RegisteredAddresses>,
+    /// The new brokers whose Join requests are waiting here. They are registered in one entry.
+    joining: Mutex<BTreeMap<BrokerId, (DirectoryId, Endpoints)>>,
     tasks: Arc<Tasks>,
+}
+
+/// The addresses of other brokers, as last read from the controller's state.
+#[derive(Default)]
+struct RegisteredAddresses {
+    /// The [`ClusterMetadata::brokers_version`] at which they were read.
+    version: Option<RaftIndex>,
+    addresses: BTreeMap<BrokerId, String>,
+}
+
+/// Removes a broker from [`Membership::joining`] when its request completes or is canceled.
+struct PendingJoin<'a>(&'a Membership, BrokerId);
+
+impl Drop for PendingJoin<'_> {
+    fn drop(&mut self) {
+        self.0.joining.lock().remove(&self.1);
+    }
 }
 
 /// Handles RPCs from other brokers, including before this broker has joined a cluster.
@@ -292,7 +316,7 @@ impl MembershipHandler for ClusterHandler {
             let controller = Arc::clone(&membership.controller);
             membership
                 .tasks
-                .spawn(async move { controller.group().heartbeat().await });
+                .spawn(async move { controller.heartbeat_soon().await });
         }
         let peers = if me.cluster_id.is_some() {
             self.peers(&me)
@@ -413,6 +437,7 @@ impl Membership {
             replicas: Arc::clone(replicas),
             endpoints,
             met: Mutex::default(),
+            joining: Mutex::default(),
             tasks: Arc::clone(tasks),
         })
     }
@@ -451,13 +476,9 @@ impl Membership {
             return JoinOutcome::Unavailable(in_use(from.broker));
         }
 
-        let decide = |controller: &ClusterMetadata| {
-            controller.check_joining_broker(from.newest)?;
-            let joining = controller.decide_join(from.broker, from.directory, endpoints);
-            Ok::<_, ControllerError>((joining.records, joining.has_lost_data))
-        };
-        match self.controller.change(decide).await {
-            Ok(forgotten) => {
+        match self.commit_join(from, endpoints, is_other).await {
+            Ok(None) => JoinOutcome::Unavailable(in_use(from.broker)),
+            Ok(Some(forgotten)) => {
                 if forgotten {
                     tracing::warn!(
                         broker = from.broker.0,
@@ -496,6 +517,44 @@ impl Membership {
         }
     }
 
+    /// Registers a joining broker, together with all other new brokers that are waiting. Returns
+    /// whether the broker replaces one with a different data directory, or `None` if it would have
+    /// to although `may_replace` is not set.
+    async fn commit_join(
+        &self,
+        from: &Introduction,
+        endpoints: &Endpoints,
+        may_replace: bool,
+    ) -> Result<Option<bool>, ChangeError<ControllerError>> {
+        let own = (from.directory, endpoints.clone());
+        // A broker of this release supports every cluster version that this broker can be at, so
+        // another request may register it without checking its version.
+        let _pending = (from.newest >= ClusterVersion::NEWEST).then(|| {
+            self.joining.lock().insert(from.broker, own.clone());
+            PendingJoin(self, from.broker)
+        });
+
+        let decide = |controller: &ClusterMetadata| {
+            controller.check_joining_broker(from.newest)?;
+            controller.check_broker_limit(from.broker)?;
+            if controller.broker(from.broker).is_none() {
+                let mut waiting = self.joining.lock().clone();
+                waiting.insert(from.broker, own.clone());
+                if controller.broker_count() + waiting.len() <= BROKERS_MAX
+                    && controller.partitions_with(from.broker) == 0
+                {
+                    return Ok((controller.decide_first_joins(&waiting), Some(false)));
+                }
+            }
+            let joining = controller.decide_join(from.broker, from.directory, endpoints);
+            if joining.has_lost_data && !may_replace {
+                return Ok((Vec::new(), None));
+            }
+            Ok((joining.records, Some(joining.has_lost_data)))
+        };
+        self.controller.change(decide).await
+    }
+
     pub(super) fn endpoints(&self) -> Endpoints {
         self.endpoints.clone()
     }
@@ -504,25 +563,35 @@ impl Membership {
     /// since the last call.
     pub(super) fn refresh_peers(&self) {
         let node = &self.node;
-        let known: Vec<Peer> = self.controller.read(|controller| {
+        let seen = self.met.lock().version;
+        let changed = self.controller.read(|controller| {
+            let version = Some(controller.brokers_version());
             let others = controller.brokers().filter(|(id, _)| *id != self.broker);
-            others
-                .filter_map(|(id, broker)| Some((id, broker.endpoints.as_ref()?.cluster.clone())))
-                .collect()
+            let addresses = others
+                .filter_map(|(id, broker)| Some((id, broker.endpoints.as_ref()?.cluster.clone())));
+            (version > seen).then(|| RegisteredAddresses {
+                version,
+                addresses: addresses.collect(),
+            })
         });
+        let Some(known) = changed else { return };
 
         // Apply only changes. A broker announces a new address directly, before the controller
         // knows it, and stale metadata must not overwrite that address.
         let (gone, new): (Vec<BrokerId>, Vec<Peer>) = {
             let mut met = self.met.lock();
-            let is_gone = |broker: &BrokerId| known.iter().all(|(known, _)| known != broker);
-            let gone = met.keys().copied().filter(is_gone).collect();
+            if met.version >= known.version {
+                return;
+            }
+            let is_gone = |broker: &BrokerId| !known.addresses.contains_key(broker);
+            let gone = met.addresses.keys().copied().filter(is_gone).collect();
             let new = known
+                .addresses
                 .iter()
-                .filter(|(broker, address)| met.get(broker) != Some(address))
-                .cloned()
+                .filter(|(broker, address)| met.addresses.get(broker) != Some(address))
+                .map(|(broker, address)| (*broker, address.clone()))
                 .collect();
-            *met = known.into_iter().collect();
+            *met = known;
             (gone, new)
         };
 
@@ -537,7 +606,7 @@ impl Membership {
         }
     }
 
-    /// Announces this broker's address to all seeds and known peers, and adds the peers that they
+    /// Announces this broker's address to seeds and known peers, and adds the peers that they
     /// report.
     ///
     /// Fails only if retrying cannot help: this broker was removed or replaced, or all responses
@@ -545,20 +614,42 @@ impl Membership {
     async fn introduce(
         &self,
         port: &InterBrokerPort,
+        announcements: &mut Announcements,
         waiting: &mut WaitLogger,
     ) -> Result<(), BrokerError> {
-        let node = &self.node;
-        let me = port.handler.me();
-        let mut addresses: Vec<String> = me.seeds.clone();
-        addresses.extend(
-            node.peers()
-                .addresses()
-                .into_iter()
-                .map(|(_, address)| address),
-        );
-        addresses.sort_unstable();
-        addresses.dedup();
-        addresses.retain(|address| *address != me.address);
+        let (me, peers) = (port.handler.me(), self.node.peers().addresses());
+        let voters = self.controller.group().members().voters;
+        let controllers = voters.iter().flatten().map(|voter| voter.broker);
+        let controllers = controllers.chain(self.controller.leader()).collect();
+        let some = announcements.next_addresses(&me.seeds, &peers, &controllers);
+
+        let mut foreign = self.say_hello(port, some, announcements, waiting).await?;
+        if foreign.is_some() && peers.len() > SMALL_CLUSTER_MAX {
+            // The few addresses of one attempt may be stale, so ask everyone before giving up.
+            let all = all_addresses(&me.seeds, &peers);
+            foreign = self.say_hello(port, all, announcements, waiting).await?;
+        }
+        let Some((address, cluster)) = foreign else {
+            return Ok(());
+        };
+        let mine = me.cluster_id.unwrap_or_default();
+        Err(BrokerError::Cluster(format!(
+            "the data directory belongs to cluster {mine}, but the broker at {address} belongs \
+             to cluster {cluster}: correct cluster.seeds or broker.data_dir"
+        )))
+    }
+
+    /// Sends Hello to `addresses`. If only brokers of other clusters respond, returns the address
+    /// and cluster id of one of them.
+    async fn say_hello(
+        &self,
+        port: &InterBrokerPort,
+        mut addresses: BTreeSet<String>,
+        announcements: &mut Announcements,
+        waiting: &mut WaitLogger,
+    ) -> Result<Option<(String, String)>, BrokerError> {
+        let (node, me) = (&self.node, port.handler.me());
+        addresses.remove(&me.address);
 
         let hellos = addresses
             .iter()
@@ -570,7 +661,7 @@ impl Membership {
                     foreign_cluster = hello
                         .me
                         .cluster_id
-                        .map(|cluster| (address, cluster))
+                        .map(|cluster| (address.clone(), cluster))
                         .or(foreign_cluster);
                 }
                 Ok(hello) if hello.me.broker != me.broker => {
@@ -589,21 +680,17 @@ impl Membership {
             }
         }
 
-        if let Some((address, cluster)) = foreign_cluster.filter(|_| !has_own) {
-            let mine = me.cluster_id.unwrap_or_default();
-            return Err(BrokerError::Cluster(format!(
-                "the data directory belongs to cluster {mine}, but the broker at {address} \
-                 belongs to cluster {cluster}: correct cluster.seeds or broker.data_dir"
-            )));
-        }
-
         // Use an address reported by a third broker only if no address is known for that peer.
         for (broker, address) in reported_peers {
-            if broker != me.broker && node.peers().link(broker).is_none() {
-                drop(node.add_peer(broker, &address));
+            match node.peers().link(broker) {
+                None if broker != me.broker => drop(node.add_peer(broker, &address)),
+                Some(link) if link.address() != address => {
+                    announcements.record_reported(broker, address);
+                }
+                _ => {}
             }
         }
-        Ok(())
+        Ok(foreign_cluster.filter(|_| !has_own))
     }
 
     fn superseded(&self) -> BrokerError {
@@ -635,8 +722,15 @@ impl Membership {
     ) -> Result<(), BrokerError> {
         let mut waiting = WaitLogger::default();
         let directory = DirectoryId(self.home.identity.directory());
+        let (mut announcements, mut next_hello) = (Announcements::new(self.broker), Instant::now());
         loop {
-            self.introduce(port, &mut waiting).await?;
+            if Instant::now() >= next_hello {
+                self.introduce(port, &mut announcements, &mut waiting)
+                    .await?;
+                if self.node.peers().addresses().len() > SMALL_CLUSTER_MAX {
+                    next_hello = Instant::now() + LARGE_CLUSTER_POLL_INTERVAL;
+                }
+            }
             if self.controller.catch_up().await {
                 self.refresh_peers();
                 let known = self

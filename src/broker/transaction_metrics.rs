@@ -65,6 +65,10 @@ impl TransactionMetricsCollector {
 
         let now = Instant::now();
         for replica in self.replicas.open() {
+            // Most partitions have no open transaction, so skip the lease check for them.
+            if replica.first_open_transaction().is_none() {
+                continue;
+            }
             let marks = replica.watermarks();
             let Some(first) = marks.transactions.first_open else {
                 continue;

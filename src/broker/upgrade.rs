@@ -133,8 +133,8 @@ impl Upgrader {
     }
 }
 
-/// Switches to the framed append stream as soon as the applied cluster version allows it.
-pub(super) fn enable_framed_appends_when_supported(
+/// Switches to newer inter-broker formats as soon as the applied cluster version allows them.
+pub(super) fn enable_features_when_supported(
     node: &Arc<Node>,
     controller: &Arc<ControllerHandle>,
     tasks: &Tasks,
@@ -144,11 +144,14 @@ pub(super) fn enable_framed_appends_when_supported(
     let (node, controller) = (Arc::clone(node), Arc::clone(controller));
     let try_enable = move || {
         let version = controller.read(ClusterMetadata::cluster_version);
-        let is_supported = version >= ClusterVersion::FRAMED_APPENDS;
-        if is_supported {
+        if version >= ClusterVersion::FRAMED_APPENDS {
             node.peers().use_framed_appends();
         }
-        is_supported
+        let has_all = version >= ClusterVersion::SPARSE_HEARTBEATS;
+        if has_all {
+            node.use_incremental_heartbeats();
+        }
+        has_all
     };
 
     // Check before any partition opens, so that a restarted broker does not begin with gRPC.

@@ -51,6 +51,9 @@ impl CompactionCheck {
         if let Err(error) = self.check_partition().await {
             tracing::debug!(partition = %self.replica.id(), %error, "failed to check a log for compaction; will retry");
         }
+        if self.last.is_settled {
+            self.replica.shrink_if_hibernating();
+        }
         (self.replica.id(), self.last)
     }
 

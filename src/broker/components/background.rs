@@ -48,6 +48,10 @@ impl BrokerComponents {
         ));
         tasks.spawn(partitions::housekeeping::run(
             Arc::clone(partitions),
+            stopping.clone(),
+        ));
+        tasks.spawn(partitions::producer_expiry::run(
+            Arc::clone(replicas),
             idle,
             stopping.clone(),
         ));

@@ -1,5 +1,5 @@
 //! Periodic maintenance of active partitions: retention, checkpoints and background flushes. Idle
-//! partitions are checked less often, and only for time-based retention and producer expiry.
+//! partitions are checked less often, and only for time-based retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use ottla_base::ids::{PartitionId, TopicId};
+use ottla_base::ids::{PartitionId, RaftIndex, TopicId};
 use ottla_controller::ControllerHandle;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::Lane;
@@ -15,22 +15,22 @@ use ottla_log::retention::{NewLogStart, RetentionRules};
 use ottla_metrics::Metrics;
 use ottla_replica::Replica;
 use ottla_state::groups::Topics as _;
-use ottla_state::metadata::PartitionScope;
+use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::names::is_internal;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::{Instant, sleep_until};
 
-use super::producer_expiry::IdleProducers;
 use super::state::Partitions;
 use crate::retry::STEP_TIMEOUT;
 use crate::tasks::stopped;
 
-/// How often to check the number of bytes that crash recovery would replay. A broker writes at most
-/// a few hundred MB in this time.
+/// How often to check the number of bytes that crash recovery would replay, while partitions are
+/// being written. A broker writes at most a few hundred MB in this time.
 const TICK: Duration = Duration::from_millis(250);
-/// The number of ticks between checks of recently written partitions, which amounts to one second.
-const BUSY_ROUND: u32 = 4;
-/// Seconds between checks of all partitions. Each of these checks also checkpoints any new writes.
+/// The interval between checks of recently written partitions.
+const ROUND: Duration = Duration::from_secs(1);
+/// Seconds between checks of all awake partitions. Each of these checks also checkpoints any new
+/// writes.
 const FULL_ROUND: u32 = 30;
 /// Seconds between checks of time-based retention. This matches Kafka's
 /// `log.retention.check.interval.ms`, so records that arrive with old timestamps, as in an import,
@@ -48,31 +48,32 @@ const ENDED_ROUND: u32 = 5;
 /// The timeout for expiring consumer offsets, across all coordinators.
 const OFFSET_EXPIRY_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_CONCURRENT_JOBS: usize = 64;
+/// The number of partitions that time-based retention checks per second.
+const SWEEP_SLICE: usize = 1024;
 
-/// Runs housekeeping until `stop` becomes true. Producer ids expire after `idle` without a write.
-pub(crate) async fn run(
-    partitions: Arc<Partitions>,
-    idle: Duration,
-    mut stop: watch::Receiver<bool>,
-) {
-    let mut ticks = tokio::time::interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut tick, mut round, mut has_marks) = (0u32, 0u32, false);
+/// Runs housekeeping until `stop` becomes true.
+pub(crate) async fn run(partitions: Arc<Partitions>, mut stop: watch::Receiver<bool>) {
+    let (mut next_round, mut round, mut has_marks) = (Instant::now() + ROUND - TICK, 0u32, false);
     // Partitions that were written to in the last second.
     let mut busy = BTreeSet::new();
-    let began = Instant::now();
     let mut compared = Some(partitions.controller.version());
-    let mut producers = IdleProducers::new(idle);
+    let mut sweep = RetentionSweep::Finished;
+    // The metadata versions at the last two full rounds, oldest first.
+    let mut versions = [None; 2];
     loop {
-        let (mut second, mut woken) = (false, false);
-        tokio::select! {
+        let next_tick = match busy.is_empty() {
+            true => next_round,
+            false => next_round.min(Instant::now() + TICK),
+        };
+        let woken = tokio::select! {
             biased;
             () = stopped(&mut stop) => return,
-            () = partitions.wake_housekeeping.notified() => woken = true,
-            _ = ticks.tick() => {
-                tick = (tick + 1) % BUSY_ROUND;
-                second = tick == 0;
-            }
+            () = partitions.wake_housekeeping.notified() => true,
+            () = sleep_until(next_tick) => false,
+        };
+        let second = Instant::now() >= next_round;
+        if second {
+            next_round = (next_round + ROUND).max(Instant::now() + ROUND - TICK);
         }
         let checkpoint_is_due =
             partitions.flusher.replay_bytes.load(Ordering::Relaxed) > REPLAY_BYTES_MAX;
@@ -83,23 +84,12 @@ pub(crate) async fn run(
         round = (round + u32::from(second)) % TIME_ROUND;
         let look = HousekeepingRound {
             full: second && round.is_multiple_of(FULL_ROUND),
-            by_time: second && round == 0,
+            by_time: false,
         };
         let checkpoint = look.full || checkpoint_is_due;
         let looked_at = due_jobs(&partitions, &mut busy, look, (second, checkpoint));
         has_marks |= looked_at.iter().any(|turn| turn.touched);
-        // Run the jobs concurrently. Each waits for its partition's tasks, so a thousand busy
-        // partitions would take seconds in sequence.
-        let turns = futures::stream::iter(looked_at)
-            .map(|turn| turn.run(&partitions, look))
-            .buffer_unordered(MAX_CONCURRENT_JOBS);
-        log_deleted_records(
-            &partitions.controller,
-            &turns
-                .filter_map(std::future::ready)
-                .collect::<Vec<_>>()
-                .await,
-        );
+        run_jobs(&partitions, looked_at, look).await;
 
         if second {
             partitions.flusher.room.check_recovered();
@@ -116,9 +106,7 @@ pub(crate) async fn run(
         }
 
         if look.full {
-            // A broker that has not seen a topic deletion yet may have announced a leader for that
-            // topic again, so clear those entries.
-            partitions.clear_deleted_leaders(&PartitionScope::all());
+            partitions.clear_announced_leaders(&mut versions, round == 0);
             let disk = Arc::clone(&partitions.disk);
             partitions
                 .disk
@@ -127,15 +115,90 @@ pub(crate) async fn run(
         if second && round.is_multiple_of(ENDED_ROUND) {
             partitions.mark_terminated_offline(&stop).await;
         }
-        producers
-            .expire_if_due(&partitions.replicas, began.elapsed())
-            .await;
         if second {
+            if round == 0 && sweep == RetentionSweep::Finished {
+                sweep = RetentionSweep::After(None);
+            }
+            sweep.advance(&partitions).await;
             partitions
                 .expire_consumer_offsets(&mut compared, round.is_multiple_of(OFFSETS_ROUND))
                 .await;
         }
     }
+}
+
+async fn run_jobs(partitions: &Partitions, jobs: Vec<HousekeepingJob>, look: HousekeepingRound) {
+    // Run the jobs concurrently. Each waits for its partition's tasks, so a thousand busy
+    // partitions would take seconds in sequence.
+    let deleted: Vec<DeletedRecords> = futures::stream::iter(jobs)
+        .map(|job| job.run(partitions, look))
+        .buffer_unordered(MAX_CONCURRENT_JOBS)
+        .filter_map(std::future::ready)
+        .collect()
+        .await;
+    log_deleted_records(&partitions.controller, &deleted);
+}
+
+/// The progress of a time-based retention check of all partitions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RetentionSweep {
+    /// The partitions after this one are still to be checked.
+    After(Option<PartitionId>),
+    Finished,
+}
+
+impl RetentionSweep {
+    /// Checks the next slice of partitions. The hibernating ones share one disk job, and get no
+    /// further work unless they have something to delete.
+    async fn advance(&mut self, partitions: &Partitions) {
+        let Self::After(after) = *self else { return };
+        let slice = partitions.replicas.open_after(after, SWEEP_SLICE);
+        *self = match slice.last() {
+            Some(last) if slice.len() == SWEEP_SLICE => Self::After(Some(last.id())),
+            _ => Self::Finished,
+        };
+
+        let now = partitions.clock.now();
+        let needs_job = move |replica: &Arc<Replica>| {
+            if !replica.group().is_hibernating() || replica.is_purgeable() {
+                return true;
+            }
+            // The job repeats a check that fails, and logs the error.
+            let due = replica
+                .roll_by_age(now)
+                .and_then(|()| replica.retention_due(now, true));
+            replica.log().mark_flushed();
+            replica.log().retry_removal();
+            replica.shrink_if_hibernating();
+            !matches!(due, Ok(None))
+        };
+        let split = move || -> (Vec<_>, Vec<_>) { slice.into_iter().partition(needs_job) };
+        let Ok((due, idle)) = on_disk(&partitions.disk, Lane::Background, split).await else {
+            return;
+        };
+
+        let job = |replica| HousekeepingJob {
+            replica,
+            touched: false,
+            checkpoint: true,
+        };
+        let look = HousekeepingRound {
+            full: true,
+            by_time: true,
+        };
+        run_jobs(partitions, due.into_iter().map(job).collect(), look).await;
+        // A leader postpones a purge for a lagging follower, and forgets it when it hibernates.
+        for replica in idle {
+            if has_removed_prefix(&replica) {
+                replica.group().purge().await;
+            }
+        }
+    }
+}
+
+/// Returns whether retention or compaction has made the start of the Raft log obsolete.
+fn has_removed_prefix(replica: &Replica) -> bool {
+    replica.log_start().max(replica.log().cleaned().cut_limit).0 > 0
 }
 
 /// Returns the jobs for one housekeeping round and updates the set of `busy` partitions. If
@@ -147,15 +210,17 @@ fn due_jobs(
     (second, checkpoint): (bool, bool),
 ) -> Vec<HousekeepingJob> {
     let mut looked_at = Vec::new();
-    // Skip hibernating partitions unless their config has changed or time-based retention is due.
-    // Nothing else about them can change.
-    let is_due = |replica: &Replica| {
-        look.by_time
-            || replica.is_touched()
-            || busy.contains(&replica.id())
-            || (checkpoint && !replica.group().is_hibernating())
-    };
-    for replica in partitions.replicas.open_where(is_due) {
+    // Skip hibernating partitions unless they were touched. Nothing else about them can change.
+    let mut due = partitions.replicas.take_touched();
+    due.extend(busy.iter());
+    let awake = partitions.replicas.awake().into_iter();
+    let awake = awake.filter(|replica| checkpoint || replica.is_touched());
+    due.extend(awake.map(|replica| replica.id()));
+    for id in due {
+        let Some(replica) = partitions.replicas.get(id) else {
+            busy.remove(&id);
+            continue;
+        };
         let touched = replica.take_touched();
         let was_busy = second && busy.remove(&replica.id());
         if touched {
@@ -176,6 +241,21 @@ fn due_jobs(
 }
 
 impl Partitions {
+    /// Clears the leaders of deleted partitions again, because a broker that had not seen the
+    /// deletion may have announced them since. Unless `all` is set, only checks the partitions that
+    /// have changed since the older of `versions`.
+    fn clear_announced_leaders(&self, versions: &mut [Option<RaftIndex>; 2], all: bool) {
+        let since = versions[0].filter(|_| !all);
+        let (version, scope) = self.controller.read(|controller: &ClusterMetadata| {
+            (
+                controller.version(),
+                controller.partitions_changed_since(since),
+            )
+        });
+        *versions = [versions[1], Some(version)];
+        self.clear_deleted_leaders(&scope);
+    }
+
     /// Removes the consumer offsets of topics deleted since metadata version `compared`. Scans all
     /// offsets for expiry instead if `all` is set, if `compared` is `None`, or if too much has
     /// changed since that version.
@@ -228,11 +308,13 @@ impl HousekeepingJob {
         // Emptying a partition rolls its log, so a busy partition with `retention.bytes=0` is only
         // emptied when it is checkpointed.
         let may_empty = self.checkpoint && self.replica.config().retention_bytes == Some(0);
-        if self.touched || look.full || may_empty {
+        let deleted = if self.touched || look.full || may_empty {
             apply_retention(partitions, &self.replica, look, may_empty).await
         } else {
             None
-        }
+        };
+        self.replica.shrink_if_hibernating();
+        deleted
     }
 }
 
@@ -282,7 +364,13 @@ async fn apply_retention(
         looked_at.roll_by_age(now)?;
         looked_at.retention_due_in_round(now, round.by_time, may_empty)
     };
-    match on_disk(&partitions.disk, Lane::Background, look).await {
+    // Only the checks by age read files. A hibernating partition leaves them to the next sweep.
+    let due = if replica.group().is_hibernating() && !round.by_time {
+        Ok(replica.retention_due_in_round(now, false, may_empty))
+    } else {
+        on_disk(&partitions.disk, Lane::Background, look).await
+    };
+    match due {
         Ok(Ok(Some(due))) => expired = move_log_start(&partitions.metrics, replica, due).await,
         Ok(Ok(None)) | Err(_) => {}
         Ok(Err(error)) => {
@@ -291,16 +379,15 @@ async fn apply_retention(
     }
 
     if replica.take_purgeable() {
-        let ended = Arc::clone(replica);
-        let ended = on_disk(&partitions.disk, Lane::Background, move || {
-            ended.roll_below_log_start()
-        })
-        .await;
-        if let Ok(Err(error)) = ended {
-            tracing::warn!(partition = %replica.id(), %error, "failed to roll the active segment");
+        if has_removed_prefix(replica) {
+            let rolled = Arc::clone(replica);
+            let roll = move || rolled.roll_below_log_start();
+            if let Ok(Err(error)) = on_disk(&partitions.disk, Lane::Background, roll).await {
+                tracing::warn!(partition = %replica.id(), %error, "failed to roll the active segment");
+            }
         }
         replica.group().checkpoint().await;
-        if replica.log_start().max(replica.log().cleaned().cut_limit).0 > 0 {
+        if has_removed_prefix(replica) {
             // Sync the journal first. A purge only uses durable checkpoints, and the next purge
             // does not run until the log start offset advances again.
             let (done, synced) = tokio::sync::oneshot::channel();

@@ -358,7 +358,7 @@ impl Partitions {
     ///
     /// `count` is the number of partitions being opened together.
     pub async fn open_partition(&self, id: PartitionId, wanted: AssignedPartition, count: usize) {
-        let replica = match self.try_open(id, &wanted).await {
+        let replica = match self.try_open(id, &wanted, count).await {
             Ok(replica) => replica,
             Err(OpenPartitionError::LostRecords) if wanted.is_shared => {
                 self.replicas.remove(id);
@@ -384,6 +384,7 @@ impl Partitions {
             .state()
             .last
             .is_none_or(|last| last.index == RaftIndex(0));
+        let is_new = is_new && replica.group().term().is_none();
         if is_new && count > MAX_IMMEDIATE_ELECTIONS {
             self.node.set_new(id, count);
         } else if is_new && wanted.founders.first() == Some(&wanted.me) {
@@ -556,6 +557,7 @@ impl Partitions {
         &self,
         id: PartitionId,
         wanted: &AssignedPartition,
+        count: usize,
     ) -> Result<Arc<Replica>, OpenPartitionError> {
         self.release_log(id).await;
         if self.flusher.is_dead() {
@@ -618,6 +620,13 @@ impl Partitions {
             Arc::clone(&self.wake_housekeeping),
             Arc::clone(&self.node),
         );
+        // A few new partitions are about to be used, but thousands of cores would exhaust memory.
+        let is_existing = opened
+            .log
+            .state()
+            .last
+            .is_some_and(|last| last.index > RaftIndex(0));
+        let may_hibernate = is_existing || count > MAX_IMMEDIATE_ELECTIONS;
         let group = GroupConfig {
             me: wanted.me,
             initial_voters: wanted.founders.iter().copied().collect(),
@@ -634,10 +643,8 @@ impl Partitions {
             seed: self.random.lock().random(),
         };
         let config = Arc::clone(&wanted.config);
-        let opened = Replica::open(group, opened.machine, config, published, |task| {
-            self.tasks.spawn(task)
-        })
-        .await;
+        let opened =
+            Replica::open_with(group, opened.machine, config, published, may_hibernate).await;
         opened.map_err(|error| OpenPartitionError::Offline(error.to_string()))
     }
 }

@@ -5,51 +5,76 @@
 //! the same log entry, and a producer that has written in the meantime is kept.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_base::ids::{Offset, PartitionId, ProducerId, Term};
 use ottla_replica::ReplicaSet;
 use ottla_state::partition::EXPIRED_MAX;
 use ottla_state::producer_state::{ExpiredProducer, IdleProducerTracker};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::retry::STEP_TIMEOUT;
+use crate::tasks::stopped;
 
 /// The number of checks per idle timeout. With 10, a producer expires at most 10% late.
 const CHECKS_PER_TIMEOUT: u32 = 10;
 /// The maximum interval between checks. Matches Kafka's `producer.id.expiration.check.interval.ms`.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Expires producers after `idle` without a write, until `stop` becomes true. This has its own
+/// task, because it may have to wake thousands of partitions, one after the other.
+pub(crate) async fn run(
+    replicas: Arc<ReplicaSet>,
+    idle: Duration,
+    mut stop: watch::Receiver<bool>,
+) {
+    let interval = (idle / CHECKS_PER_TIMEOUT).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
+    let (began, mut producers) = (Instant::now(), IdleProducers::new(idle));
+    let checks = async {
+        tokio::time::sleep(CHECK_INTERVAL_MIN).await;
+        loop {
+            producers.expire(&replicas, began.elapsed()).await;
+            tokio::time::sleep(interval).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stopped(&mut stop) => {}
+        () = checks => {}
+    }
+}
 
 /// Tracks how long each producer has been idle.
 #[derive(Debug)]
-pub(crate) struct IdleProducers {
+struct IdleProducers {
     idle: Duration,
-    next: Duration,
     watches: BTreeMap<PartitionId, (Term, IdleProducerTracker)>,
 }
 
 impl IdleProducers {
     /// Creates a tracker that expires producers after `idle` without a write.
-    pub(crate) fn new(idle: Duration) -> Self {
+    fn new(idle: Duration) -> Self {
         Self {
             idle,
-            next: Duration::ZERO,
             watches: BTreeMap::new(),
         }
     }
 
-    /// Expires idle producers in every partition that this broker leads, if a check is due. `now`
-    /// must be monotonic.
-    pub(crate) async fn expire_if_due(&mut self, replicas: &ReplicaSet, now: Duration) {
-        if now < self.next {
-            return;
-        }
-        self.next = now + (self.idle / CHECKS_PER_TIMEOUT).min(CHECK_INTERVAL_MAX);
-
+    /// Expires idle producers in every partition that this broker leads. `now` must be monotonic.
+    async fn expire(&mut self, replicas: &ReplicaSet, now: Duration) {
         let mut before = std::mem::take(&mut self.watches);
         for replica in replicas.open() {
+            tokio::task::coop::consume_budget().await;
             // Work on a copy of the producer list, so that the comparison does not block the
             // leader.
-            let (Some(term), producers) = (replica.term(), replica.last_batches()) else {
+            let producers = replica.last_batches();
+            if producers.is_empty() {
+                continue;
+            }
+            let Some(term) = replica.term() else {
                 continue;
             };
             let watch = before.remove(&replica.id());

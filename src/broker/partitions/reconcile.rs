@@ -28,6 +28,9 @@ use crate::tasks::stopped;
 /// The maximum number of partitions opened or closed concurrently. Concurrency helps because
 /// recovery waits for disk reads, and elections can share journal syncs.
 const OPENING_MAX: usize = 64;
+/// The limit for partitions that the journal already knows. They open without a Raft core, and a
+/// single broker's startup takes one journal sync for this many of them.
+const REOPENING_MAX: usize = 512;
 
 /// The initial backoff before a failed file deletion is retried.
 const REMOVE_BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -204,10 +207,13 @@ impl Partitions {
         }
 
         let count = new.len();
+        // Coordinators go first, because every consumer group and transaction depends on them.
+        new.sort_by_key(|(_, wanted)| !is_internal(&wanted.name));
+        let is_known = |(id, _): &(PartitionId, _)| self.journal.group(*id).vote.is_some();
+        let known = new.iter().take(REOPENING_MAX).filter(|it| is_known(it));
+        let limit = known.count().max(OPENING_MAX);
         let opening = futures::stream::iter(new)
-            .for_each_concurrent(OPENING_MAX, |(id, wanted)| {
-                self.open_partition(id, wanted, count)
-            });
+            .for_each_concurrent(limit, |(id, wanted)| self.open_partition(id, wanted, count));
         opening.await;
     }
 

@@ -27,9 +27,7 @@ impl Partitions {
     /// exits.
     pub(crate) async fn mark_terminated_offline(&self, stop: &watch::Receiver<bool>) {
         let has_ended = |replica: &Arc<Replica>| !replica.group().is_alive();
-        let awake = self
-            .replicas
-            .open_where(|replica| !replica.group().is_hibernating());
+        let awake = self.replicas.awake();
         let ended: Vec<Arc<Replica>> = awake.into_iter().filter(has_ended).collect();
         let is_controller_whole = self.controller.is_alive();
         // During shutdown, all cores are expected to terminate.

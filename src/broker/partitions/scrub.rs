@@ -64,9 +64,18 @@ impl Scrub {
                 .map(|replica| replica.id())
                 .collect();
             let ended = std::mem::take(&mut ends);
-            for id in logs.into_iter().chain([PartitionId::CONTROLLER]) {
+            // Spread a long round evenly, so that it never takes a noticeable share of a core.
+            let count = u32::try_from(logs.len()).unwrap_or(u32::MAX);
+            let is_spread = MIN_ROUND_DURATION_PER_LOG * count > MIN_ROUND_DURATION;
+            for (at, id) in (0..).zip(logs.into_iter().chain([PartitionId::CONTROLLER])) {
+                if is_spread {
+                    sleep_until(began + MIN_ROUND_DURATION_PER_LOG * at).await;
+                }
                 let end = self.scrub_log(id, ended.get(&id).copied()).await;
                 ends.extend(end.map(|end| (id, end)));
+                if let Some(replica) = self.replicas.get(id) {
+                    replica.shrink_if_hibernating();
+                }
             }
             let count = u32::try_from(ends.len()).unwrap_or(u32::MAX);
             sleep_until(began + MIN_ROUND_DURATION.max(MIN_ROUND_DURATION_PER_LOG * count)).await;

@@ -1,7 +1,7 @@
-//! Applies the controller's replica assignments and preferred leaders to Raft groups. Each leader
+//! Applies the controller's replica assignments to Raft groups. Each leader
 //! changes the membership of its own group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use ottla_base::ids::{BrokerId, Offset, PartitionId, RaftIndex, ReplicaId};
 use ottla_controller::leadership::{AT_ONCE, BEHIND_MAX, hand_over};
+use ottla_controller::pacing::{BroadcastPacer, SMALL_CLUSTER_MAX};
 use ottla_raft::group::Members;
 use ottla_raft::transport::cleaned::cleaned_end;
 use ottla_raft::{Group, Node, ProposeError};
@@ -19,7 +20,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Reassignment;
+use super::availability::AvailabilityTracker;
 use super::pending_checks::{MembershipCheck, PendingChecks};
+use super::rebalance::RebalanceState;
 use crate::tasks::stopped;
 
 /// How often group membership is compared with the cluster metadata while the metadata is
@@ -30,19 +33,9 @@ const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The timeout for one membership change step. A timeout means that the group has lost its quorum
 /// or its disk is stalled, and the step is retried later.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a controller voter may be unreachable before it is replaced, if another broker is
-/// available.
-pub(crate) const LOST_AFTER: Duration = Duration::from_secs(30);
-/// How long a broker must be continuously reachable before leaderships and replicas are moved to
-/// it.
-pub(crate) const STEADY_AFTER: Duration = Duration::from_secs(10);
-/// The maximum number of leaderships that a broker returns to preferred leaders per round. It is
-/// limited because clients must discover each new leader.
-const MAX_PREFERRED_TRANSFERS: usize = 8;
-/// How long a stopping broker waits for other brokers to take over its leaderships.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a stopping broker checks whether its leadership transfers have completed.
-const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a broker that has nothing to do and does not vote in the controller group sleeps. A
+/// metadata change or a won election wakes it earlier.
+const DORMANT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Reconciles group membership and leadership until `stop` becomes true. `meet_peers` is called in
 /// each round to pick up brokers that were added to the cluster metadata.
@@ -54,26 +47,39 @@ pub(crate) async fn run(
     let mut decided = this.controller.decided();
     let (mut availability, mut pending) =
         (AvailabilityTracker::default(), PendingChecks::default());
+    let (mut rebalancer, mut membership_changes) =
+        (RebalanceState::default(), BroadcastPacer::default());
+    let mut hibernating_returned_at = None;
     loop {
         meet_peers();
-        this.update_availability(&mut availability);
+        let brokers = this.controller.read(ClusterMetadata::broker_count);
+        let is_small = brokers <= SMALL_CLUSTER_MAX;
+        availability.update(&this.node, this.watched_brokers(is_small, &pending));
         this.replicate_internal_topics().await;
-        this.rebalance(&mut availability).await;
-        let moved = this.reconcile_controller(&availability).await
+        this.rebalance(&availability, &mut rebalancer).await;
+        let moved = this
+            .reconcile_controller(&availability, &mut membership_changes)
+            .await
             | this.reconcile_partitions(&mut pending).await;
-        this.restore_preferred_leaders(&availability, &mut pending)
+        this.restore_preferred_leaders(&availability, &mut pending, &mut hibernating_returned_at)
             .await;
-        let pause = if moved {
-            ACTIVE_POLL_INTERVAL
-        } else {
-            IDLE_POLL_INTERVAL
+
+        let is_idle = !moved && !is_small && pending.is_empty();
+        let pause = async {
+            if moved {
+                return tokio::time::sleep(ACTIVE_POLL_INTERVAL).await;
+            }
+            tokio::time::sleep(IDLE_POLL_INTERVAL).await;
+            if is_idle && !this.votes_in_controller() {
+                drop(tokio::time::timeout(DORMANT_INTERVAL, this.any_elected.notified()).await);
+            }
         };
         tokio::select! {
             biased;
             () = stopped(&mut stop) => return,
             changed = decided.changed() => if changed.is_err() { return },
             () = this.took_over.notified() => {}
-            () = tokio::time::sleep(pause) => {}
+            () = pause => {}
         }
     }
 }
@@ -114,42 +120,6 @@ fn choose_controller_voters(
         .collect()
 }
 
-/// Tracks how long each broker has been reachable or unreachable.
-#[derive(Default)]
-pub(crate) struct AvailabilityTracker {
-    reachable: BTreeMap<BrokerId, Instant>,
-    unreachable: BTreeMap<BrokerId, Instant>,
-    /// The last time replica rebalancing ran.
-    pub(crate) relocated: Option<Instant>,
-}
-
-impl AvailabilityTracker {
-    /// Returns whether a broker has been reachable for [`STEADY_AFTER`], and is therefore unlikely
-    /// to be flapping.
-    pub(crate) fn is_steady(&self, broker: BrokerId) -> bool {
-        self.reachable
-            .get(&broker)
-            .is_some_and(|since| since.elapsed() > STEADY_AFTER)
-    }
-
-    pub fn steady(&self) -> BTreeSet<BrokerId> {
-        self.reachable
-            .keys()
-            .copied()
-            .filter(|broker| self.is_steady(*broker))
-            .collect()
-    }
-
-    /// Returns the brokers that have been unreachable for [`LOST_AFTER`].
-    pub(crate) fn lost(&self) -> BTreeSet<BrokerId> {
-        self.unreachable
-            .iter()
-            .filter(|(_, since)| since.elapsed() > LOST_AFTER)
-            .map(|(broker, _)| *broker)
-            .collect()
-    }
-}
-
 /// The replicas that the cluster metadata assigns to a partition.
 #[derive(Clone, PartialEq, Eq)]
 struct TargetReplicas {
@@ -188,41 +158,34 @@ impl Reassignment {
         }
     }
 
-    /// Updates `availability` with the brokers that are currently reachable and unreachable.
-    fn update_availability(&self, availability: &mut AvailabilityTracker) {
-        let brokers: BTreeSet<BrokerId> = self
-            .controller
-            .read(|controller| controller.brokers().map(|(id, _)| id).collect());
-        let (reachable, unreachable): (BTreeSet<_>, BTreeSet<_>) = brokers
-            .into_iter()
-            .partition(|broker| *broker == self.broker || self.node.is_alive(*broker));
-        for (since, now) in [
-            (&mut availability.reachable, reachable),
-            (&mut availability.unreachable, unreachable),
-        ] {
-            since.retain(|broker, _| now.contains(broker));
-            now.into_iter().for_each(|broker| {
-                since.entry(broker).or_insert_with(Instant::now);
-            });
+    /// Returns the brokers whose availability matters here. In a large cluster, only the controller
+    /// leader watches all of them.
+    fn watched_brokers(&self, is_small: bool, pending: &PendingChecks) -> Vec<BrokerId> {
+        if is_small || self.controller.leads() {
+            self.controller
+                .read(|controller| controller.brokers().map(|(id, _)| id).collect())
+        } else {
+            pending.preferred_brokers()
         }
+    }
 
-        let now = Instant::now();
-        for (broker, since) in &mut availability.reachable {
-            // The broker may have been briefly unreachable between two checks, so also consult the
-            // failure detector.
-            if let Some(steady_since) = self
-                .node
-                .reachable_for(*broker)
-                .and_then(|time| now.checked_sub(time))
-            {
-                *since = steady_since.max(*since);
-            }
-        }
+    /// Returns whether this broker can become the controller leader.
+    fn votes_in_controller(&self) -> bool {
+        let group = self.controller.group();
+        group
+            .members()
+            .voters
+            .iter()
+            .any(|voters| voters.contains(&group.me()))
     }
 
     /// Moves the controller group one step toward its target membership. Returns whether more steps
     /// are needed.
-    async fn reconcile_controller(&self, availability: &AvailabilityTracker) -> bool {
+    async fn reconcile_controller(
+        &self,
+        availability: &AvailabilityTracker,
+        steps: &mut BroadcastPacer,
+    ) -> bool {
         if !self.controller.leads() {
             return false;
         }
@@ -245,32 +208,32 @@ impl Reassignment {
         });
 
         let group = self.controller.group();
-        self.heartbeat_if_lagging(group).await;
         let members = group.members();
+        if self.has_lagging_member(&members) {
+            self.controller.heartbeat_if_due().await;
+        }
         let present: BTreeSet<ReplicaId> = members.voters.iter().flatten().copied().collect();
         let voters = choose_controller_voters(&staying, &present, &availability.lost(), group.me());
-        !reconcile_membership(
-            &self.node,
-            group,
-            &members,
-            &TargetMembers {
-                all: &all,
-                ..TargetMembers::of(&voters)
-            },
-        )
-        .await
+        let goal = TargetMembers {
+            all: &all,
+            ..TargetMembers::of(&voters)
+        };
+        if goal.is_met(&members) && voters.contains(&group.me()) {
+            return false;
+        }
+        // Each membership entry restarts replication to all members, so let changes accumulate.
+        let size = present.len() + members.learners.len();
+        if steps.try_now(size, Instant::now()) {
+            reconcile_membership(&self.node, group, &members, &goal).await;
+        }
+        true
     }
 
-    /// Sends a heartbeat if a live member is missing entries or may not know that they are
-    /// committed. In an idle group, that member would otherwise have to wait for the next write.
-    async fn heartbeat_if_lagging(&self, group: &Group) {
-        let members = group.members();
+    /// Returns whether a live member is missing entries. In an idle group, that member needs a
+    /// heartbeat, or it would have to wait for the next write.
+    fn has_lagging_member(&self, members: &Members) -> bool {
         let mut all = members.voters.iter().flatten().chain(&members.learners);
-        if all
-            .any(|replica| self.node.is_alive(replica.broker) && !members.is_caught_up(*replica, 0))
-        {
-            group.heartbeat().await;
-        }
+        all.any(|replica| !members.is_caught_up(*replica, 0) && self.node.is_alive(replica.broker))
     }
 
     /// Returns the assigned replicas of a partition, or `None` if the partition was deleted.
@@ -286,30 +249,20 @@ impl Reassignment {
         })
     }
 
-    /// Sends a heartbeat in each locally led group that has a lagging live follower.
-    async fn heartbeat_lagging_groups(&self) {
-        for (id, brokers) in self.node.behind_here() {
-            let Some(replica) = self
-                .replicas
-                .get(id)
-                .filter(|replica| replica.term().is_some())
-            else {
-                continue;
-            };
-            if brokers.iter().any(|broker| self.node.is_alive(*broker)) {
-                replica.group().heartbeat().await;
-            }
-        }
-    }
-
     /// Moves each locally led partition one step toward its target membership. Returns whether more
     /// steps are needed.
     async fn reconcile_partitions(&self, pending: &mut PendingChecks) -> bool {
-        self.heartbeat_lagging_groups().await;
-        let elected = std::mem::take(&mut *self.elected.lock());
+        let mut elected = std::mem::take(&mut *self.elected.lock());
+        if pending.take_periodic_check(Instant::now()) {
+            // The membership of a hibernating partition cannot have changed.
+            let awake = self
+                .replicas
+                .open_where(|replica| !replica.group().is_hibernating());
+            elected.extend(awake.iter().map(|replica| replica.id()));
+        }
         let scope = self
             .controller
-            .read(|controller| pending.take_due(controller, Instant::now()))
+            .read(|controller| pending.take_due(controller))
             .and(elected);
         let due = self.replicas.ids_in(&scope);
         self.metrics.compared(due.len());
@@ -324,25 +277,27 @@ impl Reassignment {
                     replica.id(),
                     MembershipCheck {
                         is_open,
-                        is_astray: false,
+                        preferred: None,
                     },
                 );
                 continue;
             }
-            self.heartbeat_if_lagging(replica.group()).await;
             // Read the Raft membership before the cluster metadata. If the membership changes after
             // this read, the step based on it fails safely.
             let members = replica.group().members();
+            if !replica.group().is_hibernating() && self.has_lagging_member(&members) {
+                replica.group().heartbeat().await;
+            }
             let Some(target) = self.target(replica.id()) else {
                 continue;
             };
             let is_settled = target.is_met(&members);
-            let is_astray = target.replicas.first() != Some(&replica.group().me());
+            let preferred = target.replicas.first().map(|it| it.broker);
             pending.record_result(
                 replica.id(),
                 MembershipCheck {
                     is_open: !is_settled || !members.is_committed,
-                    is_astray,
+                    preferred: preferred.filter(|broker| *broker != self.broker),
                 },
             );
             if !is_settled {
@@ -355,24 +310,23 @@ impl Reassignment {
         if open.is_empty() || !self.controller.catch_up().await {
             return !open.is_empty();
         }
-        let settling = futures::stream::iter(open).map(|(replica, members)| async move {
+        let steps = futures::stream::iter(open).map(|(replica, members)| async move {
             match self.target(replica.id()) {
-                Some(target) => self.reconcile_partition(&replica, &members, &target).await,
-                None => false,
+                Some(target) => self.reconcile_partition(&replica, &members, target).await,
+                None => Progress::Idle,
             }
         });
-        settling
-            .buffer_unordered(AT_ONCE)
-            .fold(false, |any, moves| std::future::ready(any | moves))
-            .await
+        let steps: Vec<Progress> = steps.buffer_unordered(AT_ONCE).collect().await;
+        self.report_settled(&steps).await;
+        steps.iter().any(|step| matches!(step, Progress::Moving))
     }
 
     async fn reconcile_partition(
         &self,
         replica: &Replica,
         members: &Members,
-        target: &TargetReplicas,
-    ) -> bool {
+        target: TargetReplicas,
+    ) -> Progress {
         let (id, group) = (replica.id(), replica.group());
         let wanted: BTreeSet<ReplicaId> = target.replicas.iter().copied().collect();
         let cleaned = replica
@@ -388,104 +342,48 @@ impl Reassignment {
             ..TargetMembers::of(&wanted)
         };
         if !reconcile_membership(&self.node, group, members, &goal).await {
-            return true;
+            return Progress::Moving;
         }
-        // Report completion only once the new membership is committed. Brokers then delete the old
-        // replicas, so an election must not be able to undo the change.
-        if let Some(since) = target
-            .since
-            .filter(|_| members.is_committed && wanted.contains(&group.me()))
+        match target.since {
+            // Report completion only once the new membership is committed. Brokers then delete the
+            // old replicas, so an election must not be able to undo the change.
+            Some(since) if members.is_committed => Progress::Settled(id, wanted, since),
+            Some(_) => Progress::Moving,
+            None => Progress::Idle,
+        }
+    }
+
+    /// Reports the completed reassignments among `steps` to the controller in one change.
+    async fn report_settled(&self, steps: &[Progress]) {
+        if !steps
+            .iter()
+            .any(|step| matches!(step, Progress::Settled(..)))
         {
-            let settled = |controller: &ClusterMetadata| {
-                Ok::<_, Infallible>((controller.decide_settled(id, &wanted, since), ()))
-            };
-            if let Err(error) = self.controller.change(settled).await {
-                tracing::debug!(partition = %id, %error, "failed to report a completed reassignment to the controller; will retry");
-            }
+            return;
         }
-        target.since.is_some() && !members.is_committed
+        let decide = |controller: &ClusterMetadata| {
+            let records = steps.iter().flat_map(|step| match step {
+                Progress::Settled(id, replicas, since) => {
+                    controller.decide_settled(*id, replicas, *since)
+                }
+                Progress::Moving | Progress::Idle => Vec::new(),
+            });
+            Ok::<_, Infallible>((records.collect(), ()))
+        };
+        if let Err(error) = self.controller.change(decide).await {
+            tracing::debug!(%error, "failed to report completed reassignments to the controller; will retry");
+        }
     }
 }
 
-impl Reassignment {
-    /// Transfers leaderships back to the preferred replicas, a few at a time, once their brokers
-    /// have been reachable for long enough.
-    async fn restore_preferred_leaders(
-        &self,
-        availability: &AvailabilityTracker,
-        pending: &mut PendingChecks,
-    ) {
-        let mut returned = 0;
-        for id in pending.not_preferred() {
-            if returned == MAX_PREFERRED_TRANSFERS {
-                return;
-            }
-            let elected = self
-                .replicas
-                .get(id)
-                .filter(|replica| replica.group().term().is_some());
-            let Some(replica) = elected else {
-                pending.record_result(id, MembershipCheck::default());
-                continue;
-            };
-            if replica.term().is_none() {
-                continue;
-            }
-
-            let preferred = self.controller.read(|controller| {
-                let preferred = controller.replicas(replica.id())?.first().copied();
-                preferred.filter(|preferred| !controller.is_draining(preferred.broker))
-            });
-            let Some(preferred) = preferred.filter(|preferred| *preferred != replica.group().me())
-            else {
-                continue;
-            };
-            let can_lead = availability.is_steady(preferred.broker)
-                && !self.node.full_disks.is_full(preferred.broker);
-            if can_lead && hand_over(&self.node, replica.group(), Some(preferred)).await {
-                tracing::debug!(partition = %replica.id(), to = %preferred, "transferred leadership to the preferred replica");
-                returned += 1;
-            }
-        }
-    }
-
-    /// Transfers all leaderships before shutdown, and waits for the new leaders to take over.
-    pub(crate) async fn transfer_all_leaderships(&self) {
-        let node = &self.node;
-        let led: Vec<_> = self
-            .replicas
-            .open()
-            .into_iter()
-            .filter(|replica| replica.term().is_some())
-            .collect();
-        let moving = futures::stream::iter(led).map(|replica| async move {
-            hand_over(node, replica.group(), None)
-                .await
-                .then(|| replica.id())
-        });
-        let mut moved: Vec<_> = moving
-            .buffer_unordered(AT_ONCE)
-            .filter_map(std::future::ready)
-            .collect()
-            .await;
-        if self.controller.leads() && hand_over(node, self.controller.group(), None).await {
-            moved.push(PartitionId::CONTROLLER);
-        }
-
-        let count = moved.len();
-        let deadline = Instant::now() + TRANSFER_TIMEOUT;
-        while !moved.is_empty() && Instant::now() < deadline {
-            tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
-            moved.retain(|id| node.leader(*id).is_none());
-        }
-        if count > 0 {
-            tracing::info!(
-                count,
-                without_leader = moved.len(),
-                "transferred leaderships"
-            );
-        }
-    }
+/// The state of a partition after one step toward its target membership.
+enum Progress {
+    /// More steps are needed.
+    Moving,
+    /// The group has these members, which completes the reassignment requested at this index.
+    Settled(PartitionId, BTreeSet<ReplicaId>, RaftIndex),
+    /// Nothing is left to do.
+    Idle,
 }
 
 /// The target membership of a Raft group.
@@ -583,13 +481,12 @@ async fn step_membership(
         .chain(&members.learners)
         .copied()
         .collect();
-    let missing: Vec<ReplicaId> = goal.all.difference(&present).copied().collect();
+    let missing: BTreeSet<ReplicaId> = goal.all.difference(&present).copied().collect();
     if !missing.is_empty() {
-        for replica in missing {
+        for replica in &missing {
             tracing::info!(partition = %group.id(), %replica, "adding a replica");
-            group.add_learner(replica).await?;
         }
-        return Ok(());
+        return group.add_learners(missing).await;
     }
 
     let is_ready = |replica: &ReplicaId| {
