@@ -15,7 +15,7 @@ from .forming import TOPIC, all_there, say, write
 from .records import Settings
 
 PATIENCE = 60.0
-NEWEST = 5
+NEWEST = 6
 """The highest level that this version knows."""
 MOVED, RESERVED = "moved", "__transaction_state"
 NAME_TAKEN = "Delete that topic first"

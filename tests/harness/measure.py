@@ -12,7 +12,6 @@ from pathlib import Path
 
 from .brokers import Broker, ottla_binary
 
-TICKS = os.sysconf("SC_CLK_TCK")
 Result = dict
 SYNCED_BLOCK_BYTES, BLOCKS_PER_FILE, FILES_KEPT = 4 << 20, 16, 4
 
@@ -68,8 +67,9 @@ def anonymous_mb(pid: int) -> float:
 
 
 def cpu_seconds(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
+    """Read a process's CPU-time clock. The 10 ms ticks of /proc are too coarse for an idle broker."""
+    # This is the id that clock_getcpuclockid(3) returns, which Python does not expose.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def cores_used(pids: list[int], seconds: float) -> list[float]:

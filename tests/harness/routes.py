@@ -25,6 +25,11 @@ class Part:
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
 
+    @property
+    def is_provisional(self) -> bool:
+        """Whether the leader is only a candidate, which starts its election at the first request."""
+        return self.leader >= 0 and self.epoch < 0
+
 
 @dataclass
 class View:
@@ -36,7 +41,11 @@ class View:
     parts: dict[int, Part] = field(default_factory=dict)
 
     def leaders(self) -> dict[int, int]:
-        """The leader of each partition that has one."""
+        """The elected leader of each partition that has one."""
+        return {at: leader for at, leader in self.targets().items() if not self.parts[at].is_provisional}
+
+    def targets(self) -> dict[int, int]:
+        """The broker to which a client sends each partition's requests: its elected or provisional leader."""
         return {at: part.leader for at, part in self.parts.items() if part.code == 0 and part.leader >= 0}
 
 
@@ -135,13 +144,13 @@ class Routes:
             time.sleep(0.05)
 
     def leader(self, topic: str, partition: int, anew: bool = False) -> str:
-        """The address of a partition's leader."""
+        """The address of a partition's leader, which may be provisional."""
         deadline = time.monotonic() + LOOK_SECONDS
         while True:
             if anew or topic not in self.known:
                 self.known[topic] = self.view(topic)
             view = self.known[topic]
-            leader = view.leaders().get(partition)
+            leader = view.targets().get(partition)
             if leader in view.brokers:
                 return view.brokers[leader]
             if time.monotonic() > deadline:

@@ -83,10 +83,10 @@ class Watch:
 
 
 def went_back(highest: dict[int, int], epochs: dict[int, int]) -> list[str]:
-    """Leader epochs that are lower than before. Notes those that are higher."""
+    """Leader epochs that are lower than before. Notes those that are higher. A provisional leader has no epoch."""
     wrong = []
     for partition, epoch in epochs.items():
-        if epoch < highest.get(partition, 0):
+        if 0 <= epoch < highest.get(partition, 0):
             wrong.append(f"epoch {epoch} of partition {partition}, after {highest[partition]}")
         highest[partition] = max(epoch, highest.get(partition, 0))
     return wrong

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ottla_net::Network;
 use ottla_protocol::frame;
 use ottla_protocol::frame::SIZE_BYTES;
 use ottla_protocol::wire::Request;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Mutex;
 
 use crate::history::Shared;
 use crate::sim_broker::{BROKER, PORT};
@@ -14,9 +16,14 @@ use crate::sim_broker::{BROKER, PORT};
 /// The connection counts as lost if a reply takes longer than this.
 const REPLY_TIME_MAX: Duration = Duration::from_secs(5);
 
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
 /// One connection.
 pub struct Client {
-    stream: turmoil::net::TcpStream,
+    /// The mutex is never locked. It only makes the client `Sync`.
+    stream: Mutex<Box<dyn Stream>>,
     history: Shared,
     name: String,
     next_correlation: i32,
@@ -26,6 +33,12 @@ pub struct Client {
 /// The connection was lost, or a response was unusable. The client must reconnect.
 #[derive(Debug)]
 pub struct Lost;
+
+/// Backs off like a real client, because a broker that is down refuses immediately.
+async fn back_off() -> Lost {
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    Lost
+}
 
 impl Client {
     /// Connects to [`BROKER`], and retries until it succeeds.
@@ -37,7 +50,7 @@ impl Client {
     pub async fn connect_as(history: &Shared, name: &str) -> Self {
         loop {
             if let Ok(stream) = turmoil::net::TcpStream::connect((BROKER, PORT)).await {
-                return Self::over(stream, history, name, REPLY_TIME_MAX);
+                return Self::over(Box::new(stream), history, name, REPLY_TIME_MAX);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -67,21 +80,45 @@ impl Client {
         let stream =
             tokio::time::timeout(patience, turmoil::net::TcpStream::connect((host, PORT))).await;
         let Ok(Ok(stream)) = stream else {
-            // Back off like a real client, because a broker that is down refuses immediately.
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            return Err(Lost);
+            return Err(back_off().await);
         };
-        Ok(Self::over(stream, history, "simulation", patience))
+        Ok(Self::over(
+            Box::new(stream),
+            history,
+            "simulation",
+            patience,
+        ))
+    }
+
+    /// Connects like [`Self::connect_to`], over another network than turmoil's.
+    pub async fn connect_over(
+        network: &dyn Network,
+        history: &Shared,
+        host: &str,
+        patience: Duration,
+    ) -> Result<Self, Lost> {
+        let address = format!("{host}:{PORT}");
+        let connection = tokio::time::timeout(patience, network.connect(&address)).await;
+        let Ok(Ok(connection)) = connection else {
+            return Err(back_off().await);
+        };
+        let stream = tokio::io::join(connection.reader, connection.writer);
+        Ok(Self::over(
+            Box::new(stream),
+            history,
+            "simulation",
+            patience,
+        ))
     }
 
     fn over(
-        stream: turmoil::net::TcpStream,
+        stream: Box<dyn Stream>,
         history: &Shared,
         name: &str,
         reply_time_max: Duration,
     ) -> Self {
         Self {
-            stream,
+            stream: Mutex::new(stream),
             history: history.clone(),
             name: name.to_owned(),
             next_correlation: 0,
@@ -97,7 +134,11 @@ impl Client {
             .expect("the version exists");
         for slice in slices {
             self.history.lock().wire(b">", &slice);
-            self.stream.write_all(&slice).await.map_err(|_| Lost)?;
+            self.stream
+                .get_mut()
+                .write_all(&slice)
+                .await
+                .map_err(|_| Lost)?;
         }
         Ok(id)
     }
@@ -110,10 +151,18 @@ impl Client {
     ) -> Result<R::Response, Lost> {
         let receive = async {
             let mut size = [0; SIZE_BYTES];
-            self.stream.read_exact(&mut size).await.map_err(|_| Lost)?;
+            self.stream
+                .get_mut()
+                .read_exact(&mut size)
+                .await
+                .map_err(|_| Lost)?;
             let size = frame::response_size(size).map_err(|_| Lost)?;
             let mut body = BytesMut::zeroed(size);
-            self.stream.read_exact(&mut body).await.map_err(|_| Lost)?;
+            self.stream
+                .get_mut()
+                .read_exact(&mut body)
+                .await
+                .map_err(|_| Lost)?;
             Ok::<Bytes, Lost>(body.freeze())
         };
         let body = tokio::time::timeout(self.reply_time_max, receive)

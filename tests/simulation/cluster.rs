@@ -11,7 +11,10 @@ pub mod clients;
 mod compaction;
 mod evidence;
 mod fault_injector;
+mod fleet;
 mod groups;
+mod idle_leases;
+mod large;
 mod leader_faults;
 mod movers;
 mod offline;
@@ -147,7 +150,7 @@ impl tracing_subscriber::fmt::time::FormatTime for SimTime {
         &self,
         writer: &mut tracing_subscriber::fmt::format::Writer<'_>,
     ) -> std::fmt::Result {
-        write!(writer, "{:?}", turmoil::sim_elapsed().unwrap_or_default())
+        write!(writer, "{:?}", crate::deterministic_thread::elapsed())
     }
 }
 

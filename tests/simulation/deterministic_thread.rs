@@ -47,6 +47,11 @@ pub fn advance(elapsed: Duration) {
     SEAL.set(SEAL.get().map(|seal| Seal { elapsed, ..seal }));
 }
 
+/// Returns the time since the beginning of this thread's run.
+pub fn elapsed() -> Duration {
+    SEAL.get().map_or(Duration::ZERO, |seal| seal.elapsed)
+}
+
 /// The C library's `timespec`.
 #[repr(C)]
 struct Time {

@@ -19,6 +19,7 @@ mod network;
 mod panics;
 mod runner;
 mod sim_broker;
+mod switch;
 mod transactions;
 mod tuning;
 mod workload;

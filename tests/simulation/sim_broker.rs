@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_base::clock::Clock;
+use ottla_base::clock::{Clock, SystemClock};
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{ReplicaId, Timestamp};
 use ottla_broker::{Broker, Env, Tuning};
@@ -14,12 +14,14 @@ use ottla_config::{Config, Durability};
 use ottla_coordinator::CoordinatorFaultHook;
 use ottla_log::disk::mem_disk::MemDisk;
 use ottla_log::disk::{Disk, Job, Lane};
+use ottla_net::Network;
 use ottla_server::Context;
 use ottla_state::groups::shard::GroupShard;
 use tokio::sync::Notify;
 
 use crate::bugs::{Bug, BuggyDisk};
 use crate::network::{Links, SimNetwork};
+use crate::switch::SwitchPort;
 use crate::tuning::{self, Activity, ActivityCounter};
 
 /// The broker's host name in single-broker runs.
@@ -139,6 +141,8 @@ type Adjust = Arc<dyn Fn(&mut Config) + Send + Sync>;
 struct State {
     name: String,
     wires: Links,
+    /// The network of a large cluster, which replaces turmoil's.
+    switch_port: Option<SwitchPort>,
     /// The running broker, once it has started.
     running: Option<Arc<Context>>,
     /// The ids of the clusters that the broker has belonged to.
@@ -212,6 +216,7 @@ impl SimBroker {
         let state = State {
             name: name.to_owned(),
             wires,
+            switch_port: None,
             running: None,
             clusters: BTreeSet::new(),
             disk: device.empty_disk(seed),
@@ -244,6 +249,11 @@ impl SimBroker {
         self.state
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    /// Connects every later process to a switch instead of turmoil's network.
+    pub fn plug_in(&self, port: SwitchPort) {
+        self.lock().switch_port = Some(port);
     }
 
     /// Plants a bug in the disk or configuration of every later broker process.
@@ -418,9 +428,14 @@ impl SimBroker {
     /// Runs one process of the broker, until the host is crashed.
     pub async fn run_process(self) -> turmoil::Result {
         let (env, config, stop) = self.new_life();
-        let (tuning, activity) = {
+        let (tuning, activity, is_polled) = {
             let state = self.lock();
-            (state.tuning, state.activity.clone())
+            // Polling the replicas of hundreds of brokers would dominate the run time.
+            (
+                state.tuning,
+                state.activity.clone(),
+                state.switch_port.is_none(),
+            )
         };
         activity.watch_disk(&self.disk());
         match Broker::start_tuned(config, env, tuning).await {
@@ -436,7 +451,7 @@ impl SimBroker {
                     biased;
                     () = stop.notified() => {}
                     () = deeds.run(&running) => {}
-                    () = activity.watch_replicas(&running) => {}
+                    () = activity.watch_replicas(&running), if is_polled => {}
                 }
                 drop(running);
                 let stopped = broker.stop().await;
@@ -468,13 +483,22 @@ impl SimBroker {
             None => Arc::new(state.disk.clone()),
         };
         let (world, life) = (self.clone(), state.lives);
+        let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) = match &state.switch_port {
+            // On a switch, turmoil's time begins with each process. The thread's clock is simulated
+            // too, and is the same for all.
+            Some(port) => (Arc::new(port.clone()), Arc::new(SystemClock)),
+            None => {
+                let network = SimNetwork {
+                    me: state.name.clone(),
+                    wires: state.wires.clone(),
+                };
+                (Arc::new(network), Arc::new(SimClock))
+            }
+        };
         let env = Env {
             disk,
-            network: Arc::new(SimNetwork {
-                me: state.name.clone(),
-                wires: state.wires.clone(),
-            }),
-            clock: Arc::new(SimClock),
+            network,
+            clock,
             seed: state
                 .seed
                 .wrapping_mul(0x9e37_79b9_7f4a_7c15)

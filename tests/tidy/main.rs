@@ -100,7 +100,7 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
     ),
     (
         "raft/transport/channel.rs",
-        "makes a connection within a timeout, and drives it until it closes",
+        "makes a connection within a timeout, and drives it until it closes or is idle",
     ),
     (
         "raft/transport/append_stream.rs",

@@ -56,15 +56,15 @@ fn reported_features_depend_on_the_api_versions_request_version() {
     let turned_on = vec![
         (group.clone(), 1..=1),
         (metadata.clone(), 33..=33),
-        (level.clone(), 5..=5),
+        (level.clone(), 6..=6),
         (transaction.clone(), 2..=2),
     ];
     assert_eq!(
         told(3),
         (
-            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=5)],
+            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=6)],
             turned_on.clone(),
-            6
+            7
         ),
         "old clients fail on a level of 0"
     );
@@ -74,11 +74,11 @@ fn reported_features_depend_on_the_api_versions_request_version() {
             vec![
                 (group, 0..=1),
                 (metadata, 7..=33),
-                (level, 1..=5),
+                (level, 1..=6),
                 (transaction, 0..=2)
             ],
             turned_on,
-            6
+            7
         )
     );
 }

@@ -12,7 +12,7 @@ use super::schedule::{
     FOLLOWER_1, FOLLOWER_2, FORMER_LEADER, Fault, LEADER, LinkFault, OTHER, Step, after_rest,
     between,
 };
-use super::{Plan, compaction, run};
+use super::{Plan, compaction, idle_leases, run};
 
 /// Each bug must be caught within this many seeds.
 const SEEDS_MAX: u64 = 24;
@@ -434,4 +434,22 @@ fn a_snapshot_without_compacted_segments_is_caught() {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn reporting_aborted_transactions_in_compacted_segments_is_caught() {
     compaction_flaw_caught(Flaw::AbortsToldOfCleaned);
+}
+
+/// Runs seeds of the faults beside idle partitions in a large cluster until a read is stale.
+fn stale_read_caught_in_a_large_cluster(flaw: Flaw) {
+    for seed in 0..SEEDS_MAX {
+        let violations = idle_leases::violations_with(flaw, seed);
+        if let Some(found) = violations.iter().find(|it| it.starts_with("stale-read")) {
+            println!("{flaw:?}: caught with {} seeds: {found}", seed + 1);
+            return;
+        }
+    }
+    panic!("{flaw:?} is not caught in {SEEDS_MAX} seeds");
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn reading_without_a_lease_is_caught_in_a_large_cluster() {
+    stale_read_caught_in_a_large_cluster(Flaw::ReadWithoutLease);
 }

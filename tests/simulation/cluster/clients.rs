@@ -8,7 +8,9 @@ use bytes::Bytes;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponse};
+use ottla_protocol::messages::metadata::{
+    MetadataRequestTopic, MetadataResponse, MetadataResponsePartition,
+};
 use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{
     CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest,
@@ -16,11 +18,11 @@ use ottla_protocol::messages::{
 use ottla_protocol::record::{BatchBuilder, NewRecord, Producer as ProducerId};
 
 use super::evidence::Evidence;
-use super::schedule::BROKERS;
 use super::sim_cluster::{SimCluster, host};
 use crate::client::{Client, Lost};
 use crate::draw;
 use crate::history::Shared;
+use crate::switch::CLIENT_HOST;
 use crate::tuning::LARGE_VALUE_BYTES;
 
 /// The topic of cluster runs.
@@ -68,13 +70,22 @@ pub fn pause() -> tokio::time::Sleep {
 }
 
 impl ClientContext {
+    /// Connects to the broker on `host`.
+    pub async fn connect(&self, host: &str) -> Result<Client, Lost> {
+        match &self.cluster.switch {
+            Some(switch) => {
+                let network = switch.port(CLIENT_HOST);
+                Client::connect_over(&network, &self.history, host, self.patience).await
+            }
+            None => Client::connect_to(&self.history, host, self.patience).await,
+        }
+    }
+
     /// Connects to a random reachable broker. `turn` is the random number generator state.
     pub async fn any_broker(&self, turn: &mut u64) -> Client {
         loop {
-            let broker = usize::try_from(draw(turn, BROKERS as u64)).expect("small");
-            if let Ok(client) =
-                Client::connect_to(&self.history, &host(broker), self.patience).await
-            {
+            let broker = usize::try_from(draw(turn, self.cluster.size() as u64)).expect("small");
+            if let Ok(client) = self.connect(&host(broker)).await {
                 return client;
             }
             pause().await;
@@ -96,7 +107,7 @@ impl ClientContext {
         seen.clusters
             .extend(response.cluster_id.as_ref().map(ToString::to_string));
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            if partition.leader_id >= 0 {
+            if is_elected(partition) {
                 seen.leads(
                     partition.partition_index,
                     partition.leader_epoch,
@@ -113,7 +124,7 @@ impl ClientContext {
             let mut client = self.any_broker(turn).await;
             if let Ok(metadata) = self.metadata(&mut client).await
                 && let Some((at, epoch)) = leader_in(&metadata, partition)
-                && let Ok(client) = Client::connect_to(&self.history, &at, self.patience).await
+                && let Ok(client) = self.connect(&at).await
             {
                 return LeaderConnection { client, epoch };
             }
@@ -121,7 +132,7 @@ impl ClientContext {
         }
     }
 
-    /// Creates the topic with a replica on each broker, unless it exists.
+    /// Creates the topic with three replicas, unless it exists.
     pub async fn create_topic(&self, turn: &mut u64) {
         loop {
             let mut client = self.any_broker(turn).await;
@@ -173,7 +184,12 @@ impl ClientContext {
     }
 }
 
-/// Returns the host and the epoch of a partition's leader.
+/// Returns whether Metadata names an elected leader. A provisional leader has leader epoch -1.
+pub fn is_elected(partition: &MetadataResponsePartition) -> bool {
+    partition.leader_id >= 0 && partition.leader_epoch >= 0
+}
+
+/// Returns the host and the epoch of a partition's leader, which may be provisional.
 pub fn leader_in(metadata: &MetadataResponse, partition: i32) -> Option<(String, i32)> {
     let partitions = &metadata.topics.first()?.partitions;
     let found = partitions

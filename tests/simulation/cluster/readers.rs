@@ -10,7 +10,7 @@ use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTo
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use ottla_protocol::record::read_records;
 
-use super::clients::{ClientContext, LeaderConnection, pause};
+use super::clients::{ClientContext, LeaderConnection, is_elected, pause};
 use super::sim_cluster::host;
 use crate::client::{Client, Lost};
 
@@ -206,12 +206,10 @@ impl ClientContext {
             self.cluster.named(broker, partition, true);
         }
         loop {
-            if let Ok(mut client) =
-                Client::connect_to(&self.history, &host(broker), self.patience).await
-            {
+            if let Ok(mut client) = self.connect(&host(broker)).await {
                 while let Ok(metadata) = self.metadata(&mut client).await {
                     for told in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
-                        let is_named = told.leader_id >= 0 && told.error_code == ErrorCode::NONE;
+                        let is_named = is_elected(told) && told.error_code == ErrorCode::NONE;
                         self.cluster.named(broker, told.partition_index, is_named);
                     }
                     tokio::time::sleep(TELLS_EVERY).await;
@@ -245,9 +243,7 @@ impl ClientContext {
     /// checks that no response is stale.
     pub async fn probe(self, broker: usize) {
         loop {
-            if let Ok(mut client) =
-                Client::connect_to(&self.history, &host(broker), self.patience).await
-            {
+            if let Ok(mut client) = self.connect(&host(broker)).await {
                 while self.ask(&mut client, broker).await.is_ok() {
                     tokio::time::sleep(PROBE_EVERY).await;
                 }

@@ -46,8 +46,58 @@ impl Copy {
 /// Returns an error unless every partition is open on every broker, with the same entries and
 /// members.
 pub fn compare(room: &SimCluster) -> Result<(), String> {
+    let copies = copies(room)?;
+    for group in copies.chunk_by(|one, other| one.id == other.id) {
+        let id = group[0].id;
+        if group.len() != BROKERS {
+            return Err(format!("partition {id} is open on {} brokers", group.len()));
+        }
+        same_members(group)?;
+        same_logs(group)?;
+    }
+    Ok(())
+}
+
+/// Returns an error unless every partition is open on exactly the brokers to which it is assigned,
+/// with the same entries and members, and every broker has the same controller log.
+pub fn compare_assigned(room: &SimCluster) -> Result<(), String> {
+    let copies = copies(room)?;
+    let first = room.brokers[0].running().expect("its replicas were listed");
+    let mut open: BTreeSet<(PartitionId, ReplicaId)> = BTreeSet::new();
+    let mut groups = copies.chunk_by(|one, other| one.id == other.id);
+    // Reading the logs is expensive, so it comes last.
+    for group in groups.clone() {
+        let id = group[0].id;
+        let last = |copy: &Copy| copy.log.state().last;
+        if let Some(copy) = group.iter().find(|copy| last(copy) != last(&group[0])) {
+            let (broker, theirs, mine) = (copy.broker + 1, last(copy), last(&group[0]));
+            return Err(format!(
+                "partition {id}, broker {broker}: its log ends at {theirs:?}, the first broker's at {mine:?}"
+            ));
+        }
+        if id.topic != TopicId::CONTROLLER {
+            same_members(group)?;
+            open.extend(group.iter().map(|copy| (id, copy.me)));
+        }
+    }
+
+    let assigned: BTreeSet<(PartitionId, ReplicaId)> = first.controller.read(|state| {
+        state
+            .brokers()
+            .flat_map(|(broker, _)| state.replicas_on(broker))
+            .filter(|(id, _)| id.topic != TopicId::CONTROLLER)
+            .collect()
+    });
+    if let Some(replica) = open.symmetric_difference(&assigned).next() {
+        return Err(format!("{replica:?} is not both assigned and open"));
+    }
+    groups.try_for_each(same_logs)
+}
+
+/// Returns the open replicas of all groups, sorted by group.
+fn copies(room: &SimCluster) -> Result<Vec<Copy>, String> {
     let mut copies: Vec<Copy> = Vec::new();
-    for (broker, world) in room.brokers.iter().enumerate() {
+    for (broker, world) in room.brokers[..room.size()].iter().enumerate() {
         let running = world
             .running()
             .ok_or_else(|| format!("broker {} does not run", broker + 1))?;
@@ -61,25 +111,29 @@ pub fn compare(room: &SimCluster) -> Result<(), String> {
         );
     }
     copies.sort_by_key(|copy| (copy.id, copy.broker));
-    for group in copies.chunk_by(|one, other| one.id == other.id) {
-        let id = group[0].id;
-        if group.len() != BROKERS {
-            return Err(format!("partition {id} is open on {} brokers", group.len()));
-        }
-        let replicas: BTreeSet<ReplicaId> = group.iter().map(|copy| copy.me).collect();
-        for copy in group {
-            let broker = copy.broker + 1;
-            if copy.members.voters != [replicas.clone()] || !copy.members.learners.is_empty() {
-                return Err(format!(
-                    "partition {id}, broker {broker}: its members are {:?}",
-                    copy.members
-                ));
-            }
-            same(&group[0].log, &copy.log)
-                .map_err(|what| format!("partition {id}, broker {broker}: {what}"))?;
+    Ok(copies)
+}
+
+/// Returns an error unless each replica of a group has exactly these replicas as its voters.
+fn same_members(group: &[Copy]) -> Result<(), String> {
+    let replicas: BTreeSet<ReplicaId> = group.iter().map(|copy| copy.me).collect();
+    for copy in group {
+        if copy.members.voters != [replicas.clone()] || !copy.members.learners.is_empty() {
+            let (id, broker) = (copy.id, copy.broker + 1);
+            return Err(format!(
+                "partition {id}, broker {broker}: its members are {:?}",
+                copy.members
+            ));
         }
     }
     Ok(())
+}
+
+fn same_logs(group: &[Copy]) -> Result<(), String> {
+    group[1..].iter().try_for_each(|copy| {
+        same(&group[0].log, &copy.log)
+            .map_err(|what| format!("partition {}, broker {}: {what}", copy.id, copy.broker + 1))
+    })
 }
 
 fn same(one: &Log, other: &Log) -> Result<(), String> {

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::clients::ClientContext;
-use super::schedule::{BROKERS, Fault, LEADER, Step};
+use super::schedule::{BROKERS, FOLLOWER_1, Fault, LEADER, Step};
 use super::script::{play, until};
 use crate::tuning::{drawn, tuning};
 
@@ -244,4 +244,51 @@ async fn purge_and_wake(stage: ClientContext, mut turn: u64) {
 fn a_hibernating_partition_with_a_fully_purged_log_wakes_and_accepts_writes() {
     own_process!();
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], purge_and_wake));
+}
+
+/// Kills a follower, and lets the other two replicas hibernate with records that it is missing.
+async fn hibernate_without_follower(stage: ClientContext, mut turn: u64) {
+    set_up(&stage, &mut turn).await;
+    stage.cluster.begin();
+    until("a follower is offline", || resting(&stage).len() == 2).await;
+    for _ in 0..2 {
+        stage.write_records(&mut turn, 1).await;
+        until_at_rest(&stage, 2).await;
+    }
+    until_at_rest(&stage, BROKERS).await;
+    let ends = || stage.of_replicas(|replica| replica.log().state().log_end_offset.0);
+    until("the follower has caught up", || ends() == [3; BROKERS]).await;
+    until_at_rest(&stage, BROKERS).await;
+    stage.check_ends_at(&mut turn, 3).await;
+}
+
+#[test]
+fn a_partition_hibernates_while_a_follower_is_offline_and_the_follower_catches_up() {
+    own_process!();
+    let kill = [Step::new(
+        vec![(Duration::ZERO, Fault::Kill(vec![FOLLOWER_1]))],
+        Duration::from_secs(8),
+        Duration::ZERO,
+    )];
+    crate::seeds(1)
+        .for_each(|seed| play(seed, rests_soon(seed), &kill, hibernate_without_follower));
+}
+
+async fn hibernate_after_election(stage: ClientContext, mut turn: u64) {
+    stage.create_topic(&mut turn).await;
+    until("the partition has a leader", || stage.serving().is_some()).await;
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(resting(&stage), [true; BROKERS]);
+    stage.write_records(&mut turn, 1).await;
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(resting(&stage), [false; BROKERS]);
+}
+
+#[test]
+fn a_partition_hibernates_soon_after_its_election_but_not_soon_after_a_write() {
+    own_process!();
+    for seed in crate::seeds(1) {
+        let tuning = tuning(drawn(seed).wal_file_bytes, Tuning::default().rest_after);
+        play(seed, tuning, &[], hibernate_after_election);
+    }
 }

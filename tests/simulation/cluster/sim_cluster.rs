@@ -20,6 +20,7 @@ use crate::deterministic_thread;
 use crate::network::Links;
 use crate::runner::{self, Ended};
 use crate::sim_broker::SimBroker;
+use crate::switch::Switch;
 use crate::tuning::{self, Activity};
 
 /// The inter-broker port.
@@ -39,6 +40,10 @@ pub struct SimCluster {
     pub brokers: Arc<Vec<SimBroker>>,
     /// The links between the brokers.
     pub wires: Links,
+    /// The network of a large cluster, which replaces turmoil's.
+    pub switch: Option<Switch>,
+    /// The number of brokers that belong to the cluster now. They come first in `brokers`.
+    size: Arc<AtomicUsize>,
     begins: Arc<AtomicBool>,
     over: Arc<AtomicBool>,
     /// Whether a step that waits for the clients may begin.
@@ -85,6 +90,11 @@ pub fn cluster_address(broker: usize) -> String {
     format!("{}:{CLUSTER_PORT}", host(broker))
 }
 
+fn broker_seed(seed: u64, broker: usize) -> u64 {
+    seed.wrapping_mul(0x2545_f491_4f6c_dd1d)
+        .wrapping_add(broker as u64)
+}
+
 fn configure(config: &mut Config, broker: usize) {
     config.broker.id = BrokerId(i32::try_from(broker + 1).expect("few brokers"));
     config.cluster.listen = HostPort::new("0.0.0.0", CLUSTER_PORT);
@@ -103,10 +113,7 @@ impl SimCluster {
     ) -> Self {
         let wires = Links::default();
         let broker = |broker: usize| {
-            let own = seed
-                .wrapping_mul(0x2545_f491_4f6c_dd1d)
-                .wrapping_add(broker as u64);
-            let world = SimBroker::named(&host(broker), own, wires.clone());
+            let world = SimBroker::named(&host(broker), broker_seed(seed, broker), wires.clone());
             let adjust = move |config: &mut Config| {
                 configure(config, broker);
                 adjust(config);
@@ -115,15 +122,54 @@ impl SimCluster {
             world.tune(tuning::drawn(seed));
             world
         };
-        let brokers = Arc::new((0..BROKERS).map(broker).collect());
+        Self::of((0..BROKERS).map(broker).collect(), wires, None)
+    }
+
+    /// Creates `count` brokers with empty disks in `racks` racks, connected by a switch.
+    pub fn on_switch(seed: u64, count: usize, racks: usize, switch: &Switch) -> Self {
+        let broker = |broker: usize| {
+            let world =
+                SimBroker::named(&host(broker), broker_seed(seed, broker), Links::default());
+            let adjust = move |config: &mut Config| {
+                configure(config, broker);
+                config.broker.rack = Some(format!("rack-{}", broker % racks));
+            };
+            world.configure(adjust, None);
+            world.plug_in(switch.port(broker));
+            world
+        };
+        let brokers = (0..count).map(broker).collect();
+        Self::of(brokers, Links::default(), Some(switch.clone()))
+    }
+
+    fn of(brokers: Vec<SimBroker>, wires: Links, switch: Option<Switch>) -> Self {
         Self {
-            brokers,
+            brokers: Arc::new(brokers),
             wires,
+            switch,
+            size: Arc::new(AtomicUsize::new(BROKERS)),
             begins: Arc::default(),
             over: Arc::default(),
             gate: Arc::default(),
             scenes: Arc::default(),
             seen: Arc::default(),
+        }
+    }
+
+    /// Returns the number of brokers that belong to the cluster now.
+    pub fn size(&self) -> usize {
+        self.size.load(Ordering::Relaxed)
+    }
+
+    pub fn set_size(&self, size: usize) {
+        self.size.store(size, Ordering::Relaxed);
+    }
+
+    /// Returns a handle whose [`Self::ends`] stops only the clients that use it.
+    pub fn with_own_end(&self) -> Self {
+        Self {
+            over: Arc::default(),
+            ..self.clone()
         }
     }
 

@@ -1,5 +1,5 @@
 //! A client that raises the cluster version under load, which switches appends from gRPC to the
-//! framed stream.
+//! framed stream and heartbeats to their incremental format.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::schedule::Step;
 use crate::draw;
 
 const FROM: ClusterVersion = ClusterVersion::SECURITY;
-const TO: ClusterVersion = ClusterVersion::FRAMED_APPENDS;
+const TO: ClusterVersion = ClusterVersion::SPARSE_HEARTBEATS;
 const VERSION_UPDATE_FEATURES: i16 = 1;
 /// The minimum duration of the load before the upgrade, and after it.
 const LOAD_MIN: Duration = Duration::from_secs(1);
