@@ -65,18 +65,26 @@ async fn a_hibernating_leader_wakes_in_the_same_term_without_reading_or_appendin
         idle().await;
         hibernate_all(&cluster).await;
         let (leader, disk, dir) = (cluster.group(1), &cluster.nodes[&1].disk, directory(ID));
-        for file in disk.list(&dir).expect("the disk works") {
+        for file in disk
+            .list(&dir)
+            .expect("listing the directory should succeed")
+        {
             disk.set_cold(&format!("{dir}/{}", file.name))
                 .expect("the file was just listed");
         }
-        let read = || {
+        let bytes_read = || {
             cluster
                 .nodes
                 .values()
                 .map(|node| node.disk.counters().bytes_read)
                 .collect::<Vec<_>>()
         };
-        let before = (read(), leader.log().state(), leader.members(), disk.ops());
+        let before = (
+            bytes_read(),
+            leader.log().state(),
+            leader.members(),
+            disk.ops(),
+        );
         idle().await;
         assert!(
             cluster
@@ -94,14 +102,22 @@ async fn a_hibernating_leader_wakes_in_the_same_term_without_reading_or_appendin
         assert!(!leader.is_hibernating());
         idle().await;
         assert_eq!(
-            (read(), leader.log().state(), leader.members(), disk.ops()),
+            (
+                bytes_read(),
+                leader.log().state(),
+                leader.members(),
+                disk.ops()
+            ),
             before
         );
 
         hibernate_all(&cluster).await;
         produce(&cluster, 1, term, records..records + 1).await;
         idle().await;
-        assert_eq!((read(), cluster.serving()), (before.0, vec![(1, term)]));
+        assert_eq!(
+            (bytes_read(), cluster.serving()),
+            (before.0, vec![(1, term)])
+        );
         for broker in 1..=brokers {
             let last = cluster.group(broker).log().state().last;
             assert_eq!(
@@ -161,9 +177,9 @@ async fn a_group_stopped_while_hibernating_stays_stopped() {
 #[tokio::test(start_paused = true)]
 async fn a_write_that_races_with_hibernation_wakes_the_group() {
     let (cluster, term) = cluster_with_records(1, 1).await;
-    let (rested, ()) =
+    let (hibernated, ()) =
         futures::future::join(try_hibernate(&cluster, 1), produce(&cluster, 1, term, 1..2)).await;
-    assert!(rested && !cluster.group(1).is_hibernating());
+    assert!(hibernated && !cluster.group(1).is_hibernating());
 }
 
 #[tokio::test(start_paused = true)]
@@ -242,15 +258,15 @@ async fn a_follower_does_not_hibernate_while_its_pre_vote_is_in_flight() {
         .groups()
         .here(ID)
         .expect("the replica is open");
-    let stood = tokio::spawn(async move { member.elect(None).await });
+    let election = tokio::spawn(async move { member.elect(None).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!try_hibernate(&cluster, 2).await);
-    stood.await.expect("the election task should not panic");
+    election.await.expect("the election task should not panic");
     assert!(try_hibernate(&cluster, 2).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_opens_hibernating_reports_the_same_state_as_a_core() {
+async fn a_replica_reports_the_same_state_whether_it_opens_hibernating_or_awake() {
     // Broker 1 is the former leader.
     for broker in [1, 2] {
         let mut reports = Vec::new();
@@ -293,7 +309,7 @@ async fn replicas_that_open_hibernating_elect_a_leader_in_a_new_term_and_keep_al
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_only_voter_opens_hibernating_as_the_leader_of_a_new_term_without_appending() {
+async fn a_single_voter_opens_hibernating_as_the_leader_of_a_new_term_without_appending() {
     let (mut cluster, mut term) = cluster_with_records(1, 3).await;
     let before = cluster.entries(1);
     cluster.opens_hibernating = true;

@@ -9,7 +9,7 @@ use ottla_base::ids::{BrokerId, PartitionId, Term};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::tests::{FOLLOWS, group, ms};
+use super::tests::{NOT_VOTED, group, ms};
 use super::*;
 
 const CONTROLLER: PartitionId = PartitionId::CONTROLLER;
@@ -22,16 +22,16 @@ fn index(broker: BrokerId) -> usize {
     usize::try_from(broker.0).unwrap()
 }
 
-/// Brokers on a ring. Broker `n` leads `groups_each` groups whose other voters are the next two
+/// Brokers on a ring. Each leads `groups_per_broker` groups whose other voters are the next two
 /// brokers. Broker 0 leads the controller, whose voters are brokers 0 to 2.
 struct Ring {
     brokers: Vec<Liveness>,
-    groups_each: usize,
+    groups_per_broker: usize,
     flaws: Flaws,
     now: Duration,
     boots: u64,
     stopped: BTreeSet<usize>,
-    /// The (sender, receiver) pairs between which nothing arrives.
+    /// The (sender, receiver) pairs whose messages are dropped.
     cut: BTreeSet<(usize, usize)>,
     /// The number of heartbeats that each broker has sent, and the claims in all of them.
     sent: Vec<usize>,
@@ -39,10 +39,10 @@ struct Ring {
 }
 
 impl Ring {
-    fn new(count: usize, groups_each: usize, flaws: Flaws) -> Self {
+    fn new(count: usize, groups_per_broker: usize, flaws: Flaws) -> Self {
         let mut ring = Self {
             brokers: Vec::new(),
-            groups_each,
+            groups_per_broker,
             flaws,
             now: Duration::ZERO,
             boots: 0,
@@ -63,7 +63,7 @@ impl Ring {
     }
 
     fn groups_of(&self, leader: usize) -> Vec<PartitionId> {
-        let numbers = leader * self.groups_each..(leader + 1) * self.groups_each;
+        let numbers = leader * self.groups_per_broker..(leader + 1) * self.groups_per_broker;
         numbers.map(|it| group(it.try_into().unwrap())).collect()
     }
 
@@ -136,7 +136,7 @@ impl Ring {
             return;
         }
         let response =
-            self.brokers[to].handle_heartbeat(id(from), heartbeat, self.now, |_| FOLLOWS);
+            self.brokers[to].handle_heartbeat(id(from), heartbeat, self.now, |_| NOT_VOTED);
         if let Some(response) = response.filter(|_| !self.cut.contains(&(to, from))) {
             self.brokers[from].handle_response(id(to), response, self.now);
         }
@@ -189,8 +189,8 @@ fn a_group_in_use_has_fast_heartbeats_and_a_short_promise_until_it_is_idle_again
     assert_eq!(ring.heartbeat_rates()[6], 2 * 10 + 3);
     ring.run(IN_USE_FOR);
     assert_eq!(ring.heartbeat_rates()[6], 5);
-    let suspicions = ring.brokers[7].take_reachability_changes();
-    assert!(suspicions.iter().all(|(_, is_reachable)| *is_reachable));
+    let changes = ring.brokers[7].take_reachability_changes();
+    assert!(changes.iter().all(|(_, is_reachable)| *is_reachable));
 
     for (leader, is_in_use, promise) in [(4, true, PROMISE), (8, false, Pace::Slow.promise())] {
         let group = ring.groups_of(leader)[0];
@@ -248,13 +248,13 @@ fn a_new_controller_leader_does_not_send_or_receive_all_claims_again() {
     ring.assert_leader(group(1), None);
     ring.assert_leader(ring.groups_of(6)[0], Some((6, 1)));
     assert!(
-        ring.claims_sent < ring.groups_each,
+        ring.claims_sent < ring.groups_per_broker,
         "{} claims",
         ring.claims_sent
     );
 }
 
-/// Injects random faults around the leader of one group. Returns whether a follower was ever free to
+/// Injects random faults around the leader of one group. Returns whether a follower could ever
 /// vote while it still supported the leader's lease.
 fn breaks_a_lease(seed: u64, flaws: Flaws) -> bool {
     let (mut random, mut ring) = (StdRng::seed_from_u64(seed), Ring::new(9, 1, flaws));
@@ -284,11 +284,11 @@ fn breaks_a_lease(seed: u64, flaws: Flaws) -> bool {
 }
 
 #[test]
-fn no_follower_votes_while_it_supports_a_lease_and_bugs_in_long_leases_are_caught() {
-    let broken = |flaws| (0..100).find(|seed| breaks_a_lease(*seed, flaws));
-    assert_eq!(broken(Flaws::NONE), None);
+fn no_follower_may_vote_while_it_supports_a_lease_unless_a_long_lease_bug_is_injected() {
+    let failing_seed = |flaws| (0..100).find(|seed| breaks_a_lease(*seed, flaws));
+    assert_eq!(failing_seed(Flaws::NONE), None);
     for flaw in [Flaw::LongLeaseKept, Flaw::LongPromiseForgotten] {
-        assert!(broken(Flaws::plant(flaw)).is_some(), "{flaw:?}");
+        assert!(failing_seed(Flaws::plant(flaw)).is_some(), "{flaw:?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Three brokers and the groups that they share: the tests control the time and the network.
+//! Tests claims, leases and promises on three brokers, with a simulated clock and network.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,37 +19,37 @@ pub(super) fn group(number: i32) -> PartitionId {
     }
 }
 
-/// The state of a replica that has not voted yet.
-pub(super) const FOLLOWS: Option<Stand> = Some((Term(0), BrokerId(0)));
+/// The vote state of a replica that has not voted yet.
+pub(super) const NOT_VOTED: Option<Stand> = Some((Term(0), BrokerId(0)));
 
-/// Brokers 1 to 3, all with replicas of the groups that are opened.
-pub(super) struct Three {
+/// Brokers 1 to 3, at indexes 0 to 2. Each has a replica of every group that `open` adds.
+pub(super) struct TestCluster {
     pub(super) brokers: Vec<Liveness>,
     pub(super) now: Duration,
-    /// Senders and receivers between which nothing arrives.
+    /// The (sender, receiver) pairs whose messages are dropped.
     cut: BTreeSet<(usize, usize)>,
     pub(super) due: Vec<(usize, Due)>,
 }
 
-impl Three {
+impl TestCluster {
     pub(super) fn new() -> Self {
-        let mut three = Self {
+        let mut cluster = Self {
             brokers: Vec::new(),
             now: ms(1000),
             cut: BTreeSet::new(),
             due: Vec::new(),
         };
         for broker in 0..3 {
-            three.brokers.push(three.born(broker, 1));
+            cluster.brokers.push(cluster.boot_broker(broker, 1));
         }
-        three
+        cluster
     }
 
-    pub(super) fn born(&self, broker: usize, boot: u64) -> Liveness {
+    pub(super) fn boot_broker(&self, broker: usize, boot: u64) -> Liveness {
         let id = |broker: usize| BrokerId(i32::try_from(broker).unwrap() + 1);
-        let mut born = Liveness::new(id(broker), boot, self.now);
-        (0..3).for_each(|other| born.add_peer(id(other), self.now));
-        born
+        let mut detector = Liveness::new(id(broker), boot, self.now);
+        (0..3).for_each(|other| detector.add_peer(id(other), self.now));
+        detector
     }
 
     pub(super) fn open(&mut self, group: PartitionId) {
@@ -59,21 +59,21 @@ impl Three {
             .for_each(|broker| broker.open(group, voters.clone(), Vec::new(), None));
     }
 
-    /// Lets time pass: live brokers send beats where the network is not cut.
-    pub(super) fn run(&mut self, time: Duration, lives: &[usize]) {
+    /// Advances the clock. The `running` brokers tick and exchange heartbeats over uncut links.
+    pub(super) fn run(&mut self, time: Duration, running: &[usize]) {
         let end = self.now + time;
-        let mut draw = |below: u64| below / 2;
+        let mut random = |below: u64| below / 2;
         while self.now < end {
             if self.now.as_millis().is_multiple_of(BEAT_EVERY.as_millis()) {
-                for (from, to) in lives
+                for (from, to) in running
                     .iter()
-                    .flat_map(|from| lives.iter().map(move |to| (*from, *to)))
+                    .flat_map(|from| running.iter().map(move |to| (*from, *to)))
                 {
                     self.send(from, to);
                 }
             }
-            for broker in lives {
-                let due = self.brokers[*broker].due(self.now, &mut draw);
+            for broker in running {
+                let due = self.brokers[*broker].due(self.now, &mut random);
                 self.due.extend(due.into_iter().map(|due| (*broker, due)));
             }
             self.now += ms(10);
@@ -85,21 +85,23 @@ impl Three {
             return;
         }
         let (sender, receiver) = (self.brokers[from].me, self.brokers[to].me);
-        let beat = self.brokers[from].beat(receiver, self.now);
-        let Some(ack) = self.brokers[to].heard(sender, beat, self.now, |_| FOLLOWS) else {
+        let heartbeat = self.brokers[from].beat(receiver, self.now);
+        let Some(response) = self.brokers[to].heard(sender, heartbeat, self.now, |_| NOT_VOTED)
+        else {
             return;
         };
         if !self.cut.contains(&(to, from)) {
-            self.brokers[from].acked(receiver, ack, self.now);
+            self.brokers[from].acked(receiver, response, self.now);
         }
     }
 
-    /// Sends a beat a little later than the last.
+    /// Advances the clock by 1 ms and sends a heartbeat, so that it is newer than the previous one.
     pub(super) fn send_later(&mut self, from: usize, to: usize) {
         self.now += ms(1);
         self.send(from, to);
     }
 
+    /// Drains the due actions and returns the index of the broker that started each election.
     pub(super) fn elections(&mut self) -> Vec<usize> {
         let due = std::mem::take(&mut self.due);
         due.into_iter()
@@ -110,658 +112,703 @@ impl Three {
 }
 
 #[test]
-fn a_group_that_is_claimed_is_left_alone_and_everybody_knows_its_leader() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[1].claim(group(1), Term(4));
-    three.run(ms(5000), &[0, 1, 2]);
-    assert!(three.elections().is_empty());
-    for broker in &three.brokers {
+fn a_claimed_group_has_no_elections_and_all_brokers_know_its_leader() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[1].claim(group(1), Term(4));
+    cluster.run(ms(5000), &[0, 1, 2]);
+    assert!(cluster.elections().is_empty());
+    for broker in &cluster.brokers {
         assert_eq!(broker.leader(group(1)), Some((BrokerId(2), Term(4))));
     }
-    assert!(three.brokers[1].has_lease(group(1), three.now));
+    assert!(cluster.brokers[1].has_lease(group(1), cluster.now));
     assert!(
-        !three.brokers[0].has_lease(group(1), three.now),
-        "it claims nothing"
+        !cluster.brokers[0].has_lease(group(1), cluster.now),
+        "a broker without a claim should have no lease"
     );
 }
 
 #[test]
-fn followers_of_a_dead_leader_stand_for_election_once_its_lease_is_over() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(3000), &[0, 1, 2]);
-    let died = three.now;
-    while three
+fn a_follower_campaigns_soon_after_a_dead_leaders_lease_expires() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(3000), &[0, 1, 2]);
+    let died = cluster.now;
+    while cluster
         .due
         .iter()
         .all(|(_, due)| !matches!(due, Due::Elect(_)))
     {
-        three.run(ms(10), &[1, 2]);
+        cluster.run(ms(10), &[1, 2]);
     }
     assert!(
-        !three.brokers[0].has_lease(group(1), three.now),
-        "no follower stands while the dead leader could still serve"
+        !cluster.brokers[0].has_lease(group(1), cluster.now),
+        "no follower should campaign while the dead leader could still serve reads"
     );
     assert!(
-        three.now <= died + PROMISE + RETRY,
+        cluster.now <= died + PROMISE + RETRY,
         "{:?}",
-        three.now - died
+        cluster.now - died
     );
-    let refused = three.brokers[2].refuses(group(1), BrokerId(2), three.now);
-    assert_eq!(refused, None);
-    three.brokers[1].claim(group(1), Term(5));
-    three.run(ms(300), &[1, 2]);
-    three.elections();
-    three.run(ms(2000), &[1, 2]);
-    assert!(three.elections().is_empty());
+    let refusal = cluster.brokers[2].refuses(group(1), BrokerId(2), cluster.now);
+    assert_eq!(refusal, None);
+    cluster.brokers[1].claim(group(1), Term(5));
+    cluster.run(ms(300), &[1, 2]);
+    cluster.elections();
+    cluster.run(ms(2000), &[1, 2]);
+    assert!(cluster.elections().is_empty());
 }
 
 #[test]
-fn a_leader_that_is_cut_off_loses_its_lease_before_another_can_be_elected() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
+fn an_isolated_leader_loses_its_lease_before_another_can_be_elected() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
     for cut in [
         vec![(0, 1), (1, 0), (0, 2), (2, 0)],
         vec![(0, 1), (0, 2)],
         vec![(1, 0), (2, 0)],
     ] {
-        three.cut = BTreeSet::new();
-        three.run(ms(3000), &[0, 1, 2]);
-        three.cut = cut.into_iter().collect();
+        cluster.cut = BTreeSet::new();
+        cluster.run(ms(3000), &[0, 1, 2]);
+        cluster.cut = cut.into_iter().collect();
         for _ in 0..300 {
-            three.run(ms(10), &[0, 1, 2]);
-            let free = |voter: usize, candidate| {
-                three.brokers[voter]
-                    .refuses(group(1), candidate, three.now)
+            cluster.run(ms(10), &[0, 1, 2]);
+            let may_vote = |voter: usize, candidate| {
+                cluster.brokers[voter]
+                    .refuses(group(1), candidate, cluster.now)
                     .is_none()
             };
-            let can_elect = free(1, BrokerId(3)) || free(2, BrokerId(2));
+            let can_elect = may_vote(1, BrokerId(3)) || may_vote(2, BrokerId(2));
             assert!(
-                !(can_elect && three.brokers[0].has_lease(group(1), three.now)),
+                !(can_elect && cluster.brokers[0].has_lease(group(1), cluster.now)),
                 "at {:?}",
-                three.now
+                cluster.now
             );
         }
-        assert!(!three.brokers[0].has_lease(group(1), three.now));
+        assert!(!cluster.brokers[0].has_lease(group(1), cluster.now));
     }
 }
 
 #[test]
-fn between_two_that_cannot_talk_the_third_lets_neither_take_the_others_leadership() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(3000), &[0, 1, 2]);
-    three.cut = BTreeSet::from([(0, 1), (1, 0)]);
-    three.run(ms(3000), &[0, 1, 2]);
+fn a_follower_cut_off_from_only_the_leader_campaigns_but_cannot_depose_it() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(3000), &[0, 1, 2]);
+    cluster.cut = BTreeSet::from([(0, 1), (1, 0)]);
+    cluster.run(ms(3000), &[0, 1, 2]);
     assert!(
-        three.elections().contains(&1),
-        "it does not hear the leader"
+        cluster.elections().contains(&1),
+        "the follower that cannot reach the leader should campaign"
     );
     assert!(
-        three.brokers[2]
-            .refuses(group(1), BrokerId(2), three.now)
+        cluster.brokers[2]
+            .refuses(group(1), BrokerId(2), cluster.now)
             .is_some()
     );
     assert!(
-        three.brokers[0].has_lease(group(1), three.now),
-        "a majority hears it"
+        cluster.brokers[0].has_lease(group(1), cluster.now),
+        "the leader should keep its lease while it can reach a majority"
     );
 }
 
 #[test]
-fn a_leader_that_is_back_in_a_new_life_must_claim_anew() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(3000), &[0, 1, 2]);
-    // It is back before the others suspect it.
-    three.brokers[0] = three.born(0, 2);
-    three.run(ms(1500), &[0, 1, 2]);
-    let elections = three.elections();
+fn followers_campaign_when_a_restarted_leader_does_not_claim_the_group_again() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(3000), &[0, 1, 2]);
+    // The leader restarts before its followers suspect it.
+    cluster.brokers[0] = cluster.boot_broker(0, 2);
+    cluster.run(ms(1500), &[0, 1, 2]);
+    let elections = cluster.elections();
     assert!(
         elections.contains(&1) && elections.contains(&2),
         "{elections:?}"
     );
     assert!(
-        !three.due.iter().any(|(broker, _)| *broker == 0),
-        "it has no replica open yet"
+        !cluster.due.iter().any(|(broker, _)| *broker == 0),
+        "a broker with no open replica should have no actions due"
     );
 }
 
 #[test]
-fn a_broker_that_has_just_started_elects_no_leader_for_as_long_as_it_may_have_promised() {
-    let mut three = Three::new();
-    three.open(group(1));
-    let refused = |three: &Three| {
-        three.brokers[1]
-            .refuses(group(1), BrokerId(1), three.now)
+fn a_new_broker_neither_votes_nor_campaigns_for_the_duration_of_a_promise() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    let refuses_vote = |cluster: &TestCluster| {
+        cluster.brokers[1]
+            .refuses(group(1), BrokerId(1), cluster.now)
             .is_some()
     };
-    assert!(refused(&three));
-    three.run(PROMISE, &[0, 1, 2]);
-    assert!(!refused(&three));
+    assert!(refuses_vote(&cluster));
+    cluster.run(PROMISE, &[0, 1, 2]);
+    assert!(!refuses_vote(&cluster));
     assert!(
-        three.elections().is_empty(),
-        "nor does a broker ask for votes that none would give"
+        cluster.elections().is_empty(),
+        "no broker should campaign while all brokers refuse votes"
     );
-    three.run(ms(200), &[0, 1, 2]);
-    assert!(!three.elections().is_empty());
+    cluster.run(ms(200), &[0, 1, 2]);
+    assert!(!cluster.elections().is_empty());
 }
 
 #[test]
-fn an_ack_of_one_that_follows_another_gives_no_lease() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    let now = three.now;
+fn a_refused_or_unacknowledged_claim_gives_no_lease() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    let now = cluster.now;
     for to in [1, 2] {
-        let receiver = three.brokers[to].me;
-        let beat = three.brokers[0].beat(receiver, now);
-        let ack = three.brokers[to]
-            .heard(BrokerId(1), beat, now, |_| Some((Term(5), BrokerId(3))))
+        let receiver = cluster.brokers[to].me;
+        let heartbeat = cluster.brokers[0].beat(receiver, now);
+        let response = cluster.brokers[to]
+            .heard(BrokerId(1), heartbeat, now, |_| {
+                Some((Term(5), BrokerId(3)))
+            })
             .unwrap();
-        assert_eq!(ack.refused, Some(vec![group(1)]));
-        three.brokers[0].acked(receiver, ack, three.now);
+        assert_eq!(response.refused, Some(vec![group(1)]));
+        cluster.brokers[0].acked(receiver, response, cluster.now);
     }
-    assert!(!three.brokers[0].has_lease(group(1), now));
-    // An ack from before the claim was known does not count either.
-    three.brokers[0].claim(group(2), Term(1));
-    three.open(group(2));
-    assert!(!three.brokers[0].has_lease(group(2), now));
+    assert!(!cluster.brokers[0].has_lease(group(1), now));
+    // A response that predates a claim does not support that claim either.
+    cluster.brokers[0].claim(group(2), Term(1));
+    cluster.open(group(2));
+    assert!(!cluster.brokers[0].has_lease(group(2), now));
 }
 
 #[test]
-fn claims_reach_a_peer_as_changes_and_anew_when_it_missed_some() {
-    let mut three = Three::new();
-    let alone = vec![BTreeSet::from([BrokerId(1)])];
+fn claims_are_sent_as_deltas_and_resynced_after_a_restart_or_change_log_overflow() {
+    let mut cluster = TestCluster::new();
+    let single_voter = vec![BTreeSet::from([BrokerId(1)])];
     for number in 0..10_000 {
-        three.brokers[0].open(group(number), alone.clone(), Vec::new(), None);
+        cluster.brokers[0].open(group(number), single_voter.clone(), Vec::new(), None);
     }
     for number in 0..100 {
-        three.brokers[0].claim(group(number), Term(1));
+        cluster.brokers[0].claim(group(number), Term(1));
     }
-    three.send_later(0, 1);
-    three.send_later(0, 1);
-    let quiet = three.brokers[0].beat(BrokerId(2), three.now);
-    assert!(quiet.claimed.is_empty() && quiet.withdrawn.is_empty());
-    three.brokers[0].withdraw(group(3));
-    three.brokers[0].claim(group(4), Term(2));
-    let change = three.brokers[0].beat(BrokerId(2), three.now);
+    cluster.send_later(0, 1);
+    cluster.send_later(0, 1);
+    let unchanged = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    assert!(unchanged.claimed.is_empty() && unchanged.withdrawn.is_empty());
+    cluster.brokers[0].withdraw(group(3));
+    cluster.brokers[0].claim(group(4), Term(2));
+    let delta = cluster.brokers[0].beat(BrokerId(2), cluster.now);
     assert_eq!(
-        (change.claimed.clone(), change.withdrawn.clone()),
+        (delta.claimed.clone(), delta.withdrawn.clone()),
         (vec![(group(4), Term(2))], vec![group(3)])
     );
-    three.send_later(0, 1);
-    assert_eq!(three.brokers[1].leader(group(3)), None);
+    cluster.send_later(0, 1);
+    assert_eq!(cluster.brokers[1].leader(group(3)), None);
     assert_eq!(
-        three.brokers[1].leader(group(4)),
+        cluster.brokers[1].leader(group(4)),
         Some((BrokerId(1), Term(2)))
     );
-    // A restarted receiver knows nothing, whatever the sender takes it to know.
-    three.brokers[1] = three.born(1, 2);
-    three.send_later(0, 1);
-    three.send_later(0, 1);
+    // A restarted receiver has lost all claims, including those that it acknowledged.
+    cluster.brokers[1] = cluster.boot_broker(1, 2);
+    cluster.send_later(0, 1);
+    cluster.send_later(0, 1);
     assert_eq!(
-        three.brokers[1].leader(group(99)),
+        cluster.brokers[1].leader(group(99)),
         Some((BrokerId(1), Term(1)))
     );
     assert_eq!(
-        three.brokers[1].peers[&BrokerId(1)].claims.entries().len(),
+        cluster.brokers[1].peers[&BrokerId(1)]
+            .claims
+            .entries()
+            .len(),
         99
     );
-    // More changes than are remembered.
+    // Make more changes than the change log retains.
     for number in 100..10_000 {
-        three.brokers[0].claim(group(number), Term(1));
+        cluster.brokers[0].claim(group(number), Term(1));
     }
-    three.send_later(0, 1);
+    cluster.send_later(0, 1);
     assert_eq!(
-        three.brokers[1].peers[&BrokerId(1)].claims.entries().len(),
+        cluster.brokers[1].peers[&BrokerId(1)]
+            .claims
+            .entries()
+            .len(),
         9999
     );
 }
 
 #[test]
-fn a_beat_of_a_stranger_is_not_answered_and_a_late_ack_changes_nothing() {
-    let mut three = Three::new();
-    let beat = three.brokers[0].beat(BrokerId(2), three.now);
+fn an_unknown_broker_gets_no_response_and_stale_responses_do_not_end_a_lease() {
+    let mut cluster = TestCluster::new();
+    let heartbeat = cluster.brokers[0].beat(BrokerId(2), cluster.now);
     assert_eq!(
-        three.brokers[1].heard(BrokerId(9), beat, three.now, |_| FOLLOWS),
+        cluster.brokers[1].heard(BrokerId(9), heartbeat, cluster.now, |_| NOT_VOTED),
         None
     );
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(1));
-    three.run(ms(1000), &[0, 1, 2]);
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(1));
+    cluster.run(ms(1000), &[0, 1, 2]);
     let refused = Some(vec![group(1)]);
-    let late = Ack {
+    let stale = Ack {
         to: 7,
-        sent: three.now + ms(5000),
+        sent: cluster.now + ms(5000),
         version: 0,
         refusals: 1,
         refused,
         unheard: Vec::new(),
         by: None,
     };
-    three.brokers[0].acked(BrokerId(2), late.clone(), three.now);
-    three.brokers[0].acked(
+    cluster.brokers[0].acked(BrokerId(2), stale.clone(), cluster.now);
+    cluster.brokers[0].acked(
         BrokerId(3),
         Ack {
             sent: ms(1),
             to: 1,
-            ..late
+            ..stale
         },
-        three.now,
+        cluster.now,
     );
-    assert!(three.brokers[0].has_lease(group(1), three.now));
+    assert!(cluster.brokers[0].has_lease(group(1), cluster.now));
 }
 
 #[test]
-fn who_has_voted_for_another_agrees_to_no_earlier_claim() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
-    let refused = |three: &mut Three, term| {
-        three.now += ms(1);
-        three.brokers[0].claim(group(1), term);
-        three.send(0, 1);
-        !three.brokers[0].peers[&BrokerId(2)]
+fn a_replica_that_may_have_voted_refuses_claims_of_earlier_terms() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    let refuses_claim = |cluster: &mut TestCluster, term| {
+        cluster.now += ms(1);
+        cluster.brokers[0].claim(group(1), term);
+        cluster.send(0, 1);
+        !cluster.brokers[0].peers[&BrokerId(2)]
             .support
-            .gives_lease(group(1), 1, three.now)
+            .gives_lease(group(1), 1, cluster.now)
     };
-    let (one, other) = (BrokerId(1), BrokerId(3));
-    three.brokers[1].vote(group(1), other, Term(5));
-    three.brokers[1].vote(group(1), one, Term(5));
-    assert!(refused(&mut three, Term(4)));
-    three.brokers[1].did_not_vote(group(1), one, Term(5));
+    let (leader, rival) = (BrokerId(1), BrokerId(3));
+    cluster.brokers[1].vote(group(1), rival, Term(5));
+    cluster.brokers[1].vote(group(1), leader, Term(5));
+    assert!(refuses_claim(&mut cluster, Term(4)));
+    cluster.brokers[1].did_not_vote(group(1), leader, Term(5));
     assert!(
-        refused(&mut three, Term(4)),
-        "it may have voted for the other"
+        refuses_claim(&mut cluster, Term(4)),
+        "the replica may still have voted for the rival"
     );
-    three.brokers[1].did_not_vote(group(1), other, Term(5));
-    assert!(!refused(&mut three, Term(4)));
-    three.brokers[1].vote(group(1), other, Term(6));
-    assert!(refused(&mut three, Term(5)));
-    assert!(!refused(&mut three, Term(6)), "that is whom it voted for");
-    assert!(!refused(&mut three, Term(7)));
+    cluster.brokers[1].did_not_vote(group(1), rival, Term(5));
+    assert!(!refuses_claim(&mut cluster, Term(4)));
+    cluster.brokers[1].vote(group(1), rival, Term(6));
+    assert!(refuses_claim(&mut cluster, Term(5)));
+    assert!(
+        !refuses_claim(&mut cluster, Term(6)),
+        "a claim in the term of the vote should be accepted"
+    );
+    assert!(!refuses_claim(&mut cluster, Term(7)));
 }
 
 #[test]
-fn a_claim_that_is_refused_makes_no_leader_and_binds_no_voter() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.run(ms(700), &[0, 1, 2]);
-    three.elections();
-    // Both others have voted in a later term, in which no leader was elected.
+fn a_refused_claim_gives_no_lease_and_blocks_neither_elections_nor_votes() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.run(ms(700), &[0, 1, 2]);
+    cluster.elections();
+    // Both followers have voted in a later term, in which no leader was elected.
     for voter in [1, 2] {
-        three.brokers[voter].vote(group(1), BrokerId(2), Term(5));
+        cluster.brokers[voter].vote(group(1), BrokerId(2), Term(5));
     }
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
-    assert!(!three.brokers[0].has_lease(group(1), three.now));
-    let elections = three.elections();
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    assert!(!cluster.brokers[0].has_lease(group(1), cluster.now));
+    let elections = cluster.elections();
     assert!(
         elections.contains(&1) && elections.contains(&2),
         "{elections:?}"
     );
     assert_eq!(
-        three.brokers[2].refuses(group(1), BrokerId(2), three.now),
+        cluster.brokers[2].refuses(group(1), BrokerId(2), cluster.now),
         None
     );
 }
 
 #[test]
-fn a_replica_that_is_not_open_gives_no_lease() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
-    assert!(three.brokers[0].has_lease(group(1), three.now));
-    three.brokers[1].close(group(1));
-    three.brokers[2].close(group(1));
-    three.run(ms(1000), &[0, 1, 2]);
-    assert!(!three.brokers[0].has_lease(group(1), three.now));
+fn a_closed_replica_supports_no_lease_and_refuses_votes() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    assert!(cluster.brokers[0].has_lease(group(1), cluster.now));
+    cluster.brokers[1].close(group(1));
+    cluster.brokers[2].close(group(1));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    assert!(!cluster.brokers[0].has_lease(group(1), cluster.now));
     assert!(
-        three.brokers[1]
-            .refuses(group(1), BrokerId(3), three.now)
+        cluster.brokers[1]
+            .refuses(group(1), BrokerId(3), cluster.now)
             .is_some()
     );
 }
 
 #[test]
-fn a_replica_that_voted_before_it_was_restarted_agrees_to_no_earlier_claim() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
+fn a_vote_from_before_a_restart_denies_the_lease_to_a_claim_of_an_earlier_term() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
     let voters = vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])];
     for broker in [1, 2] {
-        three.brokers[broker] = three.born(broker, 2);
-        three.brokers[broker].open(group(1), voters.clone(), Vec::new(), Some(Term(5)));
+        cluster.brokers[broker] = cluster.boot_broker(broker, 2);
+        cluster.brokers[broker].open(group(1), voters.clone(), Vec::new(), Some(Term(5)));
     }
-    three.run(ms(500), &[0, 1, 2]);
+    cluster.run(ms(500), &[0, 1, 2]);
     assert!(
-        !three.brokers[0].has_lease(group(1), three.now),
-        "its core may not have said yet how it stands"
+        !cluster.brokers[0].has_lease(group(1), cluster.now),
+        "the stored vote should count even before the Raft core reports it"
     );
 }
 
 #[test]
-fn a_beat_that_comes_late_changes_nothing() {
-    let mut three = Three::new();
-    three.open(group(1));
-    let late = three.brokers[0].beat(BrokerId(2), three.now);
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(500), &[0, 1, 2]);
+fn a_heartbeat_that_is_out_of_order_or_from_a_previous_process_is_ignored() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    let late = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(500), &[0, 1, 2]);
     assert_eq!(
-        three.brokers[1].heard(BrokerId(1), late.clone(), three.now, |_| FOLLOWS),
+        cluster.brokers[1].heard(BrokerId(1), late.clone(), cluster.now, |_| NOT_VOTED),
         None
     );
     assert_eq!(
-        three.brokers[1].leader(group(1)),
+        cluster.brokers[1].leader(group(1)),
         Some((BrokerId(1), Term(4)))
     );
-    three.brokers[0] = three.born(0, 2);
-    three.run(ms(500), &[0, 1, 2]);
-    let of_the_last_life = Beat {
-        sent: three.now,
+    cluster.brokers[0] = cluster.boot_broker(0, 2);
+    cluster.run(ms(500), &[0, 1, 2]);
+    let from_previous_process = Beat {
+        sent: cluster.now,
         ..late
     };
     assert_eq!(
-        three.brokers[1].heard(BrokerId(1), of_the_last_life, three.now, |_| FOLLOWS),
+        cluster.brokers[1].heard(BrokerId(1), from_previous_process, cluster.now, |_| {
+            NOT_VOTED
+        }),
         None
     );
 }
 
 #[test]
-fn a_leader_hears_of_a_later_one_and_gives_its_own_vote_to_no_other_while_it_serves() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
+fn a_leader_refuses_votes_during_its_lease_and_loses_it_to_a_claim_of_a_later_term() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
     assert!(
-        three.brokers[0]
-            .refuses(group(1), BrokerId(3), three.now)
+        cluster.brokers[0]
+            .refuses(group(1), BrokerId(3), cluster.now)
             .is_some()
     );
-    three.brokers[2].claim(group(1), Term(5));
-    three.run(ms(300), &[0, 2]);
-    assert!(!three.brokers[0].has_lease(group(1), three.now));
+    cluster.brokers[2].claim(group(1), Term(5));
+    cluster.run(ms(300), &[0, 2]);
+    assert!(!cluster.brokers[0].has_lease(group(1), cluster.now));
 }
 
 #[test]
-fn an_only_voter_serves_at_once_and_one_that_is_joined_by_others_needs_them() {
-    let mut three = Three::new();
-    let alone = vec![BTreeSet::from([BrokerId(1)])];
-    three.brokers[0].open(group(1), alone, Vec::new(), None);
-    three.run(ms(20), &[0]);
-    assert_eq!(three.elections(), [0]);
-    three.brokers[0].claim(group(1), Term(1));
-    assert!(three.brokers[0].has_lease(group(1), three.now));
-    three.brokers[0].set_voters(
+fn a_single_voter_campaigns_and_has_a_lease_at_once_but_loses_it_when_voters_are_added() {
+    let mut cluster = TestCluster::new();
+    let single_voter = vec![BTreeSet::from([BrokerId(1)])];
+    cluster.brokers[0].open(group(1), single_voter, Vec::new(), None);
+    cluster.run(ms(20), &[0]);
+    assert_eq!(cluster.elections(), [0]);
+    cluster.brokers[0].claim(group(1), Term(1));
+    assert!(cluster.brokers[0].has_lease(group(1), cluster.now));
+    cluster.brokers[0].set_voters(
         group(1),
         vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])],
     );
-    assert!(!three.brokers[0].has_lease(group(1), three.now));
+    assert!(!cluster.brokers[0].has_lease(group(1), cluster.now));
 }
 
 #[test]
-fn the_controller_leader_sends_a_few_raft_heartbeats_after_a_peer_restarts() {
-    let mut three = Three::new();
+fn the_controller_leader_sends_three_raft_heartbeats_after_a_peer_restarts() {
+    let mut cluster = TestCluster::new();
     for group in [PartitionId::CONTROLLER, group(1)] {
-        three.open(group);
-        three.brokers[0].claim(group, Term(4));
+        cluster.open(group);
+        cluster.brokers[0].claim(group, Term(4));
     }
-    three.run(ms(5000), &[0, 1, 2]);
-    three.due.clear();
-    three.brokers[1] = three.born(1, 2);
+    cluster.run(ms(5000), &[0, 1, 2]);
+    cluster.due.clear();
+    cluster.brokers[1] = cluster.boot_broker(1, 2);
     let heartbeat = (0, Due::Heartbeat(PartitionId::CONTROLLER));
-    three.run(ms(10), &[0, 1, 2]);
-    assert_eq!(three.due, [heartbeat]);
-    three.run(ms(10_000), &[0, 1, 2]);
-    assert_eq!(three.due, [heartbeat; 3]);
+    cluster.run(ms(10), &[0, 1, 2]);
+    assert_eq!(cluster.due, [heartbeat]);
+    cluster.run(ms(10_000), &[0, 1, 2]);
+    assert_eq!(cluster.due, [heartbeat; 3]);
 }
 
 #[test]
-fn a_leader_that_is_not_heard_is_told_by_those_who_hear_it() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
-    three.cut = BTreeSet::from([(0, 1), (1, 0)]);
-    three.run(ms(2000), &[0, 1, 2]);
-    assert_eq!(three.brokers[1].leader(group(1)), None, "it is not heard");
+fn an_unreachable_leader_is_reported_to_clients_while_a_peer_can_reach_it() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    cluster.cut = BTreeSet::from([(0, 1), (1, 0)]);
+    cluster.run(ms(2000), &[0, 1, 2]);
     assert_eq!(
-        three.brokers[1].leader_for_clients(group(1), three.now),
+        cluster.brokers[1].leader(group(1)),
+        None,
+        "the leader should be unreachable from broker 2"
+    );
+    assert_eq!(
+        cluster.brokers[1].leader_for_clients(group(1), cluster.now),
         Some((BrokerId(1), Term(4)))
     );
     assert!(
-        three.brokers[1].is_reported_alive(BrokerId(1), three.now)
-            && !three.brokers[1].is_alive(BrokerId(1))
+        cluster.brokers[1].is_reported_alive(BrokerId(1), cluster.now)
+            && !cluster.brokers[1].is_alive(BrokerId(1))
     );
     assert!(
-        three.brokers[0].has_lease(group(1), three.now),
-        "one of the others is enough"
+        cluster.brokers[0].has_lease(group(1), cluster.now),
+        "one follower should be enough for a lease"
     );
     assert!(
-        three.brokers[2]
-            .refuses(group(1), BrokerId(2), three.now)
+        cluster.brokers[2]
+            .refuses(group(1), BrokerId(2), cluster.now)
             .is_some(),
-        "no vote takes it away"
+        "broker 3 should refuse to vote against a reachable leader"
     );
-    // When the third broker does not hear it either, it reports nothing.
-    three.run(ms(3000), &[1, 2]);
+    // Once broker 3 cannot reach the leader either, it stops relaying the leader's claims.
+    cluster.run(ms(3000), &[1, 2]);
     assert_eq!(
-        three.brokers[1].leader_for_clients(group(1), three.now),
+        cluster.brokers[1].leader_for_clients(group(1), cluster.now),
         None
     );
-    assert!(!three.brokers[1].is_reported_alive(BrokerId(1), three.now));
+    assert!(!cluster.brokers[1].is_reported_alive(BrokerId(1), cluster.now));
 }
 
 #[test]
-fn no_client_is_sent_to_a_leader_whose_connections_have_ended() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
-    let under_way = three.brokers[1].beat(BrokerId(1), three.now);
-    let late = three.brokers[0]
-        .heard(BrokerId(2), under_way, three.now, |_| FOLLOWS)
+fn a_disconnected_leader_is_not_reported_to_clients_until_it_reconnects() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    let in_flight = cluster.brokers[1].beat(BrokerId(1), cluster.now);
+    let late = cluster.brokers[0]
+        .heard(BrokerId(2), in_flight, cluster.now, |_| NOT_VOTED)
         .unwrap();
-    three.now += ms(10);
-    assert!(three.brokers[1].connection_ended(BrokerId(1), three.now));
+    cluster.now += ms(10);
+    assert!(cluster.brokers[1].connection_ended(BrokerId(1), cluster.now));
     assert!(
-        !three.brokers[1].connection_ended(BrokerId(1), three.now),
-        "that is no news"
+        !cluster.brokers[1].connection_ended(BrokerId(1), cluster.now),
+        "a second disconnect should not be reported as a change"
     );
-    three.brokers[1].acked(BrokerId(1), late, three.now);
+    cluster.brokers[1].acked(BrokerId(1), late, cluster.now);
     assert_eq!(
-        three.brokers[1].leader_for_clients(group(1), three.now),
+        cluster.brokers[1].leader_for_clients(group(1), cluster.now),
         None
     );
     assert!(
-        three.brokers[1]
-            .refuses(group(1), BrokerId(3), three.now)
+        cluster.brokers[1]
+            .refuses(group(1), BrokerId(3), cluster.now)
             .is_some(),
-        "what was promised holds"
+        "the promise should outlast the connection"
     );
-    // Only the connection had ended.
-    three.run(ms(200), &[0, 1, 2]);
+    // The connection closed, but the leader is still running.
+    cluster.run(ms(200), &[0, 1, 2]);
     assert_eq!(
-        three.brokers[1].leader_for_clients(group(1), three.now),
+        cluster.brokers[1].leader_for_clients(group(1), cluster.now),
         Some((BrokerId(1), Term(4)))
     );
-    assert!(three.elections().is_empty());
+    assert!(cluster.elections().is_empty());
 }
 
 #[test]
-fn groups_that_rest_are_not_looked_at_with_each_beat() {
-    let mut three = Three::new();
+fn heartbeats_do_not_recheck_idle_groups_or_change_their_lease_inputs() {
+    let mut cluster = TestCluster::new();
     for number in 0..100 {
-        three.open(group(number));
-        three.brokers[0].claim(group(number), Term(4));
+        cluster.open(group(number));
+        cluster.brokers[0].claim(group(number), Term(4));
     }
-    three.run(ms(1000), &[0, 1, 2]);
-    let looked = std::cell::Cell::new(0);
-    let inputs = |three: &Three| three.brokers[0].inputs(three.now);
-    let before = inputs(&three);
+    cluster.run(ms(1000), &[0, 1, 2]);
+    let checks = std::cell::Cell::new(0);
+    let inputs = |cluster: &TestCluster| cluster.brokers[0].inputs(cluster.now);
+    let before = inputs(&cluster);
     for _ in 0..50 {
-        three.now += BEAT_EVERY;
-        let beat = three.brokers[0].beat(BrokerId(2), three.now);
-        let stands = |_| {
-            looked.set(looked.get() + 1);
-            FOLLOWS
+        cluster.now += BEAT_EVERY;
+        let heartbeat = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+        let vote_of = |_| {
+            checks.set(checks.get() + 1);
+            NOT_VOTED
         };
-        let ack = three.brokers[1]
-            .heard(BrokerId(1), beat, three.now, stands)
+        let response = cluster.brokers[1]
+            .heard(BrokerId(1), heartbeat, cluster.now, vote_of)
             .unwrap();
-        three.brokers[0].acked(BrokerId(2), ack, three.now);
-        three.send(0, 2);
+        cluster.brokers[0].acked(BrokerId(2), response, cluster.now);
+        cluster.send(0, 2);
     }
-    assert!(looked.get() == 0, "{} looks in 50 beats", looked.get());
-    assert_eq!(inputs(&three), before, "its leases are what they were");
-    assert!(three.brokers[0].has_lease(group(7), three.now));
+    assert!(
+        checks.get() == 0,
+        "{} claim checks in 50 heartbeats",
+        checks.get()
+    );
+    assert_eq!(
+        inputs(&cluster),
+        before,
+        "the lease inputs should not change"
+    );
+    assert!(cluster.brokers[0].has_lease(group(7), cluster.now));
 }
 
 #[test]
-fn whatever_changes_a_lease_changes_what_it_stands_on() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
-    type Change = fn(&mut Three);
+fn lease_inputs_change_with_lease_expiry_responses_votes_claims_and_voters() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    type Change = fn(&mut TestCluster);
     let changes: [(&str, Change); 8] = [
-        ("acks are old", |three| three.now += LEASE),
-        ("acks are new", |three| three.run(ms(300), &[0, 1, 2])),
-        ("a vote", |three| {
-            three.brokers[0].vote(group(1), BrokerId(2), Term(5))
+        ("the lease expires", |cluster| cluster.now += LEASE),
+        ("new responses arrive", |cluster| {
+            cluster.run(ms(300), &[0, 1, 2])
         }),
-        ("no vote", |three| {
-            three.brokers[0].did_not_vote(group(1), BrokerId(2), Term(5))
+        ("the leader votes", |cluster| {
+            cluster.brokers[0].vote(group(1), BrokerId(2), Term(5))
         }),
-        ("others vote", |three| {
-            (1..3).for_each(|broker| three.brokers[broker].vote(group(1), BrokerId(2), Term(5)));
-            three.run(ms(100), &[0, 1, 2]);
+        ("the leader's vote is not cast", |cluster| {
+            cluster.brokers[0].did_not_vote(group(1), BrokerId(2), Term(5))
         }),
-        ("others' claims", |three| {
-            three.brokers[1].claim(group(1), Term(5));
-            three.run(ms(100), &[0, 1, 2]);
+        ("the followers vote", |cluster| {
+            (1..3).for_each(|broker| cluster.brokers[broker].vote(group(1), BrokerId(2), Term(5)));
+            cluster.run(ms(100), &[0, 1, 2]);
         }),
-        ("voters", |three| {
-            three.brokers[0].set_voters(group(1), vec![BTreeSet::from([BrokerId(1)])])
+        ("another broker claims the group", |cluster| {
+            cluster.brokers[1].claim(group(1), Term(5));
+            cluster.run(ms(100), &[0, 1, 2]);
         }),
-        ("withdrawn", |three| three.brokers[0].withdraw(group(1))),
+        ("the voters change", |cluster| {
+            cluster.brokers[0].set_voters(group(1), vec![BTreeSet::from([BrokerId(1)])])
+        }),
+        ("the claim is withdrawn", |cluster| {
+            cluster.brokers[0].withdraw(group(1))
+        }),
     ];
-    let (mut inputs, mut seen) = (three.brokers[0].inputs(three.now), Vec::new());
-    for (what, change) in changes {
-        change(&mut three);
-        let now = three.brokers[0].inputs(three.now);
-        assert_ne!(now, inputs, "{what}");
-        inputs = now;
-        seen.push(three.brokers[0].has_lease(group(1), three.now));
+    let (mut inputs, mut had_lease) = (cluster.brokers[0].inputs(cluster.now), Vec::new());
+    for (event, change) in changes {
+        change(&mut cluster);
+        let current = cluster.brokers[0].inputs(cluster.now);
+        assert_ne!(current, inputs, "{event}");
+        inputs = current;
+        had_lease.push(cluster.brokers[0].has_lease(group(1), cluster.now));
     }
-    assert_eq!(seen[..5], [false, true, false, true, false]);
+    assert_eq!(had_lease[..5], [false, true, false, true, false]);
 }
 
 #[test]
-fn a_vote_is_seen_in_the_very_next_ack_and_what_was_promised_before_holds() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.brokers[0].claim(group(1), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
-    assert!(three.brokers[0].has_lease(group(1), three.now));
-    let answered = three.now;
-    (1..3).for_each(|broker| three.brokers[broker].vote(group(1), BrokerId(2), Term(5)));
-    three.send_later(0, 1);
-    three.send_later(0, 2);
-    assert!(!three.brokers[0].has_lease(group(1), three.now));
-    let refused = |three: &Three, now| {
-        three.brokers[1]
+fn a_vote_ends_the_lease_with_the_next_response_but_the_earlier_promise_holds() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    assert!(cluster.brokers[0].has_lease(group(1), cluster.now));
+    let responded_at = cluster.now;
+    (1..3).for_each(|broker| cluster.brokers[broker].vote(group(1), BrokerId(2), Term(5)));
+    cluster.send_later(0, 1);
+    cluster.send_later(0, 2);
+    assert!(!cluster.brokers[0].has_lease(group(1), cluster.now));
+    let refuses_vote = |cluster: &TestCluster, now| {
+        cluster.brokers[1]
             .refuses(group(1), BrokerId(3), now)
             .is_some()
     };
-    assert!(refused(&three, answered + PROMISE - BEAT_EVERY - ms(1)));
-    assert!(!refused(&three, answered + PROMISE));
-    // They did not vote after all: they agree again, and promise anew.
-    (1..3).for_each(|broker| three.brokers[broker].did_not_vote(group(1), BrokerId(2), Term(5)));
-    three.send_later(0, 1);
-    assert!(three.brokers[0].has_lease(group(1), three.now));
-    assert!(refused(&three, three.now + PROMISE - ms(1)));
+    assert!(refuses_vote(
+        &cluster,
+        responded_at + PROMISE - BEAT_EVERY - ms(1)
+    ));
+    assert!(!refuses_vote(&cluster, responded_at + PROMISE));
+    // The votes were not cast, so the followers accept the claim again and renew their promises.
+    (1..3).for_each(|broker| cluster.brokers[broker].did_not_vote(group(1), BrokerId(2), Term(5)));
+    cluster.send_later(0, 1);
+    assert!(cluster.brokers[0].has_lease(group(1), cluster.now));
+    assert!(refuses_vote(&cluster, cluster.now + PROMISE - ms(1)));
 }
 
 #[test]
-fn a_follower_that_can_be_reached_again_is_reached_once() {
-    let mut three = Three::new();
-    three.open(group(1));
-    three.open(group(2));
-    three.brokers[0].claim(group(1), Term(4));
-    three.brokers[0].claim(group(2), Term(4));
-    three.run(ms(1000), &[0, 1, 2]);
-    let reached = |three: &mut Three| {
-        three.now += BEAT_EVERY;
-        let beat = three.brokers[0].beat(BrokerId(3), three.now);
-        let ack = three.brokers[2]
-            .heard(BrokerId(1), beat, three.now, |_| FOLLOWS)
+fn a_reopened_replica_or_a_returning_follower_is_reported_as_reachable_once() {
+    let mut cluster = TestCluster::new();
+    cluster.open(group(1));
+    cluster.open(group(2));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.brokers[0].claim(group(2), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    let exchange_heartbeat = |cluster: &mut TestCluster| {
+        cluster.now += BEAT_EVERY;
+        let heartbeat = cluster.brokers[0].beat(BrokerId(3), cluster.now);
+        let response = cluster.brokers[2]
+            .heard(BrokerId(1), heartbeat, cluster.now, |_| NOT_VOTED)
             .unwrap();
-        three.brokers[0].acked(BrokerId(3), ack, three.now)
+        cluster.brokers[0].acked(BrokerId(3), response, cluster.now)
     };
-    let (nothing, back) = (
+    let (no_change, peer_returned) = (
         Reached::default(),
         Reached {
             is_back: true,
             opened: Vec::new(),
         },
     );
-    assert_eq!(reached(&mut three), nothing, "it always was");
-    // A group is opened.
-    three.brokers[2].close(group(2));
-    (0..3).for_each(|_| assert_eq!(reached(&mut three), nothing, "it is refused"));
-    let voters = vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])];
-    three.brokers[2].open(group(2), voters, Vec::new(), None);
     assert_eq!(
-        reached(&mut three),
+        exchange_heartbeat(&mut cluster),
+        no_change,
+        "the follower was never unreachable"
+    );
+    // The follower closes a replica and opens it again.
+    cluster.brokers[2].close(group(2));
+    (0..3).for_each(|_| {
+        assert_eq!(
+            exchange_heartbeat(&mut cluster),
+            no_change,
+            "a closed replica should not be reported"
+        )
+    });
+    let voters = vec![BTreeSet::from([BrokerId(1), BrokerId(2), BrokerId(3)])];
+    cluster.brokers[2].open(group(2), voters, Vec::new(), None);
+    assert_eq!(
+        exchange_heartbeat(&mut cluster),
         Reached {
             is_back: false,
             opened: vec![group(2)]
         }
     );
-    assert_eq!(reached(&mut three), nothing);
-    // A broker that was away.
-    three.now += ms(250);
-    assert_eq!(reached(&mut three), back);
-    assert_eq!(reached(&mut three), nothing);
-    // A group that is not led here any more.
-    three.brokers[2].close(group(2));
-    assert_eq!(reached(&mut three), nothing);
-    three.brokers[0].withdraw(group(2));
-    assert_eq!(reached(&mut three), nothing);
+    assert_eq!(exchange_heartbeat(&mut cluster), no_change);
+    // The follower responds again after a gap.
+    cluster.now += ms(250);
+    assert_eq!(exchange_heartbeat(&mut cluster), peer_returned);
+    assert_eq!(exchange_heartbeat(&mut cluster), no_change);
+    // Withdrawing a refused claim does not count as a reopened replica.
+    cluster.brokers[2].close(group(2));
+    assert_eq!(exchange_heartbeat(&mut cluster), no_change);
+    cluster.brokers[0].withdraw(group(2));
+    assert_eq!(exchange_heartbeat(&mut cluster), no_change);
 }
 
 #[test]
-fn who_was_away_too_briefly_to_be_missed_has_just_come_all_the_same() {
-    let mut three = Three::new();
-    three.run(ms(5000), &[0, 1, 2]);
-    let for_so_long = |three: &Three| {
-        three.brokers[1]
-            .reachable_for(BrokerId(1), three.now)
+fn reachable_for_resets_after_a_fast_restart_and_after_an_outage() {
+    let mut cluster = TestCluster::new();
+    cluster.run(ms(5000), &[0, 1, 2]);
+    let reachable_for = |cluster: &TestCluster| {
+        cluster.brokers[1]
+            .reachable_for(BrokerId(1), cluster.now)
             .unwrap()
     };
-    assert!(for_so_long(&three) >= ms(4500));
-    three.run(ms(200), &[1, 2]);
-    three.brokers[0] = three.born(0, 2);
-    three.run(ms(500), &[0, 1, 2]);
+    assert!(reachable_for(&cluster) >= ms(4500));
+    cluster.run(ms(200), &[1, 2]);
+    cluster.brokers[0] = cluster.boot_broker(0, 2);
+    cluster.run(ms(500), &[0, 1, 2]);
     assert!(
-        for_so_long(&three) <= ms(500),
-        "a new life, though no peer missed the last one"
+        reachable_for(&cluster) <= ms(500),
+        "a restart should reset the duration even if the broker was never suspected"
     );
-    three.run(ms(3000), &[0, 1, 2]);
-    three.run(ms(1000), &[1, 2]);
-    assert_eq!(three.brokers[1].reachable_for(BrokerId(1), three.now), None);
-    three.run(ms(700), &[0, 1, 2]);
+    cluster.run(ms(3000), &[0, 1, 2]);
+    cluster.run(ms(1000), &[1, 2]);
+    assert_eq!(
+        cluster.brokers[1].reachable_for(BrokerId(1), cluster.now),
+        None
+    );
+    cluster.run(ms(700), &[0, 1, 2]);
     assert!(
-        for_so_long(&three) <= ms(700),
-        "the same life, after a break"
+        reachable_for(&cluster) <= ms(700),
+        "an outage should reset the duration even without a restart"
     );
 }
