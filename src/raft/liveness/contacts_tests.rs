@@ -254,6 +254,35 @@ fn a_new_controller_leader_does_not_send_or_receive_all_claims_again() {
     );
 }
 
+#[test]
+fn a_late_heartbeat_of_an_earlier_process_is_ignored_if_a_report_announced_the_restart() {
+    let mut ring = Ring::new(12, 1, Flaws::NONE);
+    let late = ring.brokers[6].heartbeat(id(7), ring.now + ms(1));
+    ring.cut.extend([(6, 7), (7, 6)]);
+    ring.run(ms(4_000));
+    ring.restart(6);
+    ring.brokers[6].claim(group(6), Term(2));
+    ring.run(ms(2_000));
+    ring.cut.clear();
+    ring.run(ms(2_000));
+
+    let response = ring.brokers[7].handle_heartbeat(id(6), late, ring.now, |_| NOT_VOTED);
+    assert_eq!(response, None);
+    ring.run(ms(4_000));
+    ring.assert_leader(group(6), Some((6, 2)));
+}
+
+#[test]
+fn switching_to_fast_heartbeats_does_not_look_like_a_returning_peer() {
+    let mut ring = Ring::new(12, 1, Flaws::NONE);
+    ring.run(ms(800));
+    ring.brokers[6].note_use(group(6), ring.now);
+    let heartbeat = ring.brokers[6].heartbeat(id(7), ring.now);
+    let response = ring.brokers[7].handle_heartbeat(id(6), heartbeat, ring.now, |_| NOT_VOTED);
+    let reached = ring.brokers[6].handle_response(id(7), response.unwrap(), ring.now);
+    assert_eq!(reached, Reached::default());
+}
+
 /// Injects random faults around the leader of one group. Returns whether a follower could ever
 /// vote while it still supported the leader's lease.
 fn breaks_a_lease(seed: u64, flaws: Flaws) -> bool {

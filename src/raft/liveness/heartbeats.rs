@@ -175,7 +175,8 @@ impl Liveness {
         let (was_heard, disconnected) = (peer.is_heard(), peer.disconnected);
         let was_served = peer.is_needed || now < peer.needs_us_until;
         (peer.sent, peer.heard, peer.last_sign) = (Some(beat.sent), Some(now), now);
-        (peer.pace, peer.suspected, peer.is_boot_direct) = (pace, false, true);
+        (peer.pace, peer.suspected) = (pace, false);
+        peer.record_direct_boot(beat.boot);
         peer.needs_us_until = if wants_heartbeats {
             now + pace.promise()
         } else {

@@ -28,8 +28,8 @@ pub(super) struct Peer {
     /// Whether the peer has left the cluster.
     pub(super) is_gone: bool,
     pub(super) boot: Option<u64>,
-    /// Whether `boot` came from the peer itself rather than from the controller leader.
-    pub(super) is_boot_direct: bool,
+    /// The last boot id that came from the peer itself rather than from the controller leader.
+    direct_boot: Option<u64>,
     past_boots: VecDeque<u64>,
     /// When this broker learned of `boot`.
     pub(super) booted: Option<Duration>,
@@ -95,6 +95,17 @@ impl Peer {
         self.past_boots.contains(&boot)
     }
 
+    /// Records a boot id that came from the peer itself. Boot ids are unordered, so only direct
+    /// contact with both shows which one is older.
+    pub(super) fn record_direct_boot(&mut self, boot: u64) {
+        if let Some(past) = self.direct_boot.replace(boot).filter(|it| *it != boot) {
+            if self.past_boots.len() == PAST_BOOTS_MAX {
+                self.past_boots.pop_front();
+            }
+            self.past_boots.push_back(past);
+        }
+    }
+
     /// Switches to a new process of the peer, and returns the groups that the old one claimed.
     pub(super) fn restart(
         &mut self,
@@ -102,15 +113,11 @@ impl Peer {
         is_direct: bool,
         now: Duration,
     ) -> Vec<PartitionId> {
-        // Boot ids are unordered, so only direct contact with both shows which one is older.
-        if let Some(past) = self.boot.filter(|_| is_direct && self.is_boot_direct) {
-            if self.past_boots.len() == PAST_BOOTS_MAX {
-                self.past_boots.pop_front();
-            }
-            self.past_boots.push_back(past);
+        if is_direct {
+            self.record_direct_boot(boot);
         }
         self.has_restarted = self.boot.is_some();
-        (self.boot, self.is_boot_direct, self.sent) = (Some(boot), is_direct, None);
+        (self.boot, self.sent) = (Some(boot), None);
         (self.booted, self.steady_since) = (Some(now), Some(now));
 
         // A dead process serves no reads, so the promises to it end.

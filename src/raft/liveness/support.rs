@@ -20,6 +20,8 @@ pub(super) struct Support {
     until: Duration,
     /// The pace of that lease.
     pace: Pace,
+    /// The pace after the last response, at which the next heartbeat was due.
+    acked_pace: Pace,
     /// When the last fast heartbeat was sent. It replaces the peer's longer promises.
     fast_sent: Option<Duration>,
     /// The version of this broker's claims that the peer has.
@@ -69,7 +71,7 @@ impl Support {
 
     /// Ends the support until the peer's next response.
     pub(super) fn expire(&mut self) {
-        (self.until, self.pace) = (Duration::ZERO, Pace::Fast);
+        (self.until, self.pace, self.acked_pace) = (Duration::ZERO, Pace::Fast, Pace::Fast);
     }
 
     /// Shortens the lease before a fast heartbeat is sent, because the peer shortens its promise as
@@ -108,11 +110,12 @@ impl Support {
         let mut change = self.update_accepted(delta, claims);
         change.may_revoke |= base.version < self.claims_version;
         // Two missed heartbeats suggest that replication requests have failed too.
-        let gap = self.pace.interval() * 5 / 2;
+        let gap = self.acked_pace.interval() * 5 / 2;
         change.reached.is_back = self.acked_sent.is_none_or(|at| base.sent >= at + gap);
 
         let is_superseded = self.fast_sent.is_some_and(|fast| fast >= base.sent);
         self.pace = if is_superseded { Pace::Fast } else { granted };
+        self.acked_pace = self.pace;
         let until = base.sent + self.pace.lease();
         change.may_revoke |= until < self.until;
         (self.acked_sent, self.until, self.claims_version) = (Some(base.sent), until, base.version);

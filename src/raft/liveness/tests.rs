@@ -229,8 +229,8 @@ fn followers_campaign_when_a_restarted_leader_does_not_claim_the_group_again() {
         "{elections:?}"
     );
     assert!(
-        !cluster.due.iter().any(|(broker, _)| *broker == 0),
-        "a broker with no open replica should have no actions due"
+        !elections.contains(&0),
+        "a broker with no open replica should not campaign"
     );
 }
 
