@@ -28,6 +28,10 @@ impl Liveness {
         self.latest_term(group) >= Some(term) || self.peers.get(&leader).is_some_and(is_gone)
     }
 
+    pub(crate) const fn inherited_promises_end(&self) -> Duration {
+        self.votes_from
+    }
+
     /// Returns the reason why `candidate` cannot get a vote now, if there is one.
     #[must_use]
     pub fn refuses(

@@ -21,6 +21,14 @@ impl Node {
                 .core_lease_ended(group, standing.term, standing.voted_for.broker, now);
         is_over.then_some(standing.term)
     }
+
+    /// Waits until the promises that this broker's previous process may have made have ended.
+    pub(crate) async fn await_inherited_promises(&self) {
+        let (ends, now) = (self.liveness().inherited_promises_end(), self.now());
+        if self.has_peers() && now < ends {
+            tokio::time::sleep(ends - now).await;
+        }
+    }
 }
 
 impl VotePolicy for Node {
