@@ -184,6 +184,9 @@ impl ReplicaHandle for GroupMember {
         let leader = self.expired_leader_vote(over);
         let stood = self.on_core(move |raft| async move {
             self.revoke_leader_lease(&raft, leader).await?;
+            // A leader that has not committed its blank entry ignores the election. It has no claim
+            // yet, so nothing else resumes its replication when a follower's broker returns.
+            raft.trigger().reset_backoff([]).await?;
             let before = raft.metrics().borrow_watched().vote;
             raft.trigger().elect(true).await?;
             // A pre-vote does not show in the metrics, so the core would look idle. Hold the core

@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
+use openraft::raft::VoteRequest;
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{Offset, Term};
 use tokio::time::sleep;
 
-use crate::cluster_kit::Cluster;
+use crate::cluster_kit::{Cluster, ID, replica};
+use crate::types::{RaftVote, raft_log_id};
 
 /// Longer than a delayed commit notice, and than all attempts of a comparison.
 const SETTLED: Duration = Duration::from_secs(5);
@@ -82,4 +84,53 @@ async fn forgotten_commit_is_repeated(flaws: Flaws) -> bool {
 async fn a_comparison_finds_a_follower_that_has_forgotten_a_commit() {
     assert!(forgotten_commit_is_repeated(Flaws::NONE).await);
     assert!(!forgotten_commit_is_repeated(Flaws::plant(Flaw::ComparisonAssumedEqual)).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_voted_for_another_candidate_catches_up_with_a_hibernating_leader() {
+    let (cluster, term) = start(Flaws::NONE).await;
+    cluster.cut(1, 3);
+    cluster.cut(2, 3);
+    cluster.propose(1, term, "another record").await.unwrap();
+    sleep(SETTLED).await;
+    hibernate(&cluster, 1).await;
+
+    let follower = cluster.group(3);
+    let request = VoteRequest {
+        vote: RaftVote::new(term.0 + 1, replica(2)),
+        last_log_id: follower.log().state().last.map(raft_log_id),
+        leadership_transfer: true,
+    };
+    let response = follower.member().vote(request, false, None).await;
+    assert!(response.unwrap().vote_granted);
+    sleep(SETTLED).await;
+
+    cluster.heal();
+    sleep(SETTLED * 2).await;
+    assert_eq!(applied(&cluster, 3), Some(Offset(2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_lost_its_majority_before_its_first_commit_resumes_when_a_follower_returns() {
+    let (mut cluster, _) = start(Flaws::NONE).await;
+    cluster.kill(3).await;
+    sleep(SETTLED).await;
+    cluster.node(1).withdraw(ID);
+    cluster.group(1).transfer(replica(2)).await;
+    let is_elected = || {
+        let state = cluster.group(2).member().standing();
+        state.elected && state.voted_for == replica(2)
+    };
+    // Sleeping would let the new leader commit its blank entry.
+    for _ in (0..100_000).take_while(|_| !is_elected()) {
+        tokio::time::advance(Duration::from_micros(20)).await;
+    }
+    assert!(is_elected());
+    cluster.cut(1, 2);
+    sleep(SETTLED).await;
+    assert_eq!(cluster.node(2).leader(ID), None);
+
+    cluster.heal();
+    sleep(SETTLED).await;
+    assert!(cluster.leader().is_some());
 }

@@ -62,6 +62,17 @@ impl Node {
         }
     }
 
+    /// Contacts a replica that campaigns in a group that this broker leads. A replica that has voted
+    /// for another candidate refuses this broker's claim, so it is never compared.
+    pub(crate) fn resync_candidate(&self, group: PartitionId, candidate: BrokerId) {
+        let is_behind = self
+            .led_replica(group)
+            .is_some_and(|it| it.lacks(candidate));
+        if is_behind && self.is_alive(candidate) {
+            self.act(Due::Heartbeat(group));
+        }
+    }
+
     /// Returns the local replica of a group if this broker claims the group.
     fn led_replica(&self, group: PartitionId) -> Option<Arc<dyn ReplicaHandle>> {
         let is_claimed = self.liveness().claims(group);
@@ -119,7 +130,9 @@ impl Node {
             sleep(WAKE_INTERVAL).await;
         }
 
-        if batch.attempt < ATTEMPTS && !again.is_empty() {
+        // A batch for an unreachable peer is parked until the peer returns.
+        let is_repeated = batch.attempt < ATTEMPTS || !self.is_alive(batch.peer);
+        if is_repeated && !again.is_empty() {
             self.resyncs.push(ResyncBatch {
                 groups: again,
                 attempt: batch.attempt + 1,

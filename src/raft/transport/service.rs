@@ -345,6 +345,9 @@ async fn vote_for(
         candidacy.vote.leader_id.voted_for,
         Term(candidacy.vote.leader_id.term),
     );
+    if asked == VoteKind::PreVote {
+        node.resync_candidate(group, candidate.broker);
+    }
     node.may_vote(group, candidate, term, asked)
         .map_err(Status::unavailable)?;
     let answer = member
