@@ -29,6 +29,21 @@ use crate::transport::groups::{Groups, ReplicaHandle, ReplicaState};
 /// How often a group that clients keep using is reported to the failure detector.
 pub(super) const USE_REPORT_INTERVAL: Duration = Duration::from_secs(8);
 
+/// The terms whose first entry a local replica has applied. The replica may be that term's leader.
+#[derive(Default)]
+struct BegunTerms {
+    terms: BTreeMap<PartitionId, Term>,
+    /// The groups in `terms` that may not be claimed.
+    unclaimed: BTreeSet<PartitionId>,
+}
+
+impl BegunTerms {
+    fn remove(&mut self, group: &PartitionId) {
+        self.terms.remove(group);
+        self.unclaimed.remove(group);
+    }
+}
+
 /// This broker's view of its peers and of Raft group leadership.
 pub struct Node {
     pub(super) me: BrokerId,
@@ -53,9 +68,7 @@ pub struct Node {
     /// stalls.
     pub(super) work_turns: AtomicU64,
     pub(super) beat_rounds: AtomicU64,
-    /// For each group, the term whose first entry the local replica has applied. It may be that
-    /// term's leader.
-    began: Mutex<BTreeMap<PartitionId, Term>, order::Began>,
+    began: Mutex<BegunTerms, order::Began>,
     /// The terms in which the local replica started a leadership transfer. openraft rejects further
     /// proposals in them.
     handed_over: Mutex<BTreeMap<PartitionId, Term>>,
@@ -371,7 +384,7 @@ impl Node {
         self.liveness.lock()
     }
 
-    fn began(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Term>, order::Began> {
+    fn began(&self) -> MutexGuard<'_, BegunTerms, order::Began> {
         self.began.lock()
     }
 
@@ -462,19 +475,21 @@ impl Node {
             // would also stop the other brokers from electing a new leader.
             return;
         }
-        began.insert(group, term);
+        began.terms.insert(group, term);
         if self.claim(&began, group) {
             drop(began);
             self.refresh(group);
             self.news.notify_one();
+        } else {
+            began.unclaimed.insert(group);
         }
     }
 
     /// Claims a group if the local replica is the leader of the term recorded in `began`, and
     /// returns whether it did. The caller keeps `began` locked so that no other thread can withdraw
     /// the claim concurrently.
-    fn claim(&self, began: &BTreeMap<PartitionId, Term>, group: PartitionId) -> bool {
-        let Some(term) = began.get(&group) else {
+    fn claim(&self, began: &BegunTerms, group: PartitionId) -> bool {
+        let Some(term) = began.terms.get(&group) else {
             return false;
         };
         let leads = || {
@@ -630,6 +645,7 @@ impl Node {
         let replica = replica.filter(|it| leads(&it.standing(), it.replica(), term));
         if replica.is_none() {
             self.liveness().withdraw(group);
+            self.began().unclaimed.insert(group);
         }
         replica
     }
@@ -638,28 +654,19 @@ impl Node {
     /// applied.
     pub(super) fn claim_begun(&self) {
         let mut began = self.began();
-        let unclaimed: Vec<PartitionId> = {
-            let liveness = self.liveness();
-            // The claimed groups are a subset of `began`. In the steady state they are equal, so
-            // skip the search.
-            if began.len() == liveness.claims_count() {
-                return;
-            }
-            began
-                .keys()
-                .filter(|group| !liveness.claims(**group))
-                .copied()
-                .collect()
-        };
-        let (mut claimed, mut over) = (Vec::new(), BTreeSet::new());
-        for group in unclaimed {
+        let mut claimed = Vec::new();
+        for group in std::mem::take(&mut began.unclaimed) {
+            let Some(term) = began.terms.get(&group).copied() else {
+                continue;
+            };
             if self.claim(&began, group) {
                 claimed.push(group);
-            } else if self.cannot_lead(group, began[&group]) {
-                over.insert(group);
+            } else if self.cannot_lead(group, term) {
+                began.remove(&group);
+            } else {
+                began.unclaimed.insert(group);
             }
         }
-        began.retain(|group, _| !over.contains(group));
         drop(began);
         claimed.into_iter().for_each(|group| self.refresh(group));
     }
