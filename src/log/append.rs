@@ -193,6 +193,7 @@ impl Log {
         };
         allocate(&segment, end.saturating_add(needed), room)?;
         raise_limit(&segment, bytes);
+        segment.lock().reserved_at = Some(end);
         Ok(())
     }
 
@@ -203,9 +204,13 @@ impl Log {
         let Some(active) = self.active().filter(|_| self.check_not_failed().is_ok()) else {
             return false;
         };
-        let state = active.lock();
+        let mut state = active.lock();
         let end = state.end.pos.saturating_add(bytes);
-        end <= state.limit && end.saturating_add(SLACK_BYTES) <= state.allocated
+        let fits = end <= state.limit && end.saturating_add(SLACK_BYTES) <= state.allocated;
+        if fits {
+            state.reserved_at = Some(state.end.pos);
+        }
+        fits
     }
 
     /// Reserves disk space for commands. Commands may use the space that is off limits to record

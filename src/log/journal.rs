@@ -42,6 +42,7 @@ use crate::journal::frame::{Change, Record};
 use crate::journal::priority::{Priority, RemovedGroups};
 pub use crate::journal::state::GroupState;
 use crate::journal::state::{DeferredUpdates, Groups};
+use crate::shrink::ShrinkQueue;
 use crate::synced_dirs::{SHARED_SYNC_LOGS_MIN, SyncedDirs};
 
 /// A completion callback, called once after the value is synced or with the error that prevented
@@ -60,6 +61,7 @@ pub struct Journal {
     /// The journal file. The lock is held during writes, so commits run one at a time.
     file: Mutex<JournalFile, order::JournalFile>,
     parents: SyncedDirs,
+    pub(super) shrinks: Arc<ShrinkQueue>,
 }
 
 /// A callback that receives the error message when the journal fails.
@@ -145,6 +147,7 @@ impl Journal {
             queue: Mutex::new(queue),
             file: Mutex::new(file),
             parents,
+            shrinks: Arc::default(),
         })
     }
 

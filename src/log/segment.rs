@@ -63,6 +63,8 @@ pub(super) struct State {
     pub(super) occupied: u64,
     /// The end of the data when the segment was opened or its log was last shrunk.
     pub(super) idle_end: u64,
+    /// The end of the data when space was last reserved for record batches.
+    pub(super) reserved_at: Option<u64>,
     /// The number of bytes that the index file covers.
     pub(super) indexed: u64,
     /// Whether this process created the file and has not synced it while it was empty.
@@ -316,15 +318,16 @@ impl Segment {
 
     /// Returns the max timestamp of all batches, or -1 if there is none. Blocks if the index has to
     /// be loaded.
-    pub(super) fn max_timestamp(
-        &self,
-        load: impl FnOnce() -> io::Result<()>,
-    ) -> io::Result<Timestamp> {
-        let known = self.lock().max_timestamp();
-        if let Some(known) = known {
-            return Ok(known);
+    pub(super) fn max_timestamp(&self, load: impl Fn() -> io::Result<()>) -> io::Result<Timestamp> {
+        // A concurrent shrink can keep the loaded index from being installed.
+        const ATTEMPTS: u32 = 3;
+        for _ in 0..ATTEMPTS {
+            let known = self.lock().max_timestamp();
+            if let Some(known) = known {
+                return Ok(known);
+            }
+            load()?;
         }
-        load()?;
         Ok(self.lock().max_timestamp().unwrap_or(NO_TIMESTAMP))
     }
 
@@ -437,6 +440,7 @@ impl State {
             allocated: end.pos,
             occupied: 0,
             idle_end: end.pos,
+            reserved_at: None,
             indexed: 0,
             is_new: false,
             limit: 0,

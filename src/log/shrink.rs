@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 
 use ottla_base::sync::{Mutex, order};
 
-use crate::append::{SLACK_BYTES, allocate_slack, has_reserve_left};
+use crate::append::{SLACK_BYTES, allocate_slack, has_reserve_left, space_for_batches};
 use crate::background::BackgroundJobs;
 use crate::disk::{Disk, Lane};
 use crate::index::SPACING;
@@ -34,6 +34,8 @@ const INDEX_BYTES_MAX: usize = 512;
 /// The part of the active segment that its index file may leave uncovered. The file is rewritten as
 /// a whole, so this keeps the cost in proportion to the appended bytes.
 const UNINDEXED_PART: u64 = 64;
+/// An index file is smaller than this part of its segment.
+const INDEX_FILE_PART: u64 = 256;
 
 impl Log {
     /// Releases the memory, descriptors, memory maps and preallocated space that an idle log does
@@ -78,8 +80,51 @@ impl Log {
             active,
             unsynced,
         };
-        self.disk
-            .offload(Lane::Background, Box::new(move || job.run()));
+        self.journal.shrinks.push(job);
+    }
+}
+
+/// The shrink jobs of a data directory. They enter the background lane one at a time, so that
+/// flushed marks, checkpoints and retention do not wait behind thousands of them.
+#[derive(Default)]
+pub(super) struct ShrinkQueue {
+    /// `None` while no job is in the lane.
+    waiting: Mutex<Option<VecDeque<ShrinkJob>>>,
+}
+
+impl std::fmt::Debug for ShrinkQueue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ShrinkQueue")
+    }
+}
+
+impl ShrinkQueue {
+    fn push(self: &Arc<Self>, job: ShrinkJob) {
+        {
+            let mut waiting = self.waiting.lock();
+            match &mut *waiting {
+                Some(jobs) => return jobs.push_back(job),
+                None => *waiting = Some(VecDeque::new()),
+            }
+        }
+        Arc::clone(self).offload(job);
+    }
+
+    fn offload(self: Arc<Self>, job: ShrinkJob) {
+        let disk = Arc::clone(&job.disk);
+        let run = move || {
+            job.run();
+            let next = {
+                let mut waiting = self.waiting.lock();
+                let next = waiting.as_mut().and_then(VecDeque::pop_front);
+                waiting.take_if(|_| next.is_none());
+                next
+            };
+            if let Some(next) = next {
+                self.offload(next);
+            }
+        };
+        disk.offload(Lane::Background, Box::new(run));
     }
 }
 
@@ -162,7 +207,9 @@ impl ShrinkJob {
             active.file.sync()?;
         }
 
-        if needs_index_file {
+        // The space that a full disk keeps for commands must not go to index files.
+        let index_bytes = active.lock().end.pos / INDEX_FILE_PART;
+        if needs_index_file && space_for_batches(self.disk.space()?) > index_bytes {
             active.write_index(self.disk.as_ref())?;
         }
         {
@@ -234,7 +281,9 @@ impl State {
         if let Some(index) = &mut self.index {
             index.shrink_to_fit();
         }
-        let has_excess = self.has_excess_space();
+        // An append may be about to use a reservation. If not, the next shrink releases it.
+        let is_reserved = self.reserved_at.take() == Some(self.end.pos);
+        let has_excess = self.has_excess_space() && !is_reserved;
         if has_excess {
             // Stop counting on the excess now. A reservation must then allocate it again, which
             // shows the job that the space is needed.

@@ -6,7 +6,7 @@ use ottla_base::ids::{Offset, PartitionId, PartitionIndex, RaftIndex, Timestamp}
 
 use crate::append::SLACK_BYTES;
 use crate::disk::mem_disk::MemDisk;
-use crate::disk::{Disk, Open};
+use crate::disk::{Disk, Lane, Open};
 use crate::entry::{EntryBody, RaftEntryKind};
 use crate::index::Index;
 use crate::journal::Journal;
@@ -307,4 +307,50 @@ fn a_new_log_syncs_the_ancestors_of_its_topic_directory_only_if_that_is_new() {
     disk.remove_dir_all(&format!("{TOPICS}/{}", PARTITION.topic))
         .unwrap();
     assert_eq!([0, 1].map(syncs_to_create), [3, 1]);
+}
+
+#[test]
+fn a_reservation_survives_one_shrink() {
+    let kit = written(10, 10_000);
+    kit.log.reserve(100_000).unwrap();
+    kit.log.shrink();
+    assert!(spare_bytes(&kit) >= 100_000);
+    kit.log.shrink();
+    assert!(has_only_slack(&kit));
+}
+
+#[test]
+fn no_index_file_is_written_into_the_space_that_a_full_disk_keeps_for_commands() {
+    let kit = written(100, 10_000);
+    let space = |kit: &Kit| kit.disk.space().unwrap();
+    let used = space(&kit).total_bytes - space(&kit).free_bytes;
+    kit.disk.set_capacity(Some(used + used / 64));
+    let free = space(&kit).free_bytes;
+    assert!(free > 2 * BLOCK_BYTES);
+    // The reservation keeps the shrink from freeing any space.
+    assert!(kit.log.has_reserved(1000));
+    kit.log.shrink();
+    assert!(kit.files(".index").is_empty());
+    assert_eq!(space(&kit).free_bytes, free);
+}
+
+#[test]
+fn other_background_work_waits_for_at_most_one_shrink_job() {
+    let disk = MemDisk::queued();
+    Journal::create(Arc::new(disk.clone())).unwrap();
+    let kit = Kit::open(disk.clone(), SEGMENT_BYTES, false);
+    write(&kit, 2, 5000);
+    disk.run_all();
+    (0..10).for_each(|_| kit.log.shrink());
+
+    let (ran, has_run) = std::sync::mpsc::channel();
+    let journal = Arc::clone(&kit.log.journal);
+    let count_waiting = move || {
+        let waiting = journal.shrinks.waiting.lock().as_ref().map(|it| it.len());
+        ran.send(waiting).unwrap();
+    };
+    disk.offload(Lane::Background, Box::new(count_waiting));
+    disk.run_all();
+    assert!(has_run.recv().unwrap() >= Some(8));
+    assert!(has_only_slack(&kit) && kit.log.journal.shrinks.waiting.lock().is_none());
 }
