@@ -175,8 +175,11 @@ async fn look_up_offset(
         .replicas
         .get(id)
         .ok_or_else(|| error::missing_partition(&call.context, id))?;
-    replica.mark_in_use(tokio::time::Instant::now());
     let marks = replica.watermarks();
+    // Lag exporters and the console list the offsets of idle partitions, which must stay idle.
+    if marks.term.is_none() && replica_id != THIS_REPLICA {
+        replica.mark_in_use(tokio::time::Instant::now());
+    }
     if replica_id != THIS_REPLICA {
         error::leader_epoch(marks.term, asked.current_leader_epoch)?;
     }
