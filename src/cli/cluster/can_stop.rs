@@ -191,7 +191,10 @@ async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     // A broker that has just crashed, or could not open an idle partition, is still listed as in
     // sync by the others.
     let (mut up, mut offline) = (BTreeSet::new(), BTreeSet::new());
-    for id in listed.into_iter().filter(|id| *id != args.broker) {
+    let affected = quorums.iter().filter(|it| it.voters.contains(&args.broker));
+    let neighbors: BTreeSet<i32> = affected.flat_map(|it| it.voters.iter().copied()).collect();
+    let asked = listed.intersection(&neighbors).copied();
+    for id in asked.filter(|id| *id != args.broker) {
         match offline_on(client, id).await {
             Ok(names) => offline.extend(names.into_iter().map(|name| (name, id))),
             Err(error) if error.is_retriable() => continue,
