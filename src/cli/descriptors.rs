@@ -8,6 +8,8 @@ const SPARE_DESCRIPTORS: u64 = 256;
 /// The largest reserve of a broker in a cluster, which otherwise is an eighth of the limit. A peer
 /// needs up to 27 descriptors: nine inbound connections, and nine outbound ones with two each.
 const PEER_DESCRIPTORS_MAX: u64 = 16_384;
+/// A lower limit is too low for a large cluster anyway, so its descriptors go to clients.
+const PEER_RESERVE_FROM: u64 = 8192;
 /// Client connections never reduce the cache of open log files below this size.
 const CACHED_FILES_MIN: u64 = 1024;
 
@@ -39,7 +41,7 @@ impl DescriptorBudget {
     /// Returns the descriptors that client connections and log files share.
     fn unreserved(self) -> u64 {
         let spare = (self.limit / 4).min(SPARE_DESCRIPTORS);
-        if self.has_peers {
+        if self.has_peers && self.limit >= PEER_RESERVE_FROM {
             self.limit - (self.limit / 8).clamp(spare, PEER_DESCRIPTORS_MAX)
         } else {
             self.limit - spare
@@ -69,7 +71,10 @@ mod tests {
                     "{budget:?}"
                 );
                 let used = u64::from(connections) + log_descriptors(cached as u64);
-                let reserve = if has_peers { limit / 8 } else { 1 };
+                let reserve = match has_peers && limit >= PEER_RESERVE_FROM {
+                    true => limit / 8,
+                    false => 1,
+                };
                 assert!(used + reserve <= limit, "{budget:?}");
             }
         }
