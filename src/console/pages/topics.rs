@@ -81,7 +81,7 @@ fn health(topic: &MetadataResponseTopic) -> Markup {
     let leaderless = topic
         .partitions
         .iter()
-        .filter(|it| it.leader_id < 0)
+        .filter(|it| it.leader_id < 0 || it.leader_epoch < 0)
         .count();
     let lacking = topic
         .partitions
