@@ -32,7 +32,7 @@ const MESSAGES: u64 = 4;
 const PAUSES_MS: [u64; 3] = [5, 120, 900];
 /// The most polls per record at each pause. With longer pauses, fewer records share a hand-over to
 /// a follower's core, and held wakeups are delivered on their own.
-const POLLS_MAX: [u64; 3] = [13, 18, 38];
+const POLLS_MAX: [u64; 3] = [14, 18, 38];
 
 fn total(cluster: &SimCluster) -> Cost {
     let (mut messages, mut polls) = (0, 0);

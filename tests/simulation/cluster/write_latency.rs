@@ -77,6 +77,9 @@ pub(super) async fn write(stage: &ClientContext, led: &mut LeaderConnection) -> 
 
 async fn drive(stage: ClientContext, seed: u64, took: Took) {
     let mut turn = seed ^ 0x1d1e;
+    // A broker that has just started cannot campaign. Another one would become the leader, and
+    // return the leadership during the measurements.
+    tokio::time::sleep(Duration::from_secs(5)).await;
     stage.create_topic(&mut turn).await;
     let mut led = stage.leader(&mut turn, 0).await;
     stage.cluster.begin();
