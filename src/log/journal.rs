@@ -42,7 +42,7 @@ use crate::journal::frame::{Change, Record};
 use crate::journal::priority::{Priority, RemovedGroups};
 pub use crate::journal::state::GroupState;
 use crate::journal::state::{DeferredUpdates, Groups};
-use crate::shrink::ShrinkQueue;
+use crate::serial_jobs::SerialJobs;
 use crate::synced_dirs::{SHARED_SYNC_LOGS_MIN, SyncedDirs};
 
 /// A completion callback, called once after the value is synced or with the error that prevented
@@ -61,7 +61,8 @@ pub struct Journal {
     /// The journal file. The lock is held during writes, so commits run one at a time.
     file: Mutex<JournalFile, order::JournalFile>,
     parents: SyncedDirs,
-    pub(super) shrinks: Arc<ShrinkQueue>,
+    /// The background work of the logs that have become idle.
+    pub(super) shrinks: Arc<SerialJobs>,
 }
 
 /// A callback that receives the error message when the journal fails.

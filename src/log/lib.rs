@@ -50,6 +50,7 @@ mod recovery;
 pub mod repair;
 pub mod retention;
 mod segment;
+mod serial_jobs;
 pub mod set_aside;
 mod shrink;
 mod synced_dirs;

@@ -19,7 +19,7 @@ use ottla_base::sync::{Mutex, order};
 
 use crate::append::{SLACK_BYTES, allocate_slack, has_reserve_left, space_for_batches};
 use crate::background::BackgroundJobs;
-use crate::disk::{Disk, Lane};
+use crate::disk::Disk;
 use crate::index::SPACING;
 use crate::partition_log::{Log, Writer};
 use crate::segment::{Segment, State};
@@ -80,51 +80,8 @@ impl Log {
             active,
             unsynced,
         };
-        self.journal.shrinks.push(job);
-    }
-}
-
-/// The shrink jobs of a data directory. They enter the background lane one at a time, so that
-/// flushed marks, checkpoints and retention do not wait behind thousands of them.
-#[derive(Default)]
-pub(super) struct ShrinkQueue {
-    /// `None` while no job is in the lane.
-    waiting: Mutex<Option<VecDeque<ShrinkJob>>>,
-}
-
-impl std::fmt::Debug for ShrinkQueue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ShrinkQueue")
-    }
-}
-
-impl ShrinkQueue {
-    fn push(self: &Arc<Self>, job: ShrinkJob) {
-        {
-            let mut waiting = self.waiting.lock();
-            match &mut *waiting {
-                Some(jobs) => return jobs.push_back(job),
-                None => *waiting = Some(VecDeque::new()),
-            }
-        }
-        Arc::clone(self).offload(job);
-    }
-
-    fn offload(self: Arc<Self>, job: ShrinkJob) {
-        let disk = Arc::clone(&job.disk);
-        let run = move || {
-            job.run();
-            let next = {
-                let mut waiting = self.waiting.lock();
-                let next = waiting.as_mut().and_then(VecDeque::pop_front);
-                waiting.take_if(|_| next.is_none());
-                next
-            };
-            if let Some(next) = next {
-                self.offload(next);
-            }
-        };
-        disk.offload(Lane::Background, Box::new(run));
+        let shrinks = &self.journal.shrinks;
+        shrinks.push(&self.disk, Box::new(move || job.run()));
     }
 }
 

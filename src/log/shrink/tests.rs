@@ -345,12 +345,9 @@ fn other_background_work_waits_for_at_most_one_shrink_job() {
 
     let (ran, has_run) = std::sync::mpsc::channel();
     let journal = Arc::clone(&kit.log.journal);
-    let count_waiting = move || {
-        let waiting = journal.shrinks.waiting.lock().as_ref().map(|it| it.len());
-        ran.send(waiting).unwrap();
-    };
+    let count_waiting = move || ran.send(journal.shrinks.waiting()).unwrap();
     disk.offload(Lane::Background, Box::new(count_waiting));
     disk.run_all();
     assert!(has_run.recv().unwrap() >= Some(8));
-    assert!(has_only_slack(&kit) && kit.log.journal.shrinks.waiting.lock().is_none());
+    assert!(has_only_slack(&kit) && kit.log.journal.shrinks.waiting().is_none());
 }
