@@ -44,6 +44,9 @@ type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The delay while the follower's broker is down. The node ends it when the broker returns.
 const BROKER_DOWN_DELAY: Duration = Duration::from_secs(120);
+/// The same for the controller. The node does not poll its followers for lag, so it would miss a
+/// broker that returns before the leader has claimed the group.
+const CONTROLLER_BROKER_DOWN_DELAY: Duration = Duration::from_secs(1);
 /// The same for a snapshot, whose delay openraft cannot end early.
 const SNAPSHOT_BROKER_DOWN_DELAY: Duration = Duration::from_secs(1);
 
@@ -126,7 +129,10 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
             commits: Arc::clone(self.commits.lock().entry(replica.broker).or_default()),
             log: self.log.clone(),
             wakeups: self.wakeups.clone(),
-            broker_down_delay: BROKER_DOWN_DELAY,
+            broker_down_delay: match self.group {
+                PartitionId::CONTROLLER => CONTROLLER_BROKER_DOWN_DELAY,
+                _ => BROKER_DOWN_DELAY,
+            },
         }
     }
 
