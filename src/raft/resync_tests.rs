@@ -110,8 +110,16 @@ async fn a_follower_that_voted_for_another_candidate_catches_up_with_a_hibernati
     assert_eq!(applied(&cluster, 3), Some(Offset(2)));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_lost_its_majority_before_its_first_commit_resumes_when_a_follower_returns() {
+#[test]
+fn a_leader_that_lost_its_majority_before_its_first_commit_resumes_when_a_follower_returns() {
+    // The test must run between any two tasks, to cut the link right after the election.
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().start_paused(true).event_interval(1);
+    let runtime = builder.build().unwrap();
+    runtime.block_on(lose_majority_before_first_commit());
+}
+
+async fn lose_majority_before_first_commit() {
     let (mut cluster, _) = start(Flaws::NONE).await;
     cluster.kill(3).await;
     sleep(SETTLED).await;
