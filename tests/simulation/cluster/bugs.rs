@@ -356,7 +356,12 @@ fn granting_a_vote_during_the_leaders_lease_is_caught() {
         &["stale-read", "offset-vs-realtime"],
         |seed| {
             let fault_step = |nth: u64| {
-                let acts = between(LEADER, FOLLOWER_2, LinkFault::Stalled).to_vec();
+                let mut acts = between(LEADER, FOLLOWER_2, LinkFault::Stalled).to_vec();
+                // Cut off the voter just before the election, so that the leader does not learn of
+                // the vote and keeps its lease until it expires.
+                let before_election = ms(300 + (seed + nth) % 4 * 50);
+                let cut = between(LEADER, FOLLOWER_1, LinkFault::Stalled);
+                acts.extend(cut.map(|(_, fault)| (before_election, fault)));
                 Step::new(acts, ms(4_000 + (seed + nth) * 37), ms(1_500)).casts()
             };
             // A group with constant writes rejects such votes anyway, so the producer pauses
