@@ -299,10 +299,10 @@ impl Group {
         store
             .recover(me, &config.initial_voters, checkpoint)
             .await?;
-        let (store, founders) = (store.clone(), config.initial_voters.clone());
+        let (store, initial) = (store.clone(), config.initial_voters.clone());
         let checkpoint = checkpoint.cloned();
         let bootstrap = move || {
-            store.bootstrap(me, &founders, checkpoint.as_ref())?;
+            store.bootstrap(me, &initial, checkpoint.as_ref())?;
             store.voters(checkpoint.as_ref())
         };
         on_disk(&config.log.disk(), Lane::Read, bootstrap)

@@ -1,4 +1,4 @@
-//! The failure detector's periodic work, and its answers about time.
+//! The failure detector's periodic work, and queries about timeouts.
 
 use std::time::Duration;
 

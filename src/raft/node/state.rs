@@ -203,7 +203,7 @@ impl Node {
         self.born + self.liveness().inherit_long_promises()
     }
 
-    /// Gives up long leases, so that groups fail over quickly once this broker has stopped.
+    /// Shortens all leases, so that groups fail over quickly once this broker has stopped.
     pub fn prepare_to_stop(&self) {
         let mut liveness = self.liveness();
         liveness.prepare_to_stop();

@@ -18,7 +18,7 @@ use super::replica_counts::{BOUNDED_REPLICAS_MAX, ReplicaCounts, adjust};
 /// Neighbors are not bounded in clusters of up to this many brokers.
 pub(super) const UNBOUNDED_BROKERS_MAX: usize = 9;
 /// The number of brokers other than neighbors that are considered for a copyset.
-const STRANGERS_MAX: usize = 8;
+const NON_NEIGHBORS_MAX: usize = 8;
 /// The number of least loaded candidates whose combinations are compared.
 const CANDIDATES_MAX: usize = 16;
 
@@ -205,7 +205,7 @@ impl Copysets {
     pub(super) fn limit_for(&self, broker: Position, size: usize) -> Limit {
         let is_stuck = self.ring[broker].neighbors.len() < scaled(ISOLATED_BELOW, size)
             && self
-                .strangers(&[broker], size, Limit::Normal)
+                .non_neighbors(&[broker], size, Limit::Normal)
                 .next()
                 .is_none();
         if is_stuck {
@@ -229,7 +229,10 @@ impl Copysets {
         let neighbors = self.ring[kept[0]].neighbors.keys().copied();
         let mut candidates: Vec<Position> = neighbors
             .filter(|at| self.may_join(kept, *at, size, limit))
-            .chain(self.strangers(kept, size, limit).take(STRANGERS_MAX))
+            .chain(
+                self.non_neighbors(kept, size, limit)
+                    .take(NON_NEIGHBORS_MAX),
+            )
             .collect();
         let cost = |copyset: &[Position], at: Position| {
             let broker = &self.ring[at];
@@ -266,7 +269,7 @@ impl Copysets {
 
     /// Iterates over the brokers that may join `kept` and are not neighbors of its first broker
     /// yet, nearest first.
-    fn strangers(
+    fn non_neighbors(
         &self,
         kept: &[Position],
         size: usize,
