@@ -84,7 +84,7 @@ impl ClusterMetadata {
 
         let mut loads = BrokerLoads::of(self, takers);
         if drains {
-            for (id, replicas, is_internal) in self.partitions() {
+            for (id, replicas, is_internal) in self.drain_candidates() {
                 if loads.records.len() == room {
                     break;
                 }
@@ -103,12 +103,28 @@ impl ClusterMetadata {
         loads.records
     }
 
-    /// Returns whether a draining broker may still host a replica or be involved in a reassignment,
-    /// in which case all partitions must be scanned.
+    /// Returns whether a draining broker may still host a replica or be involved in a reassignment.
     fn may_drain(&self) -> bool {
-        let mut drained = self.draining_brokers().peekable();
-        drained.peek().is_some()
-            && (!self.moving.is_empty() || drained.any(|broker| self.counts.held(broker) > 0))
+        let is_draining = self.draining_brokers().next().is_some();
+        (is_draining && !self.moving.is_empty()) || self.has_undrained_replicas()
+    }
+
+    fn has_undrained_replicas(&self) -> bool {
+        self.draining_brokers().any(|it| self.counts.held(it) > 0)
+    }
+
+    /// Returns the partitions that a drain may have to reassign. Once the draining brokers are
+    /// empty, these are only the partitions that are being reassigned.
+    fn drain_candidates(&self) -> impl Iterator<Item = (PartitionId, &[ReplicaId], bool)> {
+        let scans_all = self.has_undrained_replicas();
+        let all = scans_all.then(|| self.partitions()).into_iter().flatten();
+        let moving = self.moving.keys().filter(move |_| !scans_all);
+        let moving = moving.filter_map(|id| {
+            let is_internal = is_internal(&self.topic_by_id(id.topic)?.name);
+            Some((*id, self.replicas(*id)?, is_internal))
+        });
+        all.map(|(id, replicas, is_internal)| (id, &replicas[..], is_internal))
+            .chain(moving)
     }
 
     fn draining_brokers(&self) -> impl Iterator<Item = BrokerId> {
