@@ -106,7 +106,7 @@ impl Incoming {
         };
         let (bytes, now) = (wire::size_bytes(&frame) as u64, Instant::now());
         let has_records = wire::has_records(&frame);
-        if has_records && open.noted.is_none_or(|at| now - at > IN_USE_FOR / 4) {
+        if open.noted.is_none_or(|at| now - at > IN_USE_FOR / 4) && wire::has_new_records(&frame) {
             open.noted = Some(now);
             self.node.note_group_use(open.group);
         }

@@ -374,13 +374,24 @@ pub fn size_bytes(frame: &proto::AppendFrame) -> usize {
 
 /// Returns whether a request contains client record batches.
 pub fn has_records(frame: &proto::AppendFrame) -> bool {
+    frame.entries.iter().any(is_client_batch)
+}
+
+/// Returns whether a request contains client record batches that are not committed yet. Older ones
+/// are sent to a follower that catches up, and do not show that a producer is active.
+pub(super) fn has_new_records(frame: &proto::AppendFrame) -> bool {
+    let committed = frame.committed.as_ref().map(|id| id.index);
+    let is_new = |entry: &&proto::Entry| entry.id.as_ref().map(|id| id.index) > committed;
+    let mut new = frame.entries.iter().rev().take_while(is_new);
+    new.any(is_client_batch)
+}
+
+fn is_client_batch(entry: &proto::Entry) -> bool {
     // A transaction marker is not a client record. Like a command, it may use the reserved space on
     // a full disk.
     let is_marker =
         |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|header| header.is_control());
-    frame.entries.iter().any(
-        |entry| matches!(&entry.payload, Some(entry::Payload::Records(batch)) if !is_marker(batch)),
-    )
+    matches!(&entry.payload, Some(entry::Payload::Records(batch)) if !is_marker(batch))
 }
 
 /// Encodes a follower's response.
@@ -556,5 +567,19 @@ mod tests {
             })
             .is_err()
         );
+    }
+
+    #[test]
+    fn records_that_a_follower_catches_up_with_are_not_new() {
+        let at = |index| proto::LogId { term: 3, index };
+        let mut frame = frame(vec![proto::Entry {
+            id: Some(at(5)),
+            payload: Some(entry::Payload::Records(batch(3).into())),
+            crc: 0,
+        }]);
+        frame.committed = Some(at(4));
+        assert!(has_new_records(&frame));
+        frame.committed = Some(at(5));
+        assert!(has_records(&frame) && !has_new_records(&frame));
     }
 }
