@@ -110,6 +110,32 @@ async fn a_follower_that_voted_for_another_candidate_catches_up_with_a_hibernati
     assert_eq!(applied(&cluster, 3), Some(Offset(2)));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_follower_in_a_later_term_does_not_campaign_forever_against_a_hibernating_leader() {
+    let (cluster, term) = start(Flaws::NONE).await;
+    hibernate(&cluster, 1).await;
+    let follower = cluster.group(3);
+    let request = VoteRequest {
+        vote: RaftVote::new(term.0 + 1, replica(2)),
+        last_log_id: follower.log().state().last.map(raft_log_id),
+        leadership_transfer: true,
+    };
+    let response = follower.member().vote(request, false, None).await;
+    assert!(response.unwrap().vote_granted);
+    sleep(SETTLED * 2).await;
+
+    let elections = || cluster.node(3).suspicion_and_election_counts().1;
+    let before = elections();
+    sleep(SETTLED * 2).await;
+    assert_eq!(elections(), before);
+    assert!(
+        cluster
+            .node(3)
+            .leader(ID)
+            .is_some_and(|(_, led_in)| led_in > term)
+    );
+}
+
 #[test]
 fn a_leader_that_lost_its_majority_before_its_first_commit_resumes_when_a_follower_returns() {
     // The test must run between any two tasks, to cut the link right after the election.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{BrokerId, PartitionId};
+use ottla_base::ids::{BrokerId, PartitionId, Term};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::resync_queue::{BATCH_MAX, ResyncBatch};
@@ -62,13 +62,16 @@ impl Node {
         }
     }
 
-    /// Contacts a replica that campaigns in a group that this broker leads. A replica that has voted
-    /// for another candidate refuses this broker's claim, so it is never compared.
-    pub(crate) fn resync_candidate(&self, group: PartitionId, candidate: BrokerId) {
+    /// Contacts a replica that asks for pre-votes for `term` in a group that this broker leads. A
+    /// replica that has voted for another candidate refuses this broker's claim, so it is never
+    /// compared. If it has reached a later term, it campaigns until the leader learns of that term.
+    pub(crate) fn resync_candidate(&self, group: PartitionId, candidate: BrokerId, term: Term) {
+        let own = self.liveness().claimed_in(group);
+        let is_ahead = own.is_some_and(|own| term.0 > own.0 + 1);
         let is_behind = self
             .led_replica(group)
             .is_some_and(|it| it.lacks(candidate));
-        if is_behind && self.is_alive(candidate) {
+        if (is_ahead || is_behind) && self.is_alive(candidate) {
             self.act(Due::Heartbeat(group));
         }
     }

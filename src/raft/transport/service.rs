@@ -346,7 +346,7 @@ async fn vote_for(
         Term(candidacy.vote.leader_id.term),
     );
     if asked == VoteKind::PreVote {
-        node.resync_candidate(group, candidate.broker);
+        node.resync_candidate(group, candidate.broker, term);
     }
     node.may_vote(group, candidate, term, asked)
         .map_err(Status::unavailable)?;
