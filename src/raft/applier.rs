@@ -124,7 +124,8 @@ pub struct Applier {
     last: Option<LogId>,
     next_offset: Offset,
     blank_term: Option<Term>,
-    membership: RaftStoredMembership,
+    /// Shared with the metrics of a hibernating replica.
+    membership: Arc<RaftStoredMembership>,
     /// The index of the last captured checkpoint. `since_checkpoint` counts the bytes applied after
     /// it.
     last_checkpoint: Option<RaftIndex>,
@@ -148,7 +149,7 @@ impl Drop for Applier {
             journal: Arc::clone(&self.journal),
             machine: Arc::clone(&self.machine),
             observer: Arc::clone(&self.observer),
-            membership: std::mem::take(&mut self.membership),
+            membership: Arc::clone(&self.membership),
             replay_bytes: Arc::clone(&self.replay_bytes),
             unflushed: std::mem::take(&mut self.unflushed),
             ahead: VecDeque::new(),
@@ -177,7 +178,7 @@ impl Applier {
             last: checkpoint.map(|d| d.id),
             next_offset: checkpoint.map_or(Offset(0), |d| d.next_offset),
             blank_term: None,
-            membership,
+            membership: Arc::new(membership),
             last_checkpoint: checkpoint.map(|d| d.id.index),
             since_checkpoint: 0,
             replay_bytes: config.replay_bytes,
@@ -200,7 +201,7 @@ impl Applier {
         self.last
     }
 
-    pub(super) fn membership(&self) -> &RaftStoredMembership {
+    pub(super) fn membership(&self) -> &Arc<RaftStoredMembership> {
         &self.membership
     }
 
@@ -263,7 +264,8 @@ impl Applier {
             }
             EntryPayload::Membership(membership) => {
                 self.observer.voters(membership.get_joint_config());
-                self.membership = RaftStoredMembership::new(Some(raft_log_id(id)), membership);
+                self.membership =
+                    Arc::new(RaftStoredMembership::new(Some(raft_log_id(id)), membership));
             }
             EntryPayload::Normal(Command::Stored(summary)) => self.apply_summary(id, &summary)?,
             EntryPayload::Normal(other) => {
@@ -579,7 +581,7 @@ impl Applier {
         take_over();
         self.observer
             .voters(membership.membership().get_joint_config());
-        self.membership = membership;
+        self.membership = Arc::new(membership);
         self.last = Some(snapshot.id);
         self.next_offset = snapshot.next_offset;
         // The blank entry of the snapshot's term precedes the snapshot's last entry, so it counts
@@ -672,7 +674,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
     async fn applied_state(
         &mut self,
     ) -> Result<(Option<RaftLogId>, RaftStoredMembership), io::Error> {
-        Ok((self.last.map(raft_log_id), self.membership.clone()))
+        Ok((self.last.map(raft_log_id), (*self.membership).clone()))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>

@@ -463,7 +463,7 @@ impl Core {
             .with_state_machine(|applier| Box::pin(std::future::ready(applier.return_on_drop())))
             .await?;
         drop(raft.shutdown().await);
-        let last = raft.metrics().borrow_watched().clone();
+        let mut last = raft.metrics().borrow_watched().clone();
         if last.running_state != Err(Fatal::Stopped) {
             return Err(last.running_state.err().unwrap_or(Fatal::Panicked));
         }
@@ -471,6 +471,14 @@ impl Core {
         drop(raft);
         let mut applier = returned.await.map_err(|_| Fatal::Stopped)?;
         applier.shrink();
+        for config in [
+            &mut last.membership_config,
+            &mut last.committed_membership_config,
+        ] {
+            if config == applier.membership() {
+                *config = Arc::clone(applier.membership());
+            }
+        }
         // The next core assumes that the whole log is flushed.
         parts
             .store

@@ -62,7 +62,7 @@ pub(super) async fn prepare(
         return Ok(None);
     }
     apply_up_to(store, applier, committed).await?;
-    let membership = Arc::new(pending.unwrap_or_else(|| applier.membership().clone()));
+    let membership = pending.map_or_else(|| Arc::clone(applier.membership()), Arc::new);
     let is_only_voter = membership.voter_ids().all(|voter| voter == me);
     if !membership.voter_ids().any(|voter| voter == me)
         || (is_only_voter && membership.nodes().count() > 1)
@@ -81,10 +81,10 @@ pub(super) async fn prepare(
     };
 
     applier.shrink();
-    let committed_membership_config = if applier.membership() == &*membership {
-        Arc::clone(&membership)
-    } else {
-        Arc::new(applier.membership().clone())
+    let committed_membership_config = Arc::clone(applier.membership());
+    let membership = match membership == committed_membership_config {
+        true => Arc::clone(&committed_membership_config),
+        false => membership,
     };
     let applied = applier.last_id().map(raft_log_id);
     Ok(Some(Metrics {
