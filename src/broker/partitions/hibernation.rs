@@ -24,6 +24,9 @@ const UNWRITTEN_TIMEOUT: Duration = Duration::from_secs(2);
 /// While more replicas than this are awake, unwritten ones hibernate after one idle check. This
 /// bounds the memory that a wave of elections takes.
 const CROWDED_ABOVE: usize = 512;
+/// While more replicas than this are awake, written ones use [`UNWRITTEN_TIMEOUT`] too. The heap
+/// stays fragmented in proportion to the most Raft cores that ever ran at once.
+const OVERCROWDED_ABOVE: usize = 4096;
 /// The maximum number of Raft cores shut down concurrently. It is small so that client requests can
 /// run in between.
 const MAX_CONCURRENT_SHUTDOWNS: usize = 4;
@@ -48,9 +51,9 @@ impl AwakeReplica {
     }
 
     fn is_due(&self, now: Instant, after: Duration, awake_count: usize) -> bool {
-        let timeout = if self.is_written {
+        let timeout = if self.is_written && awake_count <= OVERCROWDED_ABOVE {
             after
-        } else if awake_count > CROWDED_ABOVE {
+        } else if !self.is_written && awake_count > CROWDED_ABOVE {
             after.min(CHECK_INTERVAL_MAX)
         } else {
             after.min(UNWRITTEN_TIMEOUT)
