@@ -30,7 +30,7 @@ use crate::tasks::stopped;
 const OPENING_MAX: usize = 64;
 /// The limit for partitions that the journal already knows. They open without a Raft core, and a
 /// single broker's startup takes one journal sync for this many of them.
-const REOPENING_MAX: usize = 512;
+const REOPENING_MAX: usize = 1024;
 
 /// The initial backoff before a failed file deletion is retried.
 const REMOVE_BACKOFF_MIN: Duration = Duration::from_secs(1);
