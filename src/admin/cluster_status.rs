@@ -18,12 +18,13 @@ use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
     DescribeLogDirsRequest, DescribeTopicPartitionsRequest, ListOffsetsRequest,
-    ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsRequest, OttlaDescribeHealthRequest,
 };
+use ottla_protocol::value::Text;
 use ottla_state::metadata::configs::DRAIN;
 
 use crate::cluster_version::fetch_cluster_versions;
-use crate::health::{Health, Partition, Reassignment, ReassignmentState};
+use crate::health::{Health, Partition, PartitionSummary, Reassignment, ReassignmentState};
 
 /// The resource type of a broker in DescribeConfigs and AlterConfigs.
 pub const BROKER_RESOURCE: i8 = 4;
@@ -155,14 +156,66 @@ async fn measure_replica_lag(client: &mut Client, partitions: &mut [Partition]) 
 /// Returns the cluster's health, without replica lag or disk usage.
 pub async fn fetch_health(client: &mut Client) -> Result<Health, ClientError> {
     let cluster = describe(client).await?;
-    let partitions = partitions(client).await?;
+    let summary = summarize_partitions(client).await?;
     let moves = ReassignmentState {
         under_way: list_reassignments(client).await?,
         drained: drained(client, &cluster).await?,
     };
-    let mut health = Health::of(&cluster, partitions, moves);
+    let mut health = Health::of_summary(&cluster, summary, moves);
     health.levels = fetch_cluster_versions(client).await?;
     Ok(health)
+}
+
+async fn summarize_partitions(client: &mut Client) -> Result<PartitionSummary, ClientError> {
+    let response = match client
+        .call_any(&OttlaDescribeHealthRequest::default())
+        .await
+    {
+        // Apache Kafka and older brokers have no summary.
+        Err(ClientError::Version { .. }) => return Ok(partitions(client).await?.into()),
+        response => response?,
+    };
+    let count = |number: i64| usize::try_from(number).unwrap_or(0);
+    let brokers = response.brokers.iter();
+    let brokers = brokers.map(|it| (it.broker_id, (count(it.leaders), count(it.replicas))));
+    let unhealthy = response.unhealthy_topics.into_iter().flat_map(|topic| {
+        topic.partitions.into_iter().map(move |it| Partition {
+            topic: topic.name.to_string(),
+            partition: it.partition_index,
+            leader: it.leader_id,
+            replicas: it.replica_nodes,
+            in_sync: it.isr_nodes,
+            offline: it.offline_replicas,
+            lag: BTreeMap::new(),
+        })
+    });
+    Ok(PartitionSummary {
+        topics: count(response.topic_count),
+        partitions: count(response.partition_count),
+        brokers: brokers.collect(),
+        two_replicas: response
+            .two_replica_topics
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        listed: unhealthy.collect(),
+    })
+}
+
+/// Returns the names of all topics in order, including internal topics.
+pub async fn topic_names(client: &mut Client) -> Result<Vec<Text>, ClientError> {
+    let request = OttlaDescribeHealthRequest {
+        include_topic_names: true,
+    };
+    match client.call_any(&request).await {
+        Err(ClientError::Version { .. }) => {
+            let topics = client.metadata(None, false).await?.topics;
+            let mut names: Vec<Text> = topics.into_iter().filter_map(|it| it.name).collect();
+            names.sort_unstable();
+            Ok(names)
+        }
+        response => Ok(response?.topic_names),
+    }
 }
 
 /// Returns all partitions.

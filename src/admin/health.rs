@@ -95,12 +95,59 @@ pub struct Health {
     pub levels: Option<ClusterVersions>,
 }
 
+/// Counts over a set of partitions, and the partitions that may be unhealthy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionSummary {
+    /// The number of topics.
+    pub topics: usize,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// The number of leaders and the number of replicas on each broker.
+    pub brokers: BTreeMap<i32, (usize, usize)>,
+    /// The topics with two replicas.
+    pub two_replicas: BTreeSet<String>,
+    /// At least all partitions that are leaderless or under-replicated.
+    pub listed: Vec<Partition>,
+}
+
+impl From<Vec<Partition>> for PartitionSummary {
+    fn from(all: Vec<Partition>) -> Self {
+        let mut brokers: BTreeMap<i32, (usize, usize)> = BTreeMap::new();
+        for partition in &all {
+            for replica in &partition.replicas {
+                brokers.entry(*replica).or_default().1 += 1;
+            }
+            if partition.leader >= 0 {
+                brokers.entry(partition.leader).or_default().0 += 1;
+            }
+        }
+        let topics: BTreeSet<&str> = all.iter().map(|it| it.topic.as_str()).collect();
+        let with_two = all.iter().filter(|it| it.replicas.len() == 2);
+        Self {
+            topics: topics.len(),
+            partitions: all.len(),
+            brokers,
+            two_replicas: with_two.map(|it| it.topic.clone()).collect(),
+            listed: all,
+        }
+    }
+}
+
 impl Health {
     /// Computes the cluster's health from the brokers, partitions and reassignments that a broker
     /// reported.
     pub fn of(
         cluster: &DescribeClusterResponse,
-        mut all: Vec<Partition>,
+        all: Vec<Partition>,
+        moves: ReassignmentState,
+    ) -> Self {
+        Self::of_summary(cluster, all.into(), moves)
+    }
+
+    /// Like [`Health::of`], but from a summary of the partitions.
+    pub fn of_summary(
+        cluster: &DescribeClusterResponse,
+        summary: PartitionSummary,
         moves: ReassignmentState,
     ) -> Self {
         let mut brokers: BTreeMap<i32, Broker> = BTreeMap::new();
@@ -126,27 +173,14 @@ impl Health {
                 },
             );
         }
-        for partition in &all {
-            for replica in &partition.replicas {
-                // A broker that holds replicas but is not listed counts as offline.
-                brokers.entry(*replica).or_default().replicas += 1;
-            }
-            if let Some(leader) = brokers.get_mut(&partition.leader) {
-                leader.leaders += 1;
-            }
+        for (id, (leaders, replicas)) in summary.brokers {
+            // A broker that holds replicas but is not listed counts as offline.
+            let broker = brokers.entry(id).or_default();
+            (broker.leaders, broker.replicas) = (leaders, replicas);
         }
 
+        let mut all = summary.listed;
         all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        let topics: BTreeSet<&str> = all
-            .iter()
-            .map(|partition| partition.topic.as_str())
-            .collect();
-        let (topics, partitions) = (topics.len(), all.len());
-        let two_replicas = all
-            .iter()
-            .filter(|it| it.replicas.len() == 2)
-            .map(|it| it.topic.clone())
-            .collect();
         let is_led = |partition: &Partition| {
             brokers
                 .get(&partition.leader)
@@ -155,14 +189,14 @@ impl Health {
         let (led, leaderless): (Vec<_>, Vec<_>) = all.into_iter().partition(is_led);
         // A replica that a reassignment is still adding does not make the partition
         // under-replicated.
+        let adding: BTreeMap<_, _> = moves
+            .under_way
+            .iter()
+            .map(|it| ((it.topic.as_str(), it.partition), &it.adding))
+            .collect();
         let is_added = |it: &Partition, broker: &i32| {
-            let of =
-                |moved: &&Reassignment| moved.topic == it.topic && moved.partition == it.partition;
-            moves
-                .under_way
-                .iter()
-                .find(of)
-                .is_some_and(|moved| moved.adding.contains(broker))
+            let brokers = adding.get(&(it.topic.as_str(), it.partition));
+            brokers.is_some_and(|brokers| brokers.contains(broker))
         };
         let lacks = |it: &Partition| it.missing().any(|broker| !is_added(it, &broker));
 
@@ -170,12 +204,12 @@ impl Health {
             cluster_id: cluster.cluster_id.to_string(),
             controller: (cluster.controller_id >= 0).then_some(cluster.controller_id),
             brokers,
-            topics,
-            partitions,
+            topics: summary.topics,
+            partitions: summary.partitions,
             leaderless,
             under_replicated: led.into_iter().filter(lacks).collect(),
             moving: moves.under_way,
-            two_replicas,
+            two_replicas: summary.two_replicas,
             levels: None,
         }
     }

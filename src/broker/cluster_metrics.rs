@@ -2,24 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, ReplicaId};
 use ottla_controller::ControllerHandle;
 use ottla_metrics::{ClusterStats, Metrics, ReplicationLag};
 use ottla_raft::Node;
 use ottla_replica::ReplicaSet;
+use ottla_server::scan_cache::{PartitionsVersion, ScanCache, Scanned};
 use ottla_state::metadata::ClusterMetadata;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 use crate::partition_scan::{PartitionScan, SLICE_PARTITIONS};
-
-/// Up to this many partitions, every scrape counts the cluster's leaderless partitions.
-const ALWAYS_SCANNED_MAX: u32 = 10_000;
-/// How long a count of zero leaderless partitions is reused, per partition in the cluster. This
-/// caps the share of CPU time that scans take. Any other count is reused for a tenth as long.
-const REUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 
 fn count(of: usize) -> u64 {
     u64::try_from(of).expect("a count fits in u64")
@@ -31,25 +23,7 @@ pub(super) struct ClusterMetricsCollector {
     pub(super) controller: Arc<ControllerHandle>,
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) last_scan: Mutex<Option<LeaderlessCount>>,
-}
-
-/// The result of a scan of all partitions in the cluster.
-pub(super) struct LeaderlessCount {
-    at: Instant,
-    partitions: usize,
-    reachable: BTreeSet<BrokerId>,
-    leaderless: usize,
-}
-
-impl LeaderlessCount {
-    fn is_reusable(&self, partitions: usize, reachable: &BTreeSet<BrokerId>, now: Instant) -> bool {
-        let size = u32::try_from(partitions).unwrap_or(u32::MAX);
-        let lifetime = REUSE_PER_PARTITION * size / if self.leaderless == 0 { 1 } else { 10 };
-        size > ALWAYS_SCANNED_MAX
-            && (self.partitions, &self.reachable) == (partitions, reachable)
-            && now < self.at + lifetime
-    }
+    pub(super) partitions: ScanCache<ClusterStats>,
 }
 
 impl ClusterMetricsCollector {
@@ -63,10 +37,9 @@ impl ClusterMetricsCollector {
                 controller.partition_count(),
             )
         });
-        let mut reachable: BTreeSet<BrokerId> = brokers.iter().copied().collect();
-        reachable.retain(|broker| node.is_alive(*broker));
-        let local = self.count_local(&reachable).await;
-        let leaderless = self.count_leaderless(partitions, &reachable).await;
+        let reachable = self.reachable();
+        let version = || PartitionsVersion::of(node, &self.controller, &self.replicas);
+        let scanned = self.partitions.get(version, self.scan()).await;
 
         let lag = node
             .lag()
@@ -96,15 +69,30 @@ impl ClusterMetricsCollector {
             elections,
             topics: count(topics),
             partitions: count(partitions),
-            partitions_leaderless: count(leaderless),
-            ..local
+            ..*scanned
         });
     }
 
-    /// Returns the counts of this broker's own partitions. All other fields are left at their
+    fn reachable(&self) -> BTreeSet<BrokerId> {
+        let mut reachable = self.node.alive();
+        reachable.insert(self.node.me());
+        let is_registered =
+            |broker: &BrokerId| self.controller.read(|it| it.broker(*broker).is_some());
+        reachable.retain(is_registered);
+        reachable
+    }
+
+    /// Returns the counts that depend on every partition. All other fields are left at their
     /// defaults.
-    async fn count_local(&self, reachable: &BTreeSet<BrokerId>) -> ClusterStats {
-        let mut stats = ClusterStats::default();
+    async fn scan(&self) -> Scanned<ClusterStats> {
+        let reachable = self.reachable();
+        let mut scanned = self.count_local(&reachable).await;
+        scanned.value.partitions_leaderless = count(self.count_leaderless(&reachable).await);
+        scanned
+    }
+
+    async fn count_local(&self, reachable: &BTreeSet<BrokerId>) -> Scanned<ClusterStats> {
+        let (mut stats, mut is_stable) = (ClusterStats::default(), true);
         let open = self.replicas.open();
         for (nth, slice) in open.chunks(SLICE_PARTITIONS).enumerate() {
             if nth > 0 {
@@ -116,7 +104,9 @@ impl ClusterMetricsCollector {
                 if replica.term().is_some() {
                     led.push((id, !self.node.behind(id).is_empty()));
                 } else {
-                    stats.leaderless += u64::from(self.node.leader(id).is_none());
+                    let leader = self.node.leader(id).map(|(broker, _)| broker);
+                    stats.leaderless += u64::from(leader.is_none());
+                    is_stable &= leader != Some(self.node.me());
                 }
             }
 
@@ -138,20 +128,12 @@ impl ClusterMetricsCollector {
                 }
             });
         }
-        stats
+        let value = stats;
+        Scanned { value, is_stable }
     }
 
     /// Returns the number of leaderless partitions in the whole cluster.
-    async fn count_leaderless(&self, partitions: usize, reachable: &BTreeSet<BrokerId>) -> usize {
-        let mut last = self.last_scan.lock().await;
-        let at = Instant::now();
-        if let Some(last) = last
-            .as_ref()
-            .filter(|it| it.is_reusable(partitions, reachable, at))
-        {
-            return last.leaderless;
-        }
-
+    async fn count_leaderless(&self, reachable: &BTreeSet<BrokerId>) -> usize {
         // A leader keeps claiming a partition after a majority of its voters go offline, although
         // it can no longer serve it.
         let check = |controller: &ClusterMetadata, id, replicas: &[ReplicaId]| {
@@ -163,12 +145,6 @@ impl ClusterMetricsCollector {
                 leaderless += usize::from(lacks_majority || self.node.leader(id).is_none());
             }
         }
-        *last = Some(LeaderlessCount {
-            at,
-            partitions,
-            reachable: reachable.clone(),
-            leaderless,
-        });
         leaderless
     }
 }
@@ -189,27 +165,4 @@ fn lacks_majority(
         .filter(|voter| !reachable.contains(&voter.broker))
         .count();
     unreachable > 0 && unreachable * 2 >= voters.count()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_large_unchanged_cluster_reuses_its_count_of_leaderless_partitions() {
-        let (at, reachable) = (Instant::now(), BTreeSet::from([BrokerId(1)]));
-        let counted = |partitions, leaderless| LeaderlessCount {
-            at,
-            partitions,
-            reachable: reachable.clone(),
-            leaderless,
-        };
-        let after = |seconds| at + Duration::from_secs(seconds);
-        assert!(counted(100_000, 0).is_reusable(100_000, &reachable, after(9)));
-        assert!(!counted(100_000, 0).is_reusable(100_000, &reachable, after(10)));
-        assert!(!counted(100_000, 5).is_reusable(100_000, &reachable, after(1)));
-        assert!(!counted(100_000, 0).is_reusable(100_001, &reachable, at));
-        assert!(!counted(100_000, 0).is_reusable(100_000, &BTreeSet::new(), at));
-        assert!(!counted(10_000, 0).is_reusable(10_000, &reachable, at));
-    }
 }

@@ -108,7 +108,7 @@ impl HealthProbe {
             controller: Arc::clone(controller),
             replicas: Arc::clone(replicas),
             metrics: Arc::clone(metrics),
-            last_scan: tokio::sync::Mutex::default(),
+            partitions: ottla_server::scan_cache::ScanCache::default(),
         };
         let groups = GroupMetricsCollector::of(partitions);
         let transactions = TransactionMetricsCollector {

@@ -204,6 +204,8 @@ apis! {
     OttlaCompactTopic = 20003: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Declares a broker permanently lost.
     OttlaDeclareBrokerLost = 20004: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Counts the cluster's partitions and lists the unhealthy ones.
+    OttlaDescribeHealth = 20005: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

@@ -66,7 +66,7 @@ pub use admin::{
     OttlaCompactTopicRequest, OttlaCompactTopicResponse, OttlaDeclareBrokerLostRequest,
     OttlaDeclareBrokerLostResponse, OttlaDescribeBrokerRequest, OttlaDescribeBrokerResponse,
     OttlaDescribeCompactionRequest, OttlaDescribeCompactionResponse, OttlaDescribeGroupLagRequest,
-    OttlaDescribeGroupLagResponse,
+    OttlaDescribeGroupLagResponse, OttlaDescribeHealthRequest, OttlaDescribeHealthResponse,
 };
 pub use alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 pub use alter_configs::{AlterConfigsRequest, AlterConfigsResponse};

@@ -56,6 +56,6 @@ pub(crate) use messages::{
     DirectoryUpdate, Heartbeat, HeartbeatExtension, HeartbeatResponse, ResponseExtension,
 };
 pub use messages::{Ack, Beat, Lagging, Reached};
-pub use relay::{RELAY_EVERY, Relay};
+pub use relay::{LeadershipVersion, RELAY_EVERY, Relay};
 pub(crate) use timing::Pace;
 pub use timing::{BEAT_EVERY, LEASE, PROMISE, SUSPECT_AFTER};

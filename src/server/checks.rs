@@ -17,7 +17,9 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate => &[],
         Api::Produce => &[(Write, TransactionalId), (Write, Topic)],
         Api::Fetch => &[(Read, Topic), (ClusterAction, Cluster)],
-        Api::ListOffsets | Api::DescribeTopicPartitions => &[(Describe, Topic)],
+        Api::ListOffsets | Api::DescribeTopicPartitions | Api::OttlaDescribeHealth => {
+            &[(Describe, Topic)]
+        }
         Api::Metadata => &[
             (Describe, Topic),
             (Create, Topic),

@@ -22,10 +22,12 @@ use rand::rngs::StdRng;
 
 use crate::configs::BrokerConfig;
 use crate::formation::ClusterFormation;
+use crate::handlers::describe_health::ClusterHealth;
 use crate::handlers::fetch_session::FetchSessionCache;
 use crate::listener::OpenListener;
 use crate::log_limiter::LogLimiter;
 use crate::memory::RequestMemory;
+use crate::scan_cache::ScanCache;
 use crate::throttle::Throttle;
 
 /// Limits on client connections and requests.
@@ -135,6 +137,8 @@ pub struct Context {
     pub request_memory: RequestMemory,
     /// The fetch sessions.
     pub sessions: FetchSessionCache,
+    /// The health of all partitions.
+    pub health: ScanCache<ClusterHealth>,
     /// The disk, for reads that have to wait for the device.
     pub disk: Arc<dyn Disk>,
     /// The wall clock.

@@ -224,6 +224,9 @@ async fn handle(
         ApiKey::OttlaDescribeCompaction => {
             run_handler(call, body, handlers::admin::describe_compaction).await
         }
+        ApiKey::OttlaDescribeHealth => {
+            run_handler(call, body, handlers::describe_health::handle).await
+        }
         ApiKey::OttlaCompactTopic => run_handler(call, body, handlers::admin::compact_topic).await,
         ApiKey::OttlaDeclareBrokerLost => {
             run_handler(call, body, handlers::admin::declare_broker_lost).await

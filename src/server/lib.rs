@@ -22,6 +22,7 @@ pub mod log_limiter;
 pub mod memory;
 pub mod reply;
 mod reply_queue;
+pub mod scan_cache;
 pub mod session;
 mod stop;
 pub mod throttle;

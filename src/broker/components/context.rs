@@ -80,6 +80,7 @@ impl BrokerComponents {
                 size(limits.fetch_sessions),
                 random(),
             ),
+            health: server::scan_cache::ScanCache::default(),
             disk: Arc::clone(&env.disk),
             clock: Arc::clone(&env.clock),
             incompatible: server::log_limiter::LogLimiter::default(),

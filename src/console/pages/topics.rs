@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
+use ottla_admin::cluster_status::topic_names;
 use ottla_client::{Client, ClientError};
 use ottla_command::value;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_state::metadata::names::is_internal;
 
 use super::tabs::timeout_ms;
 use crate::lag::{ClusterQuery, Offsets, PartitionBounds, in_topic, name_of};
@@ -21,13 +23,15 @@ use crate::show::{
 const GROUPS_NAMED_MAX: usize = 3;
 
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let (mut all, is_found) = (
-        client.metadata(None, false).await?.topics,
-        visit.name_filter(),
-    );
-    all.retain(|topic| (visit.has("internal") || !topic.is_internal) && is_found(name_of(topic)));
-    all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    let (topics, pager) = visit.paginate(&all);
+    let (mut all, is_found) = (topic_names(client).await?, visit.name_filter());
+    all.retain(|name| (visit.has("internal") || !is_internal(name)) && is_found(name));
+    let (shown, pager) = visit.paginate(&all);
+    let shown: Vec<&str> = shown.iter().map(|name| &**name).collect();
+    let mut topics = client.metadata(Some(&shown), false).await?.topics;
+    // A topic may have been deleted meanwhile.
+    topics.retain(|topic| !topic.partitions.is_empty());
+    topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let topics = &topics[..];
     let (names, mut survey) = (
         topics.iter().map(name_of).collect::<BTreeSet<_>>(),
         ClusterQuery::new(client),

@@ -168,3 +168,61 @@ message! {
         error_message: Option<Text> [0..] [null 0..],
     }
 }
+
+message! {
+    /// Counts the partitions of the topics that the caller may describe, and lists the unhealthy ones.
+    request OttlaDescribeHealth OttlaDescribeHealthRequest -> OttlaDescribeHealthResponse {
+        /// Whether to return the names of all topics.
+        include_topic_names: bool [0..],
+    }
+
+    /// The response to [`OttlaDescribeHealthRequest`].
+    response OttlaDescribeHealth OttlaDescribeHealthResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The number of topics.
+        topic_count: i64 [0..],
+        /// The number of partitions.
+        partition_count: i64 [0..],
+        /// The brokers that host or lead a partition, in id order.
+        brokers: Vec<BrokerLoad> [0..],
+        /// The topics that have a partition with two replicas.
+        two_replica_topics: Vec<Text> [0..],
+        /// The topics that have a leaderless or under-replicated partition.
+        unhealthy_topics: Vec<UnhealthyTopic> [0..],
+        /// The names of all topics in order, if they were requested.
+        topic_names: Vec<Text> [0..],
+    }
+
+    /// A broker's share of the partitions.
+    part BrokerLoad {
+        /// The broker id.
+        broker_id: i32 [0..],
+        /// The number of partitions that it leads.
+        leaders: i64 [0..],
+        /// The number of replicas that it hosts.
+        replicas: i64 [0..],
+    }
+
+    /// A topic's unhealthy partitions.
+    part UnhealthyTopic {
+        /// The topic name.
+        name: Text [0..],
+        /// The partitions, in index order.
+        partitions: Vec<UnhealthyPartition> [0..],
+    }
+
+    /// A partition without a leader, or with a replica that is offline or not in sync.
+    part UnhealthyPartition {
+        /// The partition index.
+        partition_index: i32 [0..],
+        /// The leader's broker id, or -1 if there is no leader.
+        leader_id: i32 [0..],
+        /// The brokers that host a replica.
+        replica_nodes: Vec<i32> [0..],
+        /// The brokers whose replicas are in sync.
+        isr_nodes: Vec<i32> [0..],
+        /// The brokers whose replicas are offline.
+        offline_replicas: Vec<i32> [0..],
+    }
+}

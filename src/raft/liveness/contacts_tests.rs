@@ -142,6 +142,22 @@ impl Ring {
         }
     }
 
+    /// Causes a random failure, recovery or change of leader in a ring of ten brokers.
+    fn disturb(&mut self, random: &mut StdRng, term: Term) {
+        let (one, other) = (random.random_range(0..10), random.random_range(0..10));
+        match random.random_range(0..8) {
+            0 => self.restart(one),
+            1 => self.stopped.extend([one]),
+            2..4 => self.cut.extend([(one, other), (other % 3, one)]),
+            4 => {
+                (0..3).for_each(|voter| self.brokers[voter].withdraw(CONTROLLER));
+                self.brokers[one % 3].claim(CONTROLLER, term);
+            }
+            5 => self.cut.clear(),
+            _ => self.brokers[one].claim(group(one.try_into().unwrap()), term),
+        }
+    }
+
     /// Returns the heartbeats per second of each broker.
     fn heartbeat_rates(&mut self) -> Vec<usize> {
         self.sent.fill(0);
@@ -326,18 +342,7 @@ fn all_brokers_agree_on_the_leaders_after_random_restarts_and_message_loss() {
     for seed in 0..30 {
         let (mut random, mut ring) = (StdRng::seed_from_u64(seed), Ring::new(10, 1, Flaws::NONE));
         for term in 2..40 {
-            let (one, other) = (random.random_range(0..10), random.random_range(0..10));
-            match random.random_range(0..8) {
-                0 => ring.restart(one),
-                1 => ring.stopped.extend([one]),
-                2..4 => ring.cut.extend([(one, other), (other % 3, one)]),
-                4 => {
-                    (0..3).for_each(|voter| ring.brokers[voter].withdraw(CONTROLLER));
-                    ring.brokers[one % 3].claim(CONTROLLER, Term(term));
-                }
-                5 => ring.cut.clear(),
-                _ => ring.brokers[one].claim(group(one.try_into().unwrap()), Term(term)),
-            }
+            ring.disturb(&mut random, Term(term));
             ring.run(ms(random.random_range(1..60) * 20));
         }
 
@@ -359,6 +364,52 @@ fn all_brokers_agree_on_the_leaders_after_random_restarts_and_message_loss() {
                 ring.brokers.iter().all(|it| it.is_alive(id(leader))),
                 "seed {seed}"
             );
+        }
+    }
+}
+
+#[test]
+fn the_leadership_version_changes_with_everything_that_clients_see() {
+    let observe = |ring: &Ring| {
+        let (broker, now) = (&ring.brokers[4], ring.now);
+        let state = |number: usize| {
+            let group = ring.groups_of(number)[0];
+            let leaders = (broker.leader(group), broker.leader_for_clients(group, now));
+            let is_alive = broker.is_reported_alive(id(number), now);
+            (
+                leaders,
+                broker.serving(group, now),
+                broker.behind(group),
+                is_alive,
+            )
+        };
+        let version = broker.leadership_version(now).map(|it| (broker.boot, it));
+        (version, (0..10).map(state).collect::<Vec<_>>())
+    };
+    for seed in 0..30 {
+        let (mut random, mut ring) = (StdRng::seed_from_u64(seed), Ring::new(10, 1, Flaws::NONE));
+        let mut last = observe(&ring);
+        ring.run(ms(5_000));
+        assert!(
+            last.0.is_some() && last == observe(&ring),
+            "heartbeats change nothing"
+        );
+
+        for term in 2..40 {
+            ring.disturb(&mut random, Term(term));
+            let leader = random.random_range(0..10);
+            let (group, lagging) = (ring.groups_of(leader)[0], random.random_range(0..2));
+            ring.brokers[leader].set_lagging(group, vec![id((leader + 1) % 10); lagging]);
+            for _ in 0..random.random_range(1..100) {
+                ring.run(ms(20));
+                let current = observe(&ring);
+                if current.0.is_some() {
+                    if current.0 == last.0 {
+                        assert_eq!(current.1, last.1, "seed {seed}");
+                    }
+                    last = current;
+                }
+            }
         }
     }
 }

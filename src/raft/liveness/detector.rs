@@ -66,6 +66,8 @@ pub struct Liveness {
 
     pub(super) groups: BTreeMap<PartitionId, Group>,
     leaders: BTreeMap<PartitionId, Leadership>,
+    /// Increases with every change to `leaders` or to a peer's claims.
+    pub(super) leader_changes: u64,
     pub(super) claims: Claims,
     /// The claimed groups that have lagging voters, each with the brokers of those voters.
     pub(super) lagging: BTreeMap<PartitionId, Vec<BrokerId>>,
@@ -116,6 +118,7 @@ impl Liveness {
             failed_peers: Vec::new(),
             groups: BTreeMap::new(),
             leaders: BTreeMap::new(),
+            leader_changes: 0,
             claims: Claims::default(),
             lagging: BTreeMap::new(),
             relayed: RelayedClaims::default(),
@@ -369,6 +372,7 @@ impl Liveness {
         let version = peer.claims.version();
         let changed = peer.apply_claims(delta);
         if peer.claims.version() != version {
+            self.leader_changes += 1;
             self.report_change(broker);
         }
         for group in changed {
@@ -384,6 +388,7 @@ impl Liveness {
             peer.unchecked.insert(group);
         }
 
+        self.leader_changes += 1;
         let leadership = self.leaders.entry(group).or_default();
         leadership.claimants.retain(|it| *it != broker);
         leadership.claimants.extend(term.map(|_| broker));
@@ -397,12 +402,14 @@ impl Liveness {
 
     pub(super) fn note_leader(&mut self, group: PartitionId, term: Term) {
         let latest = &mut self.leaders.entry(group).or_default().latest_term;
+        self.leader_changes += u64::from(*latest < Some(term));
         *latest = (*latest).max(Some(term));
     }
 
     /// Forgets the leader of a group that was deleted or that restarts from the first term.
     pub fn forget(&mut self, group: PartitionId) {
         if let Some(leadership) = self.leaders.get_mut(&group) {
+            self.leader_changes += 1;
             leadership.latest_term = None;
             if leadership.claimants.is_empty() {
                 self.leaders.remove(&group);

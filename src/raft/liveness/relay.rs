@@ -17,7 +17,30 @@ pub const RELAY_EVERY: Duration = Duration::from_millis(400);
 /// For this long after a restart, a broker may not be accepting clients yet.
 const STARTING_FOR: Duration = Duration::from_secs(30);
 
+/// Identifies what a broker knows about all leaders, leases, lagging voters and reachable brokers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LeadershipVersion {
+    leader_changes: u64,
+    own_claims: u64,
+    lease_generation: u64,
+    /// For each peer, whether it is reachable and whether it is disconnected.
+    peers: Vec<(BrokerId, bool, bool)>,
+}
+
 impl Liveness {
+    /// Returns the current version, or `None` if a lease or a relayed claim may have expired.
+    pub(crate) fn leadership_version(&self, now: Duration) -> Option<LeadershipVersion> {
+        let (lease_generation, lease_deadline) = self.lease_validity();
+        let status =
+            |(id, peer): (&BrokerId, &Peer)| (*id, peer.is_alive(), peer.is_disconnected());
+        (now < lease_deadline && self.relayed.is_empty()).then(|| LeadershipVersion {
+            leader_changes: self.leader_changes,
+            own_claims: self.claims.version(),
+            lease_generation,
+            peers: self.peers.iter().map(status).collect(),
+        })
+    }
+
     /// Returns the peers whose claims this broker asks others to relay.
     pub(super) fn unreachable_neighbors(&self) -> Vec<BrokerId> {
         let is_missed = |broker: &&BrokerId| {

@@ -33,6 +33,10 @@ impl RelayedClaims {
         self.reports.retain(|_, report| now < report.at + VALID_FOR);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.reports.is_empty()
+    }
+
     /// Returns whether a peer has recently reported `broker` as reachable.
     pub(super) fn has_broker(&self, broker: BrokerId, now: Duration) -> bool {
         let report = self.reports.get(&broker);

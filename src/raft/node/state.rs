@@ -77,7 +77,7 @@ pub struct Node {
     /// The disk-full status of each broker.
     pub full_disks: FullDisks,
     /// The voters of each group with a local replica, including both sets during joint consensus.
-    pub(super) voters: Mutex<BTreeMap<PartitionId, BTreeSet<ReplicaId>>>,
+    pub(super) voters: Mutex<BTreeMap<PartitionId, Box<[ReplicaId]>>>,
     pub(super) peers: Arc<Peers>,
     /// When each peer's address was last logged as reaching a broker of another cluster.
     pub(super) foreign_logged_at: Mutex<BTreeMap<BrokerId, Instant>>,
@@ -457,8 +457,8 @@ impl Node {
     }
 
     fn note_voters(&self, group: PartitionId, voters: &[BTreeSet<ReplicaId>]) {
-        let all = voters.iter().flatten().copied().collect();
-        self.voters.lock().insert(group, all);
+        let all: BTreeSet<ReplicaId> = voters.iter().flatten().copied().collect();
+        self.voters.lock().insert(group, all.into_iter().collect());
     }
 
     /// Records that the local replica has applied the first entry of `term`, and claims the group
@@ -542,6 +542,15 @@ impl Node {
         self.peers.look_for_ended();
         let now = self.now();
         self.liveness().leader_for_clients(group, now)
+    }
+
+    /// Returns a value that changes with any group's leader, lease or lagging voters, and with any
+    /// broker's reachability. Returns `None` while these may change with time alone.
+    #[must_use]
+    pub fn leadership_version(&self) -> Option<crate::liveness::LeadershipVersion> {
+        self.peers.look_for_ended();
+        let now = self.now();
+        self.liveness().leadership_version(now)
     }
 
     /// Returns whether a broker is reachable, either directly or according to another broker.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
+use ottla_base::ids::PartitionIndex;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -11,9 +11,8 @@ use ottla_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPart
 use ottla_protocol::value::Text;
 use ottla_state::access::{Operation, ResourceType};
 use ottla_state::metadata::names::{check_name, is_internal};
-use ottla_state::metadata::{ClusterMetadata, Topic};
 
-use super::topic_view;
+use super::topic_view::{self, TopicSlice};
 use crate::call::Call;
 
 /// The maximum number of partitions per response, regardless of the client's limit (Kafka's
@@ -156,38 +155,6 @@ fn unknown(call: &Call, name: Text) -> DescribeTopicPartitionsResponseTopic {
         topic_authorized_operations: call.authorized_operations(ResourceType::Topic, &name),
         name: Some(name),
         ..Default::default()
-    }
-}
-
-/// The part of a topic that fits on a page, copied from the controller state.
-struct TopicSlice {
-    id: TopicId,
-    name: Text,
-    /// The partitions, each with the broker ids of its replicas in assignment order.
-    partitions: Vec<(PartitionIndex, Vec<i32>)>,
-    /// The first partition that did not fit.
-    next: Option<PartitionIndex>,
-}
-
-impl TopicSlice {
-    /// Copies at most `most` partitions, starting at index `from`.
-    fn of(controller: &ClusterMetadata, topic: &Topic, from: usize, most: usize) -> Self {
-        let index =
-            |at| PartitionIndex(i32::try_from(at).expect("a partition index fits in an i32"));
-        let mut indexes = (from..topic.partitions.len()).map(index);
-        let copy = |partition| {
-            let replicas = controller.reported_replicas(PartitionId {
-                topic: topic.id,
-                partition,
-            });
-            (partition, replicas.map(|it| it.broker.0).collect())
-        };
-        Self {
-            id: topic.id,
-            name: topic.name.as_str().into(),
-            partitions: indexes.by_ref().take(most).map(copy).collect(),
-            next: indexes.next(),
-        }
     }
 }
 

@@ -35,6 +35,43 @@ impl TopicView {
     }
 }
 
+/// A range of a topic's partitions, copied from the controller state.
+pub(super) struct TopicSlice {
+    pub(super) id: TopicId,
+    pub(super) name: Text,
+    /// The partitions, each with the broker ids of its replicas in assignment order.
+    pub(super) partitions: Vec<(PartitionIndex, Vec<i32>)>,
+    /// The first partition that did not fit.
+    pub(super) next: Option<PartitionIndex>,
+}
+
+impl TopicSlice {
+    /// Copies at most `most` partitions, starting at index `from`.
+    pub(super) fn of(
+        controller: &ClusterMetadata,
+        topic: &Topic,
+        from: usize,
+        most: usize,
+    ) -> Self {
+        let index =
+            |at| PartitionIndex(i32::try_from(at).expect("a partition index fits in an i32"));
+        let mut indexes = (from..topic.partitions.len()).map(index);
+        let copy = |partition| {
+            let replicas = controller.reported_replicas(PartitionId {
+                topic: topic.id,
+                partition,
+            });
+            (partition, replicas.map(|it| it.broker.0).collect())
+        };
+        Self {
+            id: topic.id,
+            name: topic.name.as_str().into(),
+            partitions: indexes.by_ref().take(most).map(copy).collect(),
+            next: indexes.next(),
+        }
+    }
+}
+
 /// The current state of a partition.
 pub(super) struct PartitionView {
     pub(super) error_code: ErrorCode,

@@ -154,6 +154,9 @@ pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
         ApiKey::OttlaDescribeCompaction => {
             both::<OttlaDescribeCompactionRequest, OttlaDescribeCompactionResponse>(visit, version)
         }
+        ApiKey::OttlaDescribeHealth => {
+            both::<OttlaDescribeHealthRequest, OttlaDescribeHealthResponse>(visit, version)
+        }
         ApiKey::OttlaCompactTopic => {
             both::<OttlaCompactTopicRequest, OttlaCompactTopicResponse>(visit, version)
         }

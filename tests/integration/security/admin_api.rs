@@ -6,9 +6,10 @@ use ottla_protocol::messages::create_topics::CreatableTopicConfig;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::*;
+use ottla_state::access::{Operation, ResourceType};
 
 use super::kit::{admin, until, user};
-use super::requests::add_user;
+use super::requests::{add_user, allow};
 use super::site::{SASL, Site};
 use crate::support::client::{Client, api_versions, topic};
 use crate::support::server::Server;
@@ -67,7 +68,7 @@ fn the_admin_api_is_advertised_only_to_ottlas_own_client() {
             .filter(|api| ApiKey::from_key(api.api_key).unwrap().is_extension())
             .count()
     };
-    assert_eq!((extensions("ottla"), extensions("librdkafka")), (5, 0));
+    assert_eq!((extensions("ottla"), extensions("librdkafka")), (6, 0));
 }
 
 #[test]
@@ -150,4 +151,46 @@ fn the_legacy_pseudo_configs_still_work() {
         validate_only: false,
     });
     assert_eq!(response.responses[0].error_code, ErrorCode::NONE);
+}
+
+#[test]
+fn the_health_summary_follows_changes_and_counts_only_the_topics_that_the_caller_may_describe() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut admin = admin(broker.address());
+    add_user(&mut admin, "ann");
+    let mut ann = user(broker.address(), "ann");
+    let summary = |client: &mut Client| {
+        let response = until("all partitions have leaders", || {
+            let response = client.ask(&OttlaDescribeHealthRequest {
+                include_topic_names: true,
+            });
+            response.unhealthy_topics.is_empty().then_some(response)
+        });
+        let leaders: i64 = response.brokers.iter().map(|it| it.leaders).sum();
+        let replicas: i64 = response.brokers.iter().map(|it| it.replicas).sum();
+        assert_eq!([leaders, replicas], [response.partition_count; 2]);
+        assert_eq!(response.topic_count, response.topic_names.len() as i64);
+        let names: Vec<&str> = response.topic_names.iter().map(|it| &**it).collect();
+        (names.join(","), response.partition_count)
+    };
+    assert_eq!(summary(&mut admin), (String::new(), 0));
+
+    // The broker reads 1,024 partitions at a time, so one slice ends inside "b".
+    admin.create_topic("b", 1030);
+    admin.create_topic("a", 2);
+    admin.create_topic("c", 3);
+    assert_eq!(summary(&mut admin), ("a,b,c".to_owned(), 1035));
+    assert_eq!(summary(&mut ann), (String::new(), 0));
+
+    allow(
+        &mut admin,
+        "ann",
+        Operation::Describe,
+        ResourceType::Topic,
+        "c",
+    );
+    assert_eq!(summary(&mut ann), ("c".to_owned(), 3));
+    admin.create_topic("d", 1);
+    assert_eq!(summary(&mut admin), ("a,b,c,d".to_owned(), 1036));
 }

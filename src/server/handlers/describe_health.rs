@@ -1,0 +1,194 @@
+//! OttlaDescribeHealth: counts the cluster's partitions and lists only the unhealthy ones.
+
+use std::collections::BTreeMap;
+
+use ottla_base::ids::{PartitionId, PartitionIndex};
+use ottla_protocol::messages::admin::{BrokerLoad, UnhealthyPartition, UnhealthyTopic};
+use ottla_protocol::messages::{OttlaDescribeHealthRequest, OttlaDescribeHealthResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::{Operation, ResourceType};
+use ottla_state::metadata::ClusterMetadata;
+
+use super::topic_view::{self, TopicSlice};
+use crate::call::Call;
+use crate::context::Context;
+use crate::scan_cache::{PartitionsVersion, Scanned};
+
+/// The number of partitions or topics that are read under one acquisition of the controller lock.
+const SLICE_SIZE: usize = 1024;
+
+/// The health of all topics.
+pub struct ClusterHealth {
+    /// In name order.
+    topics: Vec<TopicHealth>,
+    /// The response for a caller who may describe all topics, without their names.
+    total: OttlaDescribeHealthResponse,
+}
+
+#[derive(Default)]
+struct TopicHealth {
+    name: Text,
+    partitions: i64,
+    brokers: Vec<BrokerLoad>,
+    has_two_replicas: bool,
+    unhealthy: Vec<UnhealthyPartition>,
+}
+
+/// Handles one OttlaDescribeHealth request.
+pub async fn handle(
+    call: &Call,
+    request: OttlaDescribeHealthRequest,
+) -> OttlaDescribeHealthResponse {
+    let context = &call.context;
+    let version = || PartitionsVersion::of(&context.node, &context.controller, &context.replicas);
+    let health = context.health.get(version, Box::pin(scan(context))).await;
+
+    let name = |topic: &TopicHealth| topic.name.clone();
+    if !call.is_restricted() {
+        let mut response = health.total.clone();
+        if request.include_topic_names {
+            response.topic_names = health.topics.iter().map(name).collect();
+        }
+        return response;
+    }
+
+    let mut visible = Vec::new();
+    for topics in health.topics.chunks(SLICE_SIZE) {
+        context.controller.read(|controller| {
+            let (acls, client) = (&controller.access().acls, call.client());
+            visible.extend(topics.iter().filter(|topic| {
+                acls.allows(
+                    client,
+                    Operation::Describe,
+                    ResourceType::Topic,
+                    &topic.name,
+                )
+            }));
+        });
+    }
+    let mut response = sum(visible.iter().copied());
+    if request.include_topic_names {
+        response.topic_names = visible.into_iter().map(name).collect();
+    }
+    response
+}
+
+async fn scan(context: &Context) -> Scanned<ClusterHealth> {
+    let (mut topics, mut is_stable) = (Vec::<TopicHealth>::new(), true);
+    let mut cursor = Some((Text::default(), PartitionIndex(0)));
+    while let Some((name, first)) = cursor {
+        let slices;
+        (slices, cursor) = context.controller.read(|it| read_slices(it, &name, first));
+        for slice in slices {
+            if topics.last().is_none_or(|last| last.name != slice.name) {
+                topics.push(TopicHealth {
+                    name: slice.name.clone(),
+                    ..TopicHealth::default()
+                });
+            }
+            let topic = topics.last_mut().expect("the topic was added");
+            is_stable &= topic.add(context, slice);
+        }
+        tokio::task::yield_now().await;
+    }
+    let total = sum(topics.iter());
+    let value = ClusterHealth { topics, total };
+    Scanned { value, is_stable }
+}
+
+/// Copies the next partitions from partition `first` of the topic `name`, and returns where to continue.
+fn read_slices(
+    controller: &ClusterMetadata,
+    name: &str,
+    first: PartitionIndex,
+) -> (Vec<TopicSlice>, Option<(Text, PartitionIndex)>) {
+    let (mut slices, mut left) = (Vec::new(), SLICE_SIZE);
+    for topic in controller.topics_from(name) {
+        let from = if topic.name == name { first.0 } else { 0 };
+        let slice = TopicSlice::of(controller, topic, from.try_into().unwrap_or(0), left);
+        left -= slice.partitions.len();
+        let next = slice.next.map(|next| (slice.name.clone(), next));
+        slices.push(slice);
+        if next.is_some() {
+            return (slices, next);
+        }
+    }
+    (slices, None)
+}
+
+impl TopicHealth {
+    /// Adds the partitions of a slice. Returns whether the result is [stable](Scanned::is_stable).
+    fn add(&mut self, context: &Context, slice: TopicSlice) -> bool {
+        let (mut loads, mut is_stable) = (BrokerLoads::default(), true);
+        loads.add_all(&self.brokers);
+        for (partition, replicas) in slice.partitions {
+            let state = topic_view::partition(context, slice.id, partition, &replicas);
+            self.partitions += 1;
+            self.has_two_replicas |= replicas.len() == 2;
+            for broker in &replicas {
+                loads.of(*broker).replicas += 1;
+            }
+            if state.leader_id >= 0 {
+                loads.of(state.leader_id).leaders += 1;
+            } else {
+                let topic = slice.id;
+                let claimant = context.node.leader(PartitionId { topic, partition });
+                is_stable &= claimant.is_none_or(|(broker, _)| broker != context.broker);
+            }
+
+            if state.leader_id < 0 || state.isr.len() < replicas.len() || !state.offline.is_empty()
+            {
+                self.unhealthy.push(UnhealthyPartition {
+                    partition_index: partition.0,
+                    leader_id: state.leader_id,
+                    replica_nodes: replicas,
+                    isr_nodes: state.isr,
+                    offline_replicas: state.offline,
+                });
+            }
+        }
+        self.brokers = loads.0.into_values().collect();
+        is_stable
+    }
+}
+
+fn sum<'a>(topics: impl Iterator<Item = &'a TopicHealth>) -> OttlaDescribeHealthResponse {
+    let mut response = OttlaDescribeHealthResponse::default();
+    let mut loads = BrokerLoads::default();
+    for topic in topics {
+        response.topic_count += 1;
+        response.partition_count += topic.partitions;
+        loads.add_all(&topic.brokers);
+        if topic.has_two_replicas {
+            response.two_replica_topics.push(topic.name.clone());
+        }
+        if !topic.unhealthy.is_empty() {
+            response.unhealthy_topics.push(UnhealthyTopic {
+                name: topic.name.clone(),
+                partitions: topic.unhealthy.clone(),
+            });
+        }
+    }
+    response.brokers = loads.0.into_values().collect();
+    response
+}
+
+#[derive(Default)]
+struct BrokerLoads(BTreeMap<i32, BrokerLoad>);
+
+impl BrokerLoads {
+    fn of(&mut self, broker_id: i32) -> &mut BrokerLoad {
+        self.0.entry(broker_id).or_insert_with(|| BrokerLoad {
+            broker_id,
+            ..BrokerLoad::default()
+        })
+    }
+
+    fn add_all(&mut self, loads: &[BrokerLoad]) {
+        for load in loads {
+            let total = self.of(load.broker_id);
+            total.leaders += load.leaders;
+            total.replicas += load.replicas;
+        }
+    }
+}
