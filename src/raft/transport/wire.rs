@@ -377,13 +377,17 @@ pub fn has_records(frame: &proto::AppendFrame) -> bool {
     frame.entries.iter().any(is_client_batch)
 }
 
-/// Returns whether a request contains client record batches that are not committed yet. Older ones
-/// are sent to a follower that catches up, and do not show that a producer is active.
+/// Returns whether a request contains uncommitted client record batches of the leader's own term.
+/// Older ones are sent after an election or to a follower that catches up, and do not show that a
+/// producer is active.
 pub(super) fn has_new_records(frame: &proto::AppendFrame) -> bool {
     let committed = frame.committed.as_ref().map(|id| id.index);
-    let is_new = |entry: &&proto::Entry| entry.id.as_ref().map(|id| id.index) > committed;
-    let mut new = frame.entries.iter().rev().take_while(is_new);
-    new.any(is_client_batch)
+    let mut entries = frame.entries.iter().rev();
+    let last = entries.find(|it| is_client_batch(it));
+    last.and_then(|it| it.id.as_ref()).is_some_and(|id| {
+        let is_own_term = |vote: RaftVote| vote.leader_id.term == id.term;
+        Some(id.index) > committed && decode_vote(&frame.vote).is_ok_and(is_own_term)
+    })
 }
 
 fn is_client_batch(entry: &proto::Entry) -> bool {
@@ -581,5 +585,10 @@ mod tests {
         assert!(has_new_records(&frame));
         frame.committed = Some(at(5));
         assert!(has_records(&frame) && !has_new_records(&frame));
+
+        // A new leader does not know yet what is committed.
+        frame.committed = None;
+        frame.entries[0].id = Some(proto::LogId { term: 2, index: 5 });
+        assert!(!has_new_records(&frame));
     }
 }
