@@ -15,7 +15,7 @@ use crate::apis::kit::{Client, Server};
 use crate::support::client::produce;
 use crate::support::server::copy;
 
-const RELEASED: [&str; 2] = ["data-5cbd310", "data-level-5"];
+const RELEASED: [&str; 3] = ["data-5cbd310", "data-level-5", "data-level-6"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
