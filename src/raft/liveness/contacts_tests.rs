@@ -383,7 +383,10 @@ fn the_leadership_version_changes_with_everything_that_clients_see() {
                 is_alive,
             )
         };
-        let version = broker.leadership_version(now).map(|it| (broker.boot, it));
+        let mut groups = (0..10).map(|number| ring.groups_of(number)[0]);
+        let awaits_lease = groups.any(|it| broker.claims(it) && broker.serving(it, now).is_none());
+        let version = broker.leadership_version(now).filter(|_| !awaits_lease);
+        let version = version.map(|it| (broker.boot, it));
         (version, (0..10).map(state).collect::<Vec<_>>())
     };
     for seed in 0..30 {

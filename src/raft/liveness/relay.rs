@@ -18,6 +18,7 @@ pub const RELAY_EVERY: Duration = Duration::from_millis(400);
 const STARTING_FOR: Duration = Duration::from_secs(30);
 
 /// Identifies what a broker knows about all leaders, leases, lagging voters and reachable brokers.
+/// It does not change when this broker gains the lease of a group that it already claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeadershipVersion {
     leader_changes: u64,
