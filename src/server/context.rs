@@ -20,9 +20,9 @@ use ottla_state::topic_config::BrokerValues;
 use rand::Rng;
 use rand::rngs::StdRng;
 
+use crate::cluster_health::ClusterHealth;
 use crate::configs::BrokerConfig;
 use crate::formation::ClusterFormation;
-use crate::handlers::describe_health::ClusterHealth;
 use crate::handlers::fetch_session::FetchSessionCache;
 use crate::listener::OpenListener;
 use crate::log_limiter::LogLimiter;

@@ -11,28 +11,12 @@ use ottla_state::metadata::ClusterMetadata;
 
 use super::topic_view::{self, TopicSlice};
 use crate::call::Call;
+use crate::cluster_health::{ClusterHealth, TopicHealth};
 use crate::context::Context;
 use crate::scan_cache::{PartitionsVersion, Scanned};
 
 /// The number of partitions or topics that are read under one acquisition of the controller lock.
 const SLICE_SIZE: usize = 1024;
-
-/// The health of all topics.
-pub struct ClusterHealth {
-    /// In name order.
-    topics: Vec<TopicHealth>,
-    /// The response for a caller who may describe all topics, without their names.
-    total: OttlaDescribeHealthResponse,
-}
-
-#[derive(Default)]
-struct TopicHealth {
-    name: Text,
-    partitions: i64,
-    brokers: Vec<BrokerLoad>,
-    has_two_replicas: bool,
-    unhealthy: Vec<UnhealthyPartition>,
-}
 
 /// Handles one OttlaDescribeHealth request.
 pub async fn handle(

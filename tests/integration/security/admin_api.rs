@@ -170,7 +170,10 @@ fn the_health_summary_follows_changes_and_counts_only_the_topics_that_the_caller
         let leaders: i64 = response.brokers.iter().map(|it| it.leaders).sum();
         let replicas: i64 = response.brokers.iter().map(|it| it.replicas).sum();
         assert_eq!([leaders, replicas], [response.partition_count; 2]);
-        assert_eq!(response.topic_count, response.topic_names.len() as i64);
+        assert_eq!(
+            usize::try_from(response.topic_count),
+            Ok(response.topic_names.len())
+        );
         let names: Vec<&str> = response.topic_names.iter().map(|it| &**it).collect();
         (names.join(","), response.partition_count)
     };
