@@ -26,7 +26,7 @@ pub fn run_in_child() -> bool {
 
     let binary = std::env::current_exe().expect("the test binary has a path");
     let child = Command::new(binary)
-        .args(["--exact", "--nocapture", name])
+        .args(["--exact", "--include-ignored", "--nocapture", name])
         .output()
         .expect("the test binary can be run");
     let stdout = String::from_utf8_lossy(&child.stdout);
