@@ -321,7 +321,10 @@ impl ClientContext {
                     // A deletion that was still in flight when its client stopped may have advanced
                     // the log start offset.
                     let start = self.earliest(turn, partition).await;
-                    self.history.lock().log_starts.insert(partition, start);
+                    let mut history = self.history.lock();
+                    history.log_starts.insert(partition, start);
+                    let is_kept = |(of, at): &(i32, i64)| *of != partition || *at >= start;
+                    history.last_read.retain(|position, _| is_kept(position));
                     offset = offset.max(start);
                 }
             }
