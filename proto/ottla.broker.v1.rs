@@ -974,6 +974,122 @@ pub struct AppendAuditReply {
     #[prost(bool, tag = "1")]
     pub is_committed: bool,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueRequest {
+    #[prost(enumeration = "queue_request::Action", tag = "1")]
+    pub action: i32,
+    #[prost(string, tag = "2")]
+    pub share_group: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<queue_request::Partition>,
+    /// The version of the caller's cluster metadata, which the receiver must have applied.
+    #[prost(uint64, tag = "4")]
+    pub metadata_version: u64,
+}
+/// Nested message and enum types in `QueueRequest`.
+pub mod queue_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Partition {
+        #[prost(message, optional, tag = "1")]
+        pub partition: ::core::option::Option<super::Group>,
+        /// The new start offset of a reset.
+        #[prost(int64, tag = "2")]
+        pub start: i64,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Action {
+        Unspecified = 0,
+        Open = 1,
+        Reset = 2,
+        Describe = 3,
+    }
+    impl Action {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "ACTION_UNSPECIFIED",
+                Self::Open => "ACTION_OPEN",
+                Self::Reset => "ACTION_RESET",
+                Self::Describe => "ACTION_DESCRIBE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+                "ACTION_OPEN" => Some(Self::Open),
+                "ACTION_RESET" => Some(Self::Reset),
+                "ACTION_DESCRIBE" => Some(Self::Describe),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueReply {
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<QueueStatus>,
+}
+/// A share group's delivery state on one partition. An open or a reset sets only the error code.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueStatus {
+    /// A Kafka error code.
+    #[prost(int32, tag = "1")]
+    pub error_code: i32,
+    #[prost(int32, tag = "2")]
+    pub leader_epoch: i32,
+    /// -1 if the group has not opened the partition.
+    #[prost(int64, tag = "3")]
+    pub start: i64,
+    #[prost(int64, tag = "4")]
+    pub end: i64,
+    #[prost(int64, tag = "5")]
+    pub lag: i64,
+    #[prost(int64, tag = "6")]
+    pub in_flight: i64,
+    #[prost(int64, tag = "7")]
+    pub delayed: i64,
+    #[prost(int64, tag = "8")]
+    pub pending_dead_letters: i64,
+    #[prost(int64, tag = "9")]
+    pub dead_letters: i64,
+    #[prost(int64, tag = "10")]
+    pub lost: i64,
+    #[prost(int64, optional, tag = "11")]
+    pub oldest_age_ms: ::core::option::Option<i64>,
+    #[prost(string, optional, tag = "12")]
+    pub dead_letter_problem: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "13")]
+    pub is_look_ahead_full: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendDeadLettersRequest {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<Group>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub batch: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendDeadLettersReply {
+    /// A Kafka error code.
+    #[prost(int32, tag = "1")]
+    pub error_code: i32,
+}
 /// Generated client implementations.
 pub mod replication_client {
     #![allow(
@@ -2432,6 +2548,55 @@ pub mod membership_client {
                 .insert(GrpcMethod::new("ottla.broker.v1.Membership", "AppendAudit"));
             self.inner.unary(req, path, codec).await
         }
+        /// Opens, resets or describes a share group on partitions that this broker leads. From cluster version 7 on.
+        pub async fn queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.broker.v1.Membership/Queue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.broker.v1.Membership", "Queue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends dead letters to a partition that this broker leads. From cluster version 7 on.
+        pub async fn append_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendDeadLettersReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.broker.v1.Membership/AppendDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.broker.v1.Membership", "AppendDeadLetters"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2520,6 +2685,19 @@ pub mod membership_server {
             request: tonic::Request<super::AppendAuditRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AppendAuditReply>,
+            tonic::Status,
+        >;
+        /// Opens, resets or describes a share group on partitions that this broker leads. From cluster version 7 on.
+        async fn queue(
+            &self,
+            request: tonic::Request<super::QueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::QueueReply>, tonic::Status>;
+        /// Appends dead letters to a partition that this broker leads. From cluster version 7 on.
+        async fn append_dead_letters(
+            &self,
+            request: tonic::Request<super::AppendDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendDeadLettersReply>,
             tonic::Status,
         >;
     }
@@ -3115,6 +3293,95 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AppendAuditSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.broker.v1.Membership/Queue" => {
+                    #[allow(non_camel_case_types)]
+                    struct QueueSvc<T: Membership>(pub Arc<T>);
+                    impl<T: Membership> tonic::server::UnaryService<super::QueueRequest>
+                    for QueueSvc<T> {
+                        type Response = super::QueueReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Membership>::queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = QueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.broker.v1.Membership/AppendDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendDeadLettersSvc<T: Membership>(pub Arc<T>);
+                    impl<
+                        T: Membership,
+                    > tonic::server::UnaryService<super::AppendDeadLettersRequest>
+                    for AppendDeadLettersSvc<T> {
+                        type Response = super::AppendDeadLettersReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Membership>::append_dead_letters(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -114,6 +114,26 @@ pub enum Flaw {
     LongLeaseKept,
     /// A restarted broker votes before the long promises of its previous process have ended.
     LongPromiseForgotten,
+    /// A share group's acknowledgement is confirmed before it is committed.
+    QueueAckBeforeCommit,
+    /// A checkpoint omits the records that a share group has finished out of order.
+    QueueStateLostInCheckpoint,
+    /// A record is finished before its dead letter is committed.
+    QueueFinishedBeforeDeadLetter,
+    /// A record that waits for a retry does not hold up the later records of its key.
+    QueueKeyNotHeld,
+    /// The next record of a key is delivered before the previous one's outcome is committed.
+    QueueKeyFreedBeforeCommit,
+    /// The due time of a retry is not replicated.
+    QueueDueTimeNotStored,
+    /// Scheduled records are delivered at once.
+    QueueScheduleIgnored,
+    /// A `read_committed` share group receives aborted records.
+    QueueAbortedDelivered,
+    /// A released record is stored as finished.
+    QueueReleaseFinishes,
+    /// A locked record can be acquired by a second member.
+    QueueLockNotExclusive,
 }
 
 /// The bug that is planted in a broker, if any.

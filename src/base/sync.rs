@@ -68,6 +68,8 @@ pub mod order {
         Parked,
         /// A partition leader's in-flight proposals (`replica/leader`).
         Leader,
+        /// The share groups of a partition that this broker leads (`queue/partition`).
+        Queue,
         /// A partition's state machine.
         Partition,
         /// The controller's state machine, which holds the cluster metadata.

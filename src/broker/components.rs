@@ -17,6 +17,7 @@ use ottla_log::disk::Lane;
 use ottla_metrics::{Metrics, MetricsOrigin};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_queue::Queues;
 use ottla_raft::{Node, Peers};
 use ottla_rpc::Peer;
 use ottla_security::Security;
@@ -118,7 +119,11 @@ impl BrokerComponents {
         let reassignment =
             port.map(|_| Reassignment::new(&node, config, &controller, &replicas, &metrics));
         let coordinators = Arc::new(GroupCoordinators::new(env.tamper.clone()));
+        let sessions = usize::try_from(config.queues.sessions).expect("a u32 fits in usize");
+        let queues = Queues::new(&controller, &node, &replicas, &env.clock, sessions);
+        tasks.spawn(Arc::clone(&queues).run());
         let partitions = Partitions {
+            queues,
             transactions: Transactions::new(
                 &coordinators,
                 &controller,

@@ -27,6 +27,7 @@ use crate::group_metrics::GroupMetricsCollector;
 use crate::history;
 use crate::partition_scan::PartitionScan;
 use crate::partitions::Partitions;
+use crate::queue_metrics::QueueMetricsCollector;
 use crate::resource_metrics::ResourceMetricsCollector;
 use crate::transaction_metrics::TransactionMetricsCollector;
 
@@ -42,6 +43,7 @@ struct HealthProbe {
     caught_up: CatchUpCheck,
     cluster: ClusterMetricsCollector,
     groups: GroupMetricsCollector,
+    queues: QueueMetricsCollector,
     transactions: TransactionMetricsCollector,
     resources: ResourceMetricsCollector,
     console: Arc<OnceLock<Console>>,
@@ -84,6 +86,7 @@ impl Health for HealthProbe {
         Box::pin(async {
             self.cluster.count().await;
             self.groups.count().await;
+            self.queues.count().await;
             tokio::join!(self.transactions.count(), self.resources.count());
         })
     }
@@ -124,6 +127,7 @@ impl HealthProbe {
             caught_up: CatchUpCheck::new(partitions),
             cluster,
             groups,
+            queues: QueueMetricsCollector::of(partitions),
             transactions,
             resources: ResourceMetricsCollector::of(partitions),
             console: Arc::default(),

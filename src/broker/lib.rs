@@ -22,6 +22,7 @@ mod long_leases;
 mod otlp;
 mod partition_scan;
 mod partitions;
+mod queue_metrics;
 mod reassignment;
 mod registration;
 mod remote_offsets;

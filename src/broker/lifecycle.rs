@@ -111,7 +111,7 @@ impl Broker {
         if let Some(port) = &port {
             remote_offsets::serve(&partitions.node, &partitions.replicas);
             membership.refresh_peers();
-            port.serve_all(membership, &partitions.transactions);
+            port.serve_all(membership, &partitions.transactions, &partitions.queues);
             membership.register(port, &listeners).await?;
         }
 

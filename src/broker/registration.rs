@@ -16,11 +16,13 @@ use ottla_controller::pacing::SMALL_CLUSTER_MAX;
 use ottla_coordinator::Transactions;
 use ottla_log::disk::Disk;
 use ottla_net::{BoxFuture, Network};
+use ottla_queue::Queues;
 use ottla_raft::Node;
 use ottla_raft::transport::beats::BeatThread;
 use ottla_raft::transport::service::Service;
 use ottla_replica::ReplicaSet;
 use ottla_rpc::port::{Services, serve};
+use ottla_rpc::queue_calls::QueueHandler;
 use ottla_rpc::transaction_calls::TransactionHandler;
 use ottla_rpc::{
     ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, MembershipHandler,
@@ -94,6 +96,7 @@ pub(super) struct ClusterHandler {
     node: OnceLock<Arc<Node>>,
     membership: OnceLock<Weak<Membership>>,
     transactions: OnceLock<Weak<Transactions>>,
+    queues: OnceLock<Weak<Queues>>,
 }
 
 /// The open inter-broker port.
@@ -158,6 +161,7 @@ impl InterBrokerPort {
             node: OnceLock::new(),
             membership: OnceLock::new(),
             transactions: OnceLock::new(),
+            queues: OnceLock::new(),
         };
         let handler = Arc::new(handler);
 
@@ -194,7 +198,13 @@ impl InterBrokerPort {
 
     /// Starts handling joins, metadata changes and transaction RPCs. Called once all broker
     /// components are running.
-    pub(super) fn serve_all(&self, membership: &Arc<Membership>, transactions: &Arc<Transactions>) {
+    pub(super) fn serve_all(
+        &self,
+        membership: &Arc<Membership>,
+        transactions: &Arc<Transactions>,
+        queues: &Arc<Queues>,
+    ) {
+        let _ = self.handler.queues.set(Arc::downgrade(queues));
         let _ = self.handler.transactions.set(Arc::downgrade(transactions));
         let _ = self.handler.membership.set(Arc::downgrade(membership));
     }
@@ -357,6 +367,10 @@ impl MembershipHandler for ClusterHandler {
 
     fn transactions(&self) -> Option<Arc<dyn TransactionHandler>> {
         Some(self.transactions.get()?.upgrade()?)
+    }
+
+    fn queues(&self) -> Option<Arc<dyn QueueHandler>> {
+        Some(self.queues.get()?.upgrade()?)
     }
 
     fn quorum(&self) -> Option<Quorum> {

@@ -18,6 +18,7 @@ mod listener;
 mod load;
 mod principal_rules;
 mod problem;
+mod queues;
 mod read;
 pub mod reloaded;
 mod security;
@@ -33,6 +34,7 @@ pub use listener::{ClientCertificates, Listener, Protocol};
 use ottla_base::ids::BrokerId;
 pub use principal_rules::PrincipalRules;
 pub use problem::{Problem, Problems, ValueOrigin};
+pub use queues::Queues;
 pub use read::{Flag, Sources};
 pub use security::{
     Audit, BROKER_NAME, CertificateFiles, Mechanism, Oauth, PeerTls, Secret, Security, Tls,
@@ -52,6 +54,8 @@ pub struct Config {
     pub topics: Topics,
     /// Consumer group settings.
     pub groups: Groups,
+    /// Share group settings.
+    pub queues: Queues,
     /// Transaction settings.
     pub transactions: Transactions,
     /// Resource limits for the log cleaner.
@@ -502,9 +506,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 49 general keys and 33
+/// A cap on the number of keys, to keep the configuration manageable: 59 general keys and 33
 /// security keys.
-const KEYS_MAX: usize = 49 + 33;
+const KEYS_MAX: usize = 59 + 33;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -658,6 +662,42 @@ const KEYS: &[Key] = &[
     key("groups", "offsets_retention_minutes", |c, v| {
         v.number(1, 52_560_000)
             .map(|n| c.groups.offsets_retention_minutes = n)
+    }),
+    key("queues", "lock_duration_min_ms", |c, v| {
+        v.number(1_000, 3_600_000)
+            .map(|n| c.queues.lock_duration_min_ms = n)
+    }),
+    key("queues", "lock_duration_max_ms", |c, v| {
+        v.number(1_000, 43_200_000)
+            .map(|n| c.queues.lock_duration_max_ms = n)
+    }),
+    key("queues", "delivery_count_max", |c, v| {
+        v.number(2, 10_000).map(|n| c.queues.delivery_count_max = n)
+    }),
+    key("queues", "record_locks_max", |c, v| {
+        v.number(100, 50_000).map(|n| c.queues.record_locks_max = n)
+    }),
+    key("queues", "session_timeout_min_ms", |c, v| {
+        v.number(1, 3_600_000)
+            .map(|n| c.queues.session_timeout_min_ms = n)
+    }),
+    key("queues", "session_timeout_max_ms", |c, v| {
+        v.number(1, 3_600_000)
+            .map(|n| c.queues.session_timeout_max_ms = n)
+    }),
+    key("queues", "heartbeat_interval_min_ms", |c, v| {
+        v.number(1, 600_000)
+            .map(|n| c.queues.heartbeat_interval_min_ms = n)
+    }),
+    key("queues", "heartbeat_interval_max_ms", |c, v| {
+        v.number(1, 600_000)
+            .map(|n| c.queues.heartbeat_interval_max_ms = n)
+    }),
+    key("queues", "members", |c, v| {
+        v.number(1, 10_000).map(|n| c.queues.members = n)
+    }),
+    key("queues", "sessions", |c, v| {
+        v.number(1, 1_000_000).map(|n| c.queues.sessions = n)
     }),
     key("transactions", "timeout_max_ms", |c, v| {
         v.number(1, i32::MAX)

@@ -304,6 +304,7 @@ impl Config {
                 ),
             ));
         }
+        found.extend(self.queues.empty_ranges());
         let heartbeat_ms = i64::from(self.groups.consumer_heartbeat_interval_ms);
         if heartbeat_ms >= i64::from(self.groups.consumer_session_timeout_ms) {
             found.push((

@@ -94,6 +94,17 @@ consumer_session_timeout_ms = 9
 consumer_heartbeat_interval_ms = 8
 members = 3
 offsets_retention_minutes = 4
+[queues]
+lock_duration_min_ms = 1000
+lock_duration_max_ms = 70000
+delivery_count_max = 20
+record_locks_max = 5000
+session_timeout_min_ms = 6000
+session_timeout_max_ms = 80000
+heartbeat_interval_min_ms = 500
+heartbeat_interval_max_ms = 20000
+members = 18
+sessions = 19
 [transactions]
 timeout_max_ms = 3600000
 verify_partitions = false

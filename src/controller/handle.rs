@@ -27,6 +27,7 @@ use ottla_raft::{AppliedState, Command, Group, Node, Observer, ProposeError};
 use ottla_replica::watermarks::Watermarks;
 use ottla_rpc::{ChangeOutcome, calls};
 use ottla_state::access::{Client, Operation, ResourceType};
+use ottla_state::group_config::GroupConfig;
 use ottla_state::groups::{AclIdentity, TopicInfo, Topics};
 use ottla_state::metadata::{ClusterMetadata, Record, record};
 use ottla_state::topic_config::{BrokerValues, TopicConfig, Values};
@@ -684,6 +685,10 @@ impl Topics for ControllerHandle {
                     .acls
                     .allows(client, Operation::Describe, ResourceType::Topic, name)
         })
+    }
+
+    fn group_config(&self, group: &Text) -> Arc<GroupConfig> {
+        self.read(|controller| controller.queues().config(group))
     }
 
     fn names_since(&self, version: u64) -> Option<Vec<Text>> {

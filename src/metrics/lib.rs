@@ -12,6 +12,7 @@ mod compaction;
 mod deprecated_names;
 mod groups;
 pub mod otlp;
+mod queues;
 pub mod report;
 mod resources;
 mod security;
@@ -35,6 +36,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Registry, Unit};
+pub use queues::{QueueStats, QueueStatsByName};
 pub use resources::{DiskStats, MetricsOrigin, ProcessStats};
 pub use security::SecurityMetrics;
 pub use topics::{TopicStats, TopicTraffic};
@@ -170,6 +172,7 @@ pub struct Metrics {
     topics: Arc<topics::TopicCollector>,
     cluster: Arc<cluster::ClusterCollector>,
     transactions: Arc<transactions::TransactionCollector>,
+    queues: Arc<queues::QueueCollector>,
     resources: resources::ResourceMetrics,
     history: report::History,
 }
@@ -316,6 +319,7 @@ impl Metrics {
             topics: collector(&mut registry),
             cluster: collector(&mut registry),
             transactions: collector(&mut registry),
+            queues: collector(&mut registry),
             resources: resources::ResourceMetrics::register(&mut registry),
             history: report::History::default(),
             registry,
@@ -382,6 +386,11 @@ impl Metrics {
     /// Updates the exported transaction metrics.
     pub fn show_transactions(&self, figures: TransactionStats) {
         self.transactions.show(figures);
+    }
+
+    /// Updates the exported share group metrics.
+    pub fn show_queues(&self, stats: QueueStatsByName) {
+        self.queues.show(stats);
     }
 
     /// Returns the in-memory history of the last hour.

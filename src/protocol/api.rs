@@ -192,8 +192,24 @@ apis! {
     ConsumerGroupHeartbeat = 68: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Describes consumer groups and their members (KIP-848).
     ConsumerGroupDescribe = 69: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Lists the resources that have configs (KIP-1142).
+    ListConfigResources = 74: 0..=1, advertised Some(0..=1), flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Describes topics and partitions, with pagination (KIP-966).
     DescribeTopicPartitions = 75: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Keeps the session of a share group member alive and returns its assignment (KIP-932).
+    ShareGroupHeartbeat = 76: 1..=1, advertised Some(1..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Describes share groups and their members.
+    ShareGroupDescribe = 77: 1..=1, advertised Some(1..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Acquires records for a share group member.
+    ShareFetch = 78: 1..=2, advertised Some(1..=2), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Acknowledges acquired records.
+    ShareAcknowledge = 79: 1..=2, advertised Some(1..=2), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Returns the start offsets and the lag of share groups.
+    DescribeShareGroupOffsets = 90: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Resets the start offsets of an empty share group.
+    AlterShareGroupOffsets = 91: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Deletes an empty share group's state for some topics.
+    DeleteShareGroupOffsets = 92: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Returns a broker's recent throughput and slow requests.
     OttlaDescribeBroker = 20000: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Returns the recent lag of a group.
@@ -206,6 +222,8 @@ apis! {
     OttlaDeclareBrokerLost = 20004: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Counts the cluster's partitions and lists the unhealthy ones.
     OttlaDescribeHealth = 20005: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Returns the delivery state of a share group.
+    OttlaDescribeQueues = 20006: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

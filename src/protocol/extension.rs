@@ -12,3 +12,15 @@ pub const ENFORCE: &str = "ottla.acls.enforce";
 /// The `client_software_name` to which ApiVersions also lists the admin API. Other clients may fail
 /// on unknown keys.
 pub const ADMIN_SOFTWARE_NAME: &str = "ottla";
+
+/// The record header with the time before which a share group does not deliver the record.
+pub const DELIVER_AT_HEADER: &str = "ottla-deliver-at";
+
+/// The record header with the time after which a share group no longer delivers the record.
+pub const EXPIRES_AT_HEADER: &str = "ottla-expires-at";
+
+/// The record header that names the only share group that receives a redriven dead letter.
+pub const REDRIVE_GROUP_HEADER: &str = "ottla-redrive-group";
+
+/// The prefix of the headers that describe the origin of a dead letter (KIP-1191).
+pub const DEAD_LETTER_HEADER_PREFIX: &str = "__dlq.errors.";

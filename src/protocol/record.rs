@@ -76,6 +76,14 @@ pub fn read_records(batch: &Bytes, max_bytes: usize) -> Result<Records, ReadErro
     })
 }
 
+/// Parses one record of the batch with this header. `record` includes its length prefix.
+///
+/// # Errors
+/// Fails if the record is malformed.
+pub fn parse_record(mut record: Bytes, header: &BatchHeader) -> Result<Record, RecordError> {
+    read_record(&mut record, header)
+}
+
 /// Iterator over the records of a batch; see [`read_records`].
 #[derive(Debug)]
 pub struct Records {

@@ -414,6 +414,7 @@ macro_rules! never_null {
 
 never_null!([] Text);
 never_null!([] Bytes);
+never_null!([] Records);
 never_null!([T: Wire] Vec<T>);
 
 /// Converts a range such as `3..` or `3..=5` to a pair of first and last version.

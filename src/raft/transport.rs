@@ -88,7 +88,7 @@ pub const PROTOCOL: u32 = 1;
 /// The gRPC metadata key for the cluster id, which every call carries.
 const CLUSTER: &str = "ottla-cluster";
 /// The maximum message size. It must fit the largest batch, because frames never split batches.
-const MESSAGE_BYTES_MAX: usize = 128 << 20;
+pub const MESSAGE_BYTES_MAX: usize = 128 << 20;
 /// An upper bound on the size of a frame, excluding its entries.
 const FRAME_BYTES: usize = 4 << 10;
 const _: () = assert!(BATCH_BYTES_MAX as usize + 2 * FRAME_BYTES <= MESSAGE_BYTES_MAX);

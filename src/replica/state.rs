@@ -28,7 +28,7 @@ use crate::compaction_status::CompactionStatus;
 use crate::proposals::ProposalTracker;
 use crate::publisher::Publisher;
 use crate::request_queue::RequestQueue;
-use crate::submission::{Request, Submission, SubmitError};
+use crate::submission::{CommandRequest, Request, Submission, SubmitError};
 use crate::watermarks;
 use crate::watermarks::Watermarks;
 
@@ -264,9 +264,38 @@ impl Replica {
     /// # Errors
     /// Fails if this replica is not the leader, the disk is full, or the outcome is unknown.
     pub async fn command(&self, command: Bytes) -> Result<(), SubmitError> {
+        self.submit_command(None, Purpose::Commands, command).await
+    }
+
+    /// Like [`Replica::command`], but proposes only in `term`. With [`Purpose::Records`], the
+    /// command does not use the space held in reserve on a full disk.
+    ///
+    /// # Errors
+    /// Fails like [`Replica::command`], or if the term has ended.
+    pub async fn command_in_term(
+        &self,
+        term: Term,
+        purpose: Purpose,
+        command: Bytes,
+    ) -> Result<(), SubmitError> {
+        self.submit_command(Some(term), purpose, command).await
+    }
+
+    async fn submit_command(
+        &self,
+        term: Option<Term>,
+        purpose: Purpose,
+        body: Bytes,
+    ) -> Result<(), SubmitError> {
         let (done, outcome) = tokio::sync::oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
-        self.enqueue(Request::Command(command, done)).await;
+        let request = CommandRequest {
+            body,
+            term,
+            purpose,
+            done,
+        };
+        self.enqueue(Request::Command(request)).await;
         outcome.await.unwrap_or(Err(SubmitError::NotLeader))
     }
 
@@ -447,6 +476,18 @@ impl Replica {
         by_time: bool,
         may_empty: bool,
     ) -> Result<Option<NewLogStart>, LogError> {
+        self.retention_due_keeping(now, by_time, may_empty, None)
+    }
+
+    /// Like [`Replica::retention_due_in_round`], but time-based retention keeps the records from
+    /// `kept_from` on.
+    pub fn retention_due_keeping(
+        &self,
+        now: Timestamp,
+        by_time: bool,
+        may_empty: bool,
+        kept_from: Option<Offset>,
+    ) -> Result<Option<NewLogStart>, LogError> {
         if self.term().is_none() {
             return Ok(None);
         }
@@ -477,6 +518,8 @@ impl Replica {
         let ms = config.retention_ms.filter(|ms| by_time && *ms >= 0);
         let oldest = ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
         let is_old = |segment: &SegmentInfo| {
+            let oldest =
+                oldest.filter(|_| kept_from.is_none_or(|kept| segment.next_offset <= kept));
             oldest.map_or(Ok(false), |oldest| log.is_older(segment, oldest))
         };
         new_log_start(

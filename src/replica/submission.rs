@@ -1,7 +1,7 @@
 //! The requests that a partition's leader task handles, and their results.
 
 use bytes::Bytes;
-use ottla_base::ids::{Offset, PartitionId};
+use ottla_base::ids::{Offset, PartitionId, Term};
 use ottla_protocol::batch::BatchHeader;
 use ottla_raft::reserve::Purpose;
 use ottla_state::producer_state::ProducerError;
@@ -51,6 +51,14 @@ pub enum SubmitError {
 /// A request to a partition's leader task.
 pub(crate) enum Request {
     Batch(Submission, Purpose),
-    /// A command for the partition's state machine, and the callback for its outcome.
-    Command(Bytes, Box<dyn FnOnce(Result<(), SubmitError>) + Send>),
+    Command(CommandRequest),
+}
+
+/// A command for the partition's state machine.
+pub(crate) struct CommandRequest {
+    pub(crate) body: Bytes,
+    /// The only term in which the command may be proposed, if it depends on that term's state.
+    pub(crate) term: Option<Term>,
+    pub(crate) purpose: Purpose,
+    pub(crate) done: Box<dyn FnOnce(Result<(), SubmitError>) + Send>,
 }

@@ -14,7 +14,9 @@ use ottla_raft::{Command, ProposeError};
 use crate::leader::{BatchResponse, PredictedPosition, ReplicaProgress};
 use crate::proposals::{BatchAction, MissingPrecondition, ProposalTracker};
 use crate::state::Replica;
-use crate::submission::{Request, Submission, SubmitCallback, SubmitError, Submitted};
+use crate::submission::{
+    CommandRequest, Request, Submission, SubmitCallback, SubmitError, Submitted,
+};
 
 impl Replica {
     /// Queues a request for the leader task, and starts that task if it is not running.
@@ -42,8 +44,8 @@ async fn run(replica: Arc<Replica>) {
                 replica.is_written.store(true, Ordering::Relaxed);
                 propose_batch(&replica, &replica.proposals, submission, purpose).await;
             }
-            Request::Command(body, done) => {
-                propose_command(&replica, &replica.proposals, body, done).await;
+            Request::Command(request) => {
+                propose_command(&replica, &replica.proposals, request).await
             }
         }
     }
@@ -232,12 +234,23 @@ fn to_submit_result(answer: BatchResponse) -> Result<Submitted, SubmitError> {
 async fn propose_command(
     replica: &Replica,
     shared: &ProposalTracker,
-    body: bytes::Bytes,
-    done: Box<dyn FnOnce(Result<(), SubmitError>) + Send>,
+    CommandRequest {
+        body,
+        term,
+        purpose,
+        done,
+    }: CommandRequest,
 ) {
     let bytes = u64::try_from(HEADER_BYTES + body.len()).expect("a length fits");
-    let step = |has_room| shared.admit_command(bytes, has_room, || progress(replica));
-    let (term, place) = match with_reserved_space(replica, Purpose::Commands, step).await {
+    let progress = || {
+        let mut progress = progress(replica);
+        progress
+            .term
+            .take_if(|current| term.is_some_and(|term| term != *current));
+        progress
+    };
+    let step = |has_room| shared.admit_command(bytes, has_room, progress);
+    let (term, place) = match with_reserved_space(replica, purpose, step).await {
         Ok(taken) => taken,
         Err(error) => return done(Err(error)),
     };

@@ -15,6 +15,7 @@ pub mod calls;
 pub mod membership_service;
 mod messages;
 pub mod port;
+pub mod queue_calls;
 pub mod transaction_calls;
 
 pub use messages::{

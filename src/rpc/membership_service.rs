@@ -18,6 +18,7 @@ use crate::messages::{
     ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, MembershipHandler,
     PROTOCOL, Quorum, QuorumMember,
 };
+use crate::queue_calls::{QueueHandler, serve_append, serve_run};
 use crate::transaction_calls::{TransactionHandler, serve_holds, serve_join, serve_write_markers};
 
 /// The maximum number of seeds that a peer may send.
@@ -38,6 +39,13 @@ impl MembershipService {
         self.check(request)?;
         self.handler
             .transactions()
+            .ok_or_else(|| Status::unavailable("this broker is starting"))
+    }
+
+    fn queues<T>(&self, request: &Request<T>) -> Result<Arc<dyn QueueHandler>, Status> {
+        self.check(request)?;
+        self.handler
+            .queues()
             .ok_or_else(|| Status::unavailable("this broker is starting"))
     }
 
@@ -309,6 +317,24 @@ impl Membership for MembershipService {
             .append_audit(wire::group(&partition.unwrap_or_default())?, batch)
             .await;
         Ok(Response::new(proto::AppendAuditReply { is_committed }))
+    }
+
+    async fn queue(
+        &self,
+        request: Request<proto::QueueRequest>,
+    ) -> Result<Response<proto::QueueReply>, Status> {
+        serve_run(&*self.queues(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn append_dead_letters(
+        &self,
+        request: Request<proto::AppendDeadLettersRequest>,
+    ) -> Result<Response<proto::AppendDeadLettersReply>, Status> {
+        serve_append(&*self.queues(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn quorum(

@@ -7,6 +7,7 @@ use ottla_base::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, Term};
 use ottla_net::BoxFuture;
 use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
 
+use crate::queue_calls::QueueHandler;
 use crate::transaction_calls::TransactionHandler;
 
 /// The inter-broker protocol version. Brokers with different protocol versions reject each other.
@@ -148,6 +149,10 @@ pub trait MembershipHandler: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<(), String>>;
     /// Returns the handler for transaction RPCs, or `None` while this broker is starting.
     fn transactions(&self) -> Option<Arc<dyn TransactionHandler>> {
+        None
+    }
+    /// Returns the handler for share group RPCs, or `None` while the broker is starting.
+    fn queues(&self) -> Option<Arc<dyn QueueHandler>> {
         None
     }
     /// Waits for this broker to apply the controller log up to `index`. Returns whether it did.

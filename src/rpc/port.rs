@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_net::BoxFuture;
 use ottla_net::{Connection, Listener};
+use ottla_raft::transport::MESSAGE_BYTES_MAX;
 use ottla_raft::transport::beats::is_for_beats;
 use ottla_raft::transport::proto::membership_server::MembershipServer;
 use ottla_raft::transport::serve::{Heard, serve_beats_and_hello, serve_connection};
@@ -66,6 +67,11 @@ impl Services {
             cluster,
             handler: Arc::clone(&handler),
         });
+        // A dead letter can be as large as any batch.
+        let server = match self.groups {
+            Some(_) => server.max_decoding_message_size(MESSAGE_BYTES_MAX),
+            None => server,
+        };
         (
             server,
             Arc::new(move |cluster: &str| handler.called(cluster)),

@@ -26,15 +26,24 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
             (Create, Cluster),
             (Describe, Cluster),
         ],
-        Api::OffsetCommit => &[(Read, Group), (Read, Topic)],
-        Api::OffsetFetch | Api::ConsumerGroupDescribe => &[(Describe, Group), (Describe, Topic)],
+        Api::OffsetCommit | Api::ShareFetch | Api::ShareAcknowledge => {
+            &[(Read, Group), (Read, Topic)]
+        }
+        Api::ShareGroupHeartbeat | Api::AlterShareGroupOffsets => {
+            &[(Read, Group), (Read, Topic), (Describe, Topic)]
+        }
+        Api::OffsetFetch
+        | Api::ConsumerGroupDescribe
+        | Api::ShareGroupDescribe
+        | Api::DescribeShareGroupOffsets
+        | Api::OttlaDescribeQueues => &[(Describe, Group), (Describe, Topic)],
         Api::FindCoordinator => &[(Describe, Group), (Describe, TransactionalId)],
         Api::JoinGroup | Api::Heartbeat | Api::LeaveGroup | Api::SyncGroup => &[(Read, Group)],
         Api::ConsumerGroupHeartbeat => &[(Read, Group), (Describe, Topic)],
         Api::DescribeGroups => &[(Describe, Group)],
         Api::ListGroups => &[(Describe, Group), (Describe, Cluster)],
         Api::DeleteGroups => &[(Delete, Group)],
-        Api::OffsetDelete => &[(Delete, Group), (Read, Topic)],
+        Api::OffsetDelete | Api::DeleteShareGroupOffsets => &[(Delete, Group), (Read, Topic)],
         Api::CreateTopics => &[(Create, Topic), (Create, Cluster), (DescribeConfigs, Topic)],
         Api::DeleteTopics => &[(Delete, Topic), (Delete, Cluster), (Describe, Topic)],
         Api::DeleteRecords => &[(Delete, Topic)],
@@ -57,13 +66,19 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::DescribeProducers => &[(Read, Topic)],
         Api::DescribeTransactions => &[(Describe, TransactionalId), (Describe, Topic)],
         Api::ListTransactions => &[(Describe, TransactionalId)],
-        Api::DescribeConfigs => &[(DescribeConfigs, Topic), (DescribeConfigs, Cluster)],
+        Api::DescribeConfigs => &[
+            (DescribeConfigs, Topic),
+            (DescribeConfigs, Cluster),
+            (DescribeConfigs, Group),
+        ],
         Api::AlterConfigs | Api::IncrementalAlterConfigs => &[
             (AlterConfigs, Topic),
             (AlterConfigs, Cluster),
             (Alter, Cluster),
+            (AlterConfigs, Group),
+            (Write, Topic),
         ],
-        Api::DescribeClientQuotas => &[(DescribeConfigs, Cluster)],
+        Api::DescribeClientQuotas | Api::ListConfigResources => &[(DescribeConfigs, Cluster)],
         Api::OttlaDescribeBroker | Api::OttlaDescribeGroupLag => &[(DescribeConfigs, Cluster)],
         Api::OttlaDescribeCompaction => &[(DescribeConfigs, Topic)],
         Api::OttlaCompactTopic => &[(AlterConfigs, Topic)],

@@ -72,8 +72,9 @@ const SLICES_PER_WRITE: usize = 64;
 /// The threshold for recording a request as slow. APIs that wait by design (for records, for group
 /// members or after a wrong password) are exempt.
 const SLOW_REQUEST_THRESHOLD: Duration = Duration::from_millis(100);
-const LONG_POLL_APIS: [ApiKey; 4] = [
+const LONG_POLL_APIS: [ApiKey; 5] = [
     ApiKey::Fetch,
+    ApiKey::ShareFetch,
     ApiKey::JoinGroup,
     ApiKey::SyncGroup,
     ApiKey::SaslAuthenticate,
@@ -122,6 +123,7 @@ pub(super) async fn serve(
         samples: BatchSampler::default(),
     };
 
+    let _share_sessions = ShareSessionsGuard(&context, peer.connection);
     let mut frames = FrameReader::new(reader);
     let reading = async {
         let outcome = read_requests(&context, &peer, &mut sign_in, &mut frames, &queue, stop).await;
@@ -149,6 +151,15 @@ pub(super) async fn serve(
             writing.await?;
             outcome
         }
+    }
+}
+
+/// Closes a connection's share sessions when the connection ends, which releases their locks.
+struct ShareSessionsGuard<'a>(&'a Context, u64);
+
+impl Drop for ShareSessionsGuard<'_> {
+    fn drop(&mut self) {
+        self.0.queues.close_connection(self.1);
     }
 }
 

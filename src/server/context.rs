@@ -12,9 +12,11 @@ use ottla_coordinator::{GroupCoordinators, Transactions};
 use ottla_log::disk::Disk;
 use ottla_metrics::Metrics;
 use ottla_net::BoxFuture;
+use ottla_queue::Queues;
 use ottla_raft::Node;
 use ottla_replica::ReplicaSet;
 use ottla_security::Security;
+use ottla_state::group_config::Bounds;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use ottla_state::topic_config::BrokerValues;
 use rand::Rng;
@@ -118,6 +120,10 @@ pub struct Context {
     pub transactions: Arc<Transactions>,
     /// The broker's transaction settings.
     pub transaction_rules: TransactionRules,
+    /// The share groups of the partitions that this broker leads.
+    pub queues: Arc<Queues>,
+    /// The bounds on group configs.
+    pub group_bounds: Bounds,
     /// Defaults for new topics.
     pub topics: TopicDefaults,
     /// Tracks whether the seed brokers have joined. Topic creation with the default replication

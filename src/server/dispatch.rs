@@ -17,9 +17,11 @@ use crate::authentication::SaslState;
 use crate::call::{Call, reply};
 use crate::context::Context;
 use crate::handlers;
+use crate::handlers::share::{self, offsets};
 use crate::handlers::{
-    alter_user_scram_credentials as alter_users, describe_user_scram_credentials as describe_users,
-    join_group, sync_group,
+    admin, alter_user_scram_credentials as alter_users,
+    describe_user_scram_credentials as describe_users, join_group, list_config_resources,
+    sync_group,
 };
 use crate::memory::MemoryPermit;
 use crate::reply::{ConnectionError, ReplySlot};
@@ -215,22 +217,25 @@ async fn handle(
         ApiKey::DescribeTopicPartitions => {
             run_handler(call, body, handlers::describe_topic_partitions::handle).await
         }
-        ApiKey::OttlaDescribeBroker => {
-            run_handler(call, body, handlers::admin::describe_broker).await
-        }
-        ApiKey::OttlaDescribeGroupLag => {
-            run_handler(call, body, handlers::admin::describe_group_lag).await
-        }
+        ApiKey::ListConfigResources => run_handler(call, body, list_config_resources::handle).await,
+        ApiKey::ShareGroupHeartbeat => run_handler(call, body, share::heartbeat::handle).await,
+        ApiKey::ShareGroupDescribe => run_handler(call, body, share::describe::handle).await,
+        ApiKey::ShareFetch => share::fetch::handle(call, body, peer.closed.clone()),
+        ApiKey::ShareAcknowledge => run_handler(call, body, share::acknowledge::handle).await,
+        ApiKey::DescribeShareGroupOffsets => run_handler(call, body, offsets::describe).await,
+        ApiKey::AlterShareGroupOffsets => run_handler(call, body, offsets::alter).await,
+        ApiKey::DeleteShareGroupOffsets => run_handler(call, body, offsets::delete).await,
+        ApiKey::OttlaDescribeQueues => run_handler(call, body, share::queues::handle).await,
+        ApiKey::OttlaDescribeBroker => run_handler(call, body, admin::describe_broker).await,
+        ApiKey::OttlaDescribeGroupLag => run_handler(call, body, admin::describe_group_lag).await,
         ApiKey::OttlaDescribeCompaction => {
-            run_handler(call, body, handlers::admin::describe_compaction).await
+            run_handler(call, body, admin::describe_compaction).await
         }
         ApiKey::OttlaDescribeHealth => {
             run_handler(call, body, handlers::describe_health::handle).await
         }
-        ApiKey::OttlaCompactTopic => run_handler(call, body, handlers::admin::compact_topic).await,
-        ApiKey::OttlaDeclareBrokerLost => {
-            run_handler(call, body, handlers::admin::declare_broker_lost).await
-        }
+        ApiKey::OttlaCompactTopic => run_handler(call, body, admin::compact_topic).await,
+        ApiKey::OttlaDeclareBrokerLost => run_handler(call, body, admin::declare_broker_lost).await,
     }
 }
 

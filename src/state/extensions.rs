@@ -8,12 +8,17 @@
 use bytes::Bytes;
 use prost::Message;
 
+use crate::queues::StoredQueue;
 use crate::state_codec::{Reader, StateError, Writer};
 
 /// The state of a partition that is encoded with Protocol Buffers. Never reuse a field number, and
 /// use `BTreeMap` for maps, so that equal states give equal bytes.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct PartitionExtensions {}
+pub(crate) struct PartitionExtensions {
+    /// The delivery state of the share groups. Requires cluster version 7.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) queues: Vec<StoredQueue>,
+}
 
 /// Appends `extensions` to a snapshot, which must end here.
 pub(crate) fn finish_snapshot(mut out: Writer, extensions: &impl Message) -> Bytes {
@@ -44,7 +49,7 @@ mod tests {
     /// The extensions of a later release.
     #[derive(Clone, PartialEq, Message)]
     struct Later {
-        #[prost(uint64, tag = "1")]
+        #[prost(uint64, tag = "99")]
         offset: u64,
     }
 

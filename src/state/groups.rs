@@ -31,6 +31,8 @@ mod loading;
 mod member;
 pub mod offsets;
 pub mod shard;
+pub mod share;
+mod share_requests;
 
 pub use response::{Effects, GroupResponse};
 pub use setup::{AclIdentity, Limits, Setup, TopicInfo, Topics};

@@ -32,6 +32,8 @@ pub mod membership;
 pub mod names;
 mod pending_reassignment;
 pub mod placement;
+mod queue_registry;
+pub mod queues;
 pub mod reassign;
 mod recent_changes;
 pub mod record;
@@ -46,6 +48,9 @@ pub use cluster_version::ClusterVersion;
 pub use coordinators::CoordinatorKind;
 pub use error::{ControllerError, ErrorKind};
 pub use membership::PendingReassignment;
+pub use queue_registry::{
+    DeadLetterOwner, GroupSettings, QueueChange, QueueRegistry, Subscription,
+};
 pub use record::{DirectoryId, Endpoints, Record, Resource, Topic};
 pub use state::{
     BROKERS_MAX, Broker, ClusterMetadata, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX,

@@ -1,5 +1,5 @@
 //! The state machine of a topic partition, which tracks the log start offset, producers,
-//! transactions and compaction.
+//! transactions, compaction and share groups.
 //!
 //! The log start offset only moves forward. Retention and `DeleteRecords` advance it by proposing
 //! replicated commands.
@@ -17,6 +17,7 @@ use crate::compaction::{
 use crate::extensions::{PartitionExtensions, finish_snapshot, read_extensions};
 use crate::last_values::LastValues;
 use crate::producer_state::{ExpiredProducer, ProducerState};
+use crate::queues::{QueueCommand, QueueStates};
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::transaction_state::{TransactionOffsets, TransactionState};
 use crate::{CommittedEntry, MachineError, Payload, StateMachine};
@@ -44,6 +45,8 @@ const LOG_START: u8 = 1;
 const EXPIRE_PRODUCERS: u8 = 2;
 const CLEAN: u8 = 3;
 const CLEANED: u8 = 4;
+/// Requires cluster version 7.
+const QUEUE: u8 = 5;
 
 /// The maximum number of producers in one [`Command::ExpireProducers`].
 pub const EXPIRED_MAX: usize = 10_000;
@@ -60,6 +63,8 @@ pub enum Command {
     Clean(CompactionTarget),
     /// Records that all replicas had compacted up to the given offset at the given time.
     Cleaned(Offset, Timestamp),
+    /// Changes the delivery state of share groups.
+    Queue(QueueCommand),
 }
 
 impl Command {
@@ -81,6 +86,11 @@ impl Command {
                 let mut out = Writer::tagged(CLEANED);
                 out.i64(upto.0);
                 out.i64(at.0);
+                out.finish()
+            }
+            Self::Queue(command) => {
+                let mut out = Writer::tagged(QUEUE);
+                command.write(&mut out);
                 out.finish()
             }
             Self::ExpireProducers(expired) => {
@@ -120,6 +130,7 @@ impl Command {
             }
             CLEAN => Self::Clean(read_compaction_pass(&mut from)?),
             CLEANED => read_completed_pass(&mut from).map(|(upto, at)| Self::Cleaned(upto, at))?,
+            QUEUE => return QueueCommand::read(from).map(Self::Queue),
             tag => {
                 return Err(StateError::Newer {
                     what: "partition command",
@@ -142,7 +153,7 @@ pub struct PartitionState {
     compaction: CompactionState,
     /// The latest value of each key. Present only in a coordinator partition.
     values: Option<Box<LastValues>>,
-    extensions: PartitionExtensions,
+    queues: QueueStates,
 }
 
 impl PartitionState {
@@ -184,6 +195,12 @@ impl PartitionState {
     #[must_use]
     pub const fn compaction(&self) -> &CompactionState {
         &self.compaction
+    }
+
+    /// Returns the delivery state of the partition's share groups.
+    #[must_use]
+    pub const fn queues(&self) -> &QueueStates {
+        &self.queues
     }
 
     /// Returns the producers that may expire once they are idle, each with the offset of its last
@@ -229,6 +246,11 @@ impl PartitionState {
     pub fn forget_aborted(&mut self) {
         self.transactions.forget_aborted();
     }
+
+    /// Discards the record states of all share groups. Used only by a planted bug.
+    pub fn forget_queue_runs(&mut self) {
+        self.queues.forget_runs();
+    }
 }
 
 impl StateMachine for PartitionState {
@@ -251,7 +273,11 @@ impl StateMachine for PartitionState {
             }
             Payload::Command(bytes) => {
                 match Command::decode(bytes).map_err(MachineError::Command)? {
-                    Command::LogStart(offset) => self.log_start = self.log_start.max(offset),
+                    Command::LogStart(offset) => {
+                        self.log_start = self.log_start.max(offset);
+                        self.queues.trim(self.log_start);
+                    }
+                    Command::Queue(command) => self.queues.apply(command, self.log_start),
                     Command::ExpireProducers(expired) => {
                         expired.into_iter().for_each(|it| self.expire(it))
                     }
@@ -277,7 +303,9 @@ impl StateMachine for PartitionState {
     }
 
     fn snapshot_size_hint(&self) -> u64 {
-        let producers = self.producers.snapshot_bytes() + self.transactions.snapshot_bytes();
+        let producers = self.producers.snapshot_bytes()
+            + self.transactions.snapshot_bytes()
+            + self.queues.snapshot_bytes();
         let producers = if producers > SMALL_STATE_BYTES {
             producers
         } else {
@@ -306,7 +334,8 @@ impl StateMachine for PartitionState {
         if version == COMPACTION_SNAPSHOT_VERSION {
             self.compaction.write(&mut out);
         }
-        finish_snapshot(out, &self.extensions)
+        let queues = self.queues.to_stored();
+        finish_snapshot(out, &PartitionExtensions { queues })
     }
 
     fn restore(snapshot: &[u8]) -> Result<Self, MachineError> {
@@ -343,14 +372,14 @@ impl StateMachine for PartitionState {
                 COMPACTION_SNAPSHOT_VERSION => CompactionState::read(&mut from)?,
                 _ => CompactionState::default(),
             };
-            let extensions = read_extensions(from)?;
+            let extensions: PartitionExtensions = read_extensions(from)?;
             Ok(Self {
                 log_start,
                 producers,
                 transactions,
                 compaction,
                 values,
-                extensions,
+                queues: QueueStates::from_stored(extensions.queues)?,
             })
         };
         read().map_err(MachineError::Snapshot)

@@ -24,6 +24,11 @@ const MESSAGE_BYTES: &str = "message.max.bytes";
 /// The name of the broker config for the retention time.
 const RETENTION_MS: &str = "log.retention.ms";
 
+/// The name of the topic config that allows a topic to receive dead letters.
+pub const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
+/// The name of the topic config that makes retention wait for share groups.
+pub const WAIT_FOR_QUEUES: &str = "ottla.retention.wait.for.queues";
+
 /// The maximum length of a config value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 32_767;
 
@@ -560,6 +565,10 @@ pub struct TopicConfig {
     pub flush_messages: i64,
     /// `flush.ms`.
     pub flush_ms: i64,
+    /// `errors.deadletterqueue.group.enable`.
+    pub accepts_dead_letters: bool,
+    /// `ottla.retention.wait.for.queues`.
+    pub waits_for_queues: bool,
 }
 
 impl TopicConfig {
@@ -617,6 +626,8 @@ impl TopicConfig {
             },
             flush_messages: number("flush.messages"),
             flush_ms: number("flush.ms"),
+            accepts_dead_letters: text(DEAD_LETTER_ENABLE).eq_ignore_ascii_case("true"),
+            waits_for_queues: text(WAIT_FOR_QUEUES).eq_ignore_ascii_case("true"),
         }
     }
 }

@@ -8,6 +8,7 @@ use ottla_config::Config;
 use ottla_server as server;
 use ottla_server::Context;
 use ottla_server::formation::ClusterFormation;
+use ottla_state::group_config::Bounds;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -53,6 +54,8 @@ impl BrokerComponents {
             coordinators: Arc::clone(coordinators),
             transactions: Arc::clone(&self.partitions.transactions),
             transaction_rules: config.into(),
+            queues: Arc::clone(&self.partitions.queues),
+            group_bounds: group_bounds(config),
             topics: server::TopicDefaults {
                 auto_create: config.topics.auto_create,
                 partitions: config.topics.partitions,
@@ -86,5 +89,21 @@ impl BrokerComponents {
             incompatible: server::log_limiter::LogLimiter::default(),
             metrics: Arc::clone(metrics),
         }
+    }
+}
+
+fn group_bounds(Config { queues, groups, .. }: &Config) -> Bounds {
+    let range = |least: u32, most: u32| i64::from(least)..=i64::from(most);
+    Bounds {
+        lock_ms: range(queues.lock_duration_min_ms, queues.lock_duration_max_ms),
+        deliveries_max: queues.delivery_count_max.into(),
+        record_locks_max: queues.record_locks_max.into(),
+        session_ms: range(queues.session_timeout_min_ms, queues.session_timeout_max_ms),
+        heartbeat_ms: range(
+            queues.heartbeat_interval_min_ms,
+            queues.heartbeat_interval_max_ms,
+        ),
+        consumer_session_ms: groups.consumer_session_timeout_ms.into(),
+        consumer_heartbeat_ms: groups.consumer_heartbeat_interval_ms,
     }
 }

@@ -12,7 +12,6 @@ use ottla_controller::ControllerHandle;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::Lane;
 use ottla_log::retention::{NewLogStart, RetentionRules};
-use ottla_metrics::Metrics;
 use ottla_replica::Replica;
 use ottla_state::groups::Topics as _;
 use ottla_state::metadata::ClusterMetadata;
@@ -360,9 +359,10 @@ async fn apply_retention(
 ) -> Option<DeletedRecords> {
     let mut expired = None;
     let (looked_at, now) = (Arc::clone(replica), partitions.clock.now());
+    let kept_from = partitions.queues.retention_limit(replica);
     let look = move || {
         looked_at.roll_by_age(now)?;
-        looked_at.retention_due_in_round(now, round.by_time, may_empty)
+        looked_at.retention_due_keeping(now, round.by_time, may_empty, kept_from)
     };
     // Only the checks by age read files. A hibernating partition leaves them to the next sweep.
     let due = if replica.group().is_hibernating() && !round.by_time {
@@ -371,7 +371,7 @@ async fn apply_retention(
         on_disk(&partitions.disk, Lane::Background, look).await
     };
     match due {
-        Ok(Ok(Some(due))) => expired = move_log_start(&partitions.metrics, replica, due).await,
+        Ok(Ok(Some(due))) => expired = move_log_start(partitions, replica, due).await,
         Ok(Ok(None)) | Err(_) => {}
         Ok(Err(error)) => {
             tracing::warn!(partition = %replica.id(), %error, "retention failed to check the segments")
@@ -407,11 +407,12 @@ async fn apply_retention(
 }
 
 async fn move_log_start(
-    metrics: &Metrics,
+    partitions: &Partitions,
     replica: &Arc<Replica>,
     due: NewLogStart,
 ) -> Option<DeletedRecords> {
     let before = replica.watermarks().log_start;
+    let unfinished = partitions.queues.unfinished_below(replica, due.log_start);
     let Ok(moved) = tokio::time::timeout(STEP_TIMEOUT, replica.move_log_start(due.log_start)).await
     else {
         tracing::warn!(partition = %replica.id(), "timed out advancing the log start offset: the partition has no quorum or no disk space; will retry");
@@ -419,7 +420,10 @@ async fn move_log_start(
     };
     match moved {
         Ok(()) => {
-            metrics.log_start_moves.inc();
+            partitions.metrics.log_start_moves.inc();
+            for (group, records) in unfinished {
+                tracing::warn!(partition = %replica.id(), ?group, records, by = %due.by, "retention deleted records that a share group had not finished");
+            }
             tracing::debug!(partition = %replica.id(), log_start = %due.log_start, by = %due.by, "retention advanced the log start offset");
             Some(DeletedRecords {
                 topic: replica.id().topic,

@@ -334,6 +334,7 @@ pub(crate) fn group_setup(config: &Config, controller: &Arc<ControllerHandle>) -
         initial_delay_ms: groups.initial_rebalance_delay_ms.into(),
         members_max: usize::try_from(groups.members).expect("a u32 fits in usize"),
         offsets_kept_ms: i64::from(groups.offsets_retention_minutes) * 60_000,
+        share_members_max: usize::try_from(config.queues.members).expect("a u32 fits in usize"),
     };
     GroupSetup {
         limits,
@@ -595,6 +596,9 @@ impl Partitions {
         }
         if self.node.flaws().has(Flaw::AbortsLostInCheckpoint) {
             opened.machine.lock().forget_aborted();
+        }
+        if self.node.flaws().has(Flaw::QueueStateLostInCheckpoint) {
+            opened.machine.lock().forget_queue_runs();
         }
 
         self.replica_repair.watch(&opened.log);

@@ -13,6 +13,7 @@ use ottla_flush::Flusher;
 use ottla_log::disk::Disk;
 use ottla_log::journal::Journal;
 use ottla_metrics::Metrics;
+use ottla_queue::Queues;
 use ottla_raft::Node;
 use ottla_replica::ReplicaSet;
 use ottla_state::groups::Setup as GroupSetup;
@@ -42,6 +43,7 @@ pub(crate) struct Partitions {
     pub(crate) replicas: Arc<ReplicaSet>,
     pub(crate) coordinators: Arc<GroupCoordinators>,
     pub(crate) transactions: Arc<Transactions>,
+    pub(crate) queues: Arc<Queues>,
     pub(crate) group_setup: GroupSetup,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) replica_repair: Arc<online_repair::ReplicaRepair>,

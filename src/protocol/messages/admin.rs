@@ -226,3 +226,54 @@ message! {
         offline_replicas: Vec<i32> [0..],
     }
 }
+
+message! {
+    /// Returns the delivery state of a share group on all of its partitions.
+    request OttlaDescribeQueues OttlaDescribeQueuesRequest -> OttlaDescribeQueuesResponse {
+        /// The group id.
+        group_id: Text [0..],
+    }
+
+    /// The response to [`OttlaDescribeQueuesRequest`].
+    response OttlaDescribeQueues OttlaDescribeQueuesResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+        /// The partitions of the topics that the caller may describe.
+        partitions: Vec<QueuePartition> [0..],
+    }
+
+    /// A share group's delivery state on one partition.
+    part QueuePartition {
+        /// The topic name.
+        topic: Text [0..],
+        /// The partition index.
+        partition_index: i32 [0..],
+        /// The error code, or 0 if the partition's leader responded.
+        error_code: ErrorCode [0..],
+        /// The offset of the first unfinished record, or -1 if the group has not opened the
+        /// partition.
+        start_offset: i64 [0..],
+        /// The high watermark.
+        end_offset: i64 [0..],
+        /// The number of unfinished records.
+        lag: i64 [0..],
+        /// The number of records that members have acquired.
+        in_flight: i64 [0..],
+        /// The number of records that are known to wait for a retry or for their scheduled time.
+        delayed: i64 [0..],
+        /// The number of records whose dead letters are not written yet.
+        pending_dead_letters: i64 [0..],
+        /// The total number of dead letters written.
+        dead_letters: i64 [0..],
+        /// The total number of records that were deleted before they were finished.
+        lost: i64 [0..],
+        /// The age of the first unfinished record, or -1 if there is none.
+        oldest_age_ms: i64 [0..],
+        /// The reason why delivery or dead letters are blocked, or null.
+        problem: Option<Text> [0..] [null 0..],
+    }
+}

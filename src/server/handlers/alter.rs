@@ -13,8 +13,9 @@ use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Resource};
 use crate::call::Call;
 use crate::error;
 
-const TOPIC: i8 = 2;
+pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
+pub(super) const GROUP: i8 = 32;
 
 /// An error code and a human-readable error message.
 pub(super) type ApiError = (ErrorCode, String);

@@ -5,8 +5,10 @@ use ottla_protocol::messages::alter_configs::{AlterConfigsResource, AlterConfigs
 use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use ottla_protocol::value::Text;
 use ottla_state::metadata::ClusterMetadata;
+use ottla_state::metadata::configs::ConfigOp;
 
-use super::alter::{self, Outcome};
+use super::alter::{self, GROUP, Outcome};
+use super::group_configs;
 use crate::call::Call;
 
 /// Handles one AlterConfigs request.
@@ -41,6 +43,18 @@ async fn replace(call: &Call, resource: AlterConfigsResource, validate_only: boo
         .filter(|config| config.value.is_none())
         .map(|config| &*config.name);
     alter::check_names(&names, nulls)?;
+    if resource.resource_type == GROUP {
+        let configs = resource.configs.iter();
+        let changes = configs.map(|it| {
+            (
+                it.name.to_string(),
+                ConfigOp::Set(it.value.as_deref().map(str::to_owned)),
+            )
+        });
+        let changes: Vec<_> = changes.collect();
+        return group_configs::alter(call, &resource.resource_name, &changes, true, validate_only)
+            .await;
+    }
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
     alter::check_resource(call, resource_type, name, &names)?;
     let value = |value: &Option<Text>| value.as_deref().map(str::to_owned);

@@ -30,9 +30,9 @@ pub(super) struct Feature {
     pub(super) now: i16,
 }
 
-/// Returns the supported Kafka 4.4 features and the cluster version feature. Kafka's other features
-/// enable share groups and streams groups, which Ottla does not implement.
-pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feature; 4] {
+/// Returns the supported Kafka 4.4 features and the cluster version feature. Ottla does not
+/// implement streams groups.
+pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feature; 5] {
     let number = |level: ClusterVersion| i16::try_from(level.0).unwrap_or(i16::MAX);
     [
         // Enables the consumer group protocol (KIP-848).
@@ -54,6 +54,17 @@ pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feat
             lowest: number(ClusterVersion::FIRST),
             highest: number(ClusterVersion::NEWEST),
             now: number(level),
+        },
+        // Enables share groups (KIP-932) and their dead letters (KIP-1191).
+        Feature {
+            name: "share.version",
+            lowest: 0,
+            highest: 2,
+            now: if level >= ClusterVersion::QUEUES {
+                2
+            } else {
+                0
+            },
         },
         Feature {
             name: TRANSACTION_FEATURE,

@@ -1,4 +1,4 @@
-//! DescribeConfigs: returns topic and broker configs, with the source of each value (KIP-226).
+//! DescribeConfigs: returns topic, broker and group configs, with their sources (KIP-226).
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -20,14 +20,11 @@ use ottla_state::topic_config::{
     BrokerValues, ConfigType, ConfigValue, DEFINITIONS, Definition, Source, Values,
 };
 
-use super::alter::{check_configs, controller_error};
-use super::{compaction, report};
+use super::alter::{BROKER, GROUP, TOPIC, check_configs, controller_error};
+use super::{compaction, group_configs, report};
 use crate::call::Call;
 use crate::configs::{BrokerConfig, DEFAULT_REPLICATION, default_replication_factor};
 use crate::context::Context;
-
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 
 /// The optional details that the client requested for each config entry.
 #[derive(Clone, Copy)]
@@ -62,6 +59,13 @@ pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeCon
         let described = match resource.resource_type {
             TOPIC => allowed().and_then(|()| topic(call, &resource.resource_name, detail)),
             BROKER => allowed().and_then(|()| broker(call, &resource, detail)),
+            GROUP => group_configs::describe(
+                call,
+                &resource.resource_name,
+                detail.synonyms,
+                detail.documentation,
+            )
+            .map_err(|(code, message)| (code, Some(message))),
             other => Err((
                 ErrorCode::INVALID_REQUEST,
                 Some(format!("Unsupported resource type: {other}")),
@@ -80,7 +84,9 @@ pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeCon
 fn is_denied(code: ErrorCode) -> bool {
     matches!(
         code,
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
     )
 }
 

@@ -170,7 +170,7 @@ async fn execute_fetch(
 
 /// Returns the maximum number of record bytes in one response, regardless of the limit that the
 /// client requests.
-fn bytes_max(call: &Call) -> usize {
+pub(super) fn bytes_max(call: &Call) -> usize {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,

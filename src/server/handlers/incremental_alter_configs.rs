@@ -12,9 +12,9 @@ use ottla_state::access::Operation;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::configs::{ConfigOp, DECLARE_LOST};
 
-use super::alter::{self, BROKER, Outcome};
+use super::alter::{self, BROKER, GROUP, Outcome};
 use super::compaction::{COMPACT, request_compaction};
-use super::enforce;
+use super::{enforce, group_configs};
 use crate::call::Call;
 use crate::throttle::rate;
 
@@ -59,6 +59,21 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     alter::check_names(&names, nulls.map(|config| &*config.name))?;
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
 
+    if resource_type == GROUP {
+        let changes: Vec<_> = resource
+            .configs
+            .iter()
+            .map(operation)
+            .collect::<Result<_, _>>()?;
+        return group_configs::alter(
+            call,
+            &resource.resource_name,
+            &changes,
+            false,
+            validate_only,
+        )
+        .await;
+    }
     if resource_type == BROKER && names.contains(&DECLARE_LOST) {
         alter::check_configs(call, Operation::AlterConfigs, resource_type, name)?;
         alter::check_configs(call, Operation::Alter, resource_type, name)?;

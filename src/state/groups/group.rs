@@ -1,23 +1,25 @@
-//! A common wrapper for classic groups and consumer protocol groups.
+//! A common wrapper for classic groups, consumer protocol groups and share groups.
 
 use ottla_base::ids::Timestamp;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use ottla_protocol::messages::list_groups::ListedGroup;
 use ottla_protocol::value::Text;
 
-use super::{Moment, classic, consumer};
+use super::{Moment, classic, consumer, share};
 
 /// The group type names that are reported to clients.
 const CLASSIC_TYPE: &str = "classic";
 const CONSUMER_TYPE: &str = "consumer";
 
-/// A group that uses either the classic protocol or the consumer protocol.
+/// A group of any type.
 #[derive(Debug)]
 pub(super) enum Group {
     /// A classic group, whose leader member computes the assignments.
     Classic(classic::Group),
     /// A consumer protocol group, for which the coordinator computes the assignments (KIP-848).
     Consumer(consumer::Group),
+    /// A share group (KIP-932).
+    Share(share::Group),
 }
 
 impl Group {
@@ -25,6 +27,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.next_deadline(),
             Self::Consumer(group) => group.next_deadline(),
+            Self::Share(group) => group.next_deadline(),
         }
     }
 
@@ -32,6 +35,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.state() == classic::State::Empty,
             Self::Consumer(group) => group.state() == consumer::State::Empty,
+            Self::Share(group) => group.size() == 0,
         }
     }
 
@@ -40,6 +44,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.since(),
             Self::Consumer(group) => group.since(),
+            Self::Share(group) => group.since(),
         }
     }
 
@@ -47,7 +52,7 @@ impl Group {
     pub(super) fn is_simple(&self) -> bool {
         match self {
             Self::Classic(group) => group.protocol_type().is_none(),
-            Self::Consumer(_) => false,
+            Self::Consumer(_) | Self::Share(_) => false,
         }
     }
 
@@ -55,6 +60,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.state().name(),
             Self::Consumer(group) => group.state().name(),
+            Self::Share(group) => group.state_name(),
         }
     }
 
@@ -62,6 +68,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.members().count(),
             Self::Consumer(group) => group.size(),
+            Self::Share(group) => group.size(),
         }
     }
 
@@ -72,6 +79,7 @@ impl Group {
                 CLASSIC_TYPE,
             ),
             Self::Consumer(_) => (Text::from_static(CONSUMER), CONSUMER_TYPE),
+            Self::Share(_) => (Text::from_static(share::SHARE), share::SHARE),
         };
         ListedGroup {
             group_id: id.clone(),

@@ -9,7 +9,9 @@ use ottla_protocol::value::Text;
 use super::group::Group;
 use super::pending::{PENDING_KEY, PendingOffsets};
 use super::record::{GroupValue, Key, decode_key, offsets_of};
-use super::{Now, classic, consumer};
+use super::setup::Setup;
+use super::share::SHARE_KEY;
+use super::{Now, classic, consumer, share};
 use crate::last_values::LastValues;
 use crate::shard::Loading;
 
@@ -111,6 +113,10 @@ impl GroupLoader {
                         .push("a pending transactional offset".to_owned()),
                 }
             }
+            Ok(Key::Other(SHARE_KEY)) => match share::Group::load(key, value, now) {
+                Ok((id, group)) => drop(self.groups.insert(id, Group::Share(group))),
+                Err(error) => self.unreadable.push(format!("a share group: {error}")),
+            },
             Ok(Key::Other(_)) => {}
         }
         None
@@ -125,7 +131,7 @@ impl GroupLoader {
 
     /// Finishes loading. Returns the groups and a description of each unreadable record. Unreadable
     /// records stay in storage, and their groups start without members.
-    pub(super) fn end(self, consumer_session_ms: u64) -> (BTreeMap<Text, Group>, Vec<String>) {
+    pub(super) fn end(self, setup: &Setup) -> (BTreeMap<Text, Group>, Vec<String>) {
         let Self {
             now,
             mut groups,
@@ -139,8 +145,14 @@ impl GroupLoader {
             // Both forms of a group exist if a migration was only partly committed. Prefer the
             // classic group, which is a single record and therefore complete.
             if !groups.get(&id).is_some_and(has_members) {
-                group.finish_restore(now, consumer_session_ms);
+                let limits = setup.limits.with_config(&setup.topics.group_config(&id));
+                group.finish_restore(now, limits.consumer_session_ms);
                 groups.insert(id, Group::Consumer(group));
+            }
+        }
+        for (id, group) in &mut groups {
+            if let Group::Share(group) = group {
+                group.restart_sessions(now.moment.after(setup.topics.group_config(id).session_ms));
             }
         }
         (groups, unreadable)
@@ -161,10 +173,13 @@ fn first_key_after(prefix: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use ottla_base::ids::{Offset, PartitionIndex, Timestamp};
 
     use super::super::Moment;
     use super::super::record::{CommittedOffset, offset_key};
+    use super::super::test_topics::TestTopics;
     use super::*;
 
     const NOW: Now = Now {
@@ -197,7 +212,10 @@ mod tests {
             steps += 1;
         }
         assert_eq!(steps, 3, "each step loads two groups");
-        let (groups, unreadable) = loading.end(45_000);
+        let (groups, unreadable) = loading.end(&Setup {
+            limits: Default::default(),
+            topics: Arc::new(TestTopics::default()),
+        });
         assert_eq!(
             (groups.into_keys().collect(), unreadable),
             (ids.to_vec(), Vec::new())

@@ -86,6 +86,7 @@ impl GroupShard {
         } = commit;
         let checked = self.with_group(id, |group, _| match group {
             Group::Classic(group) => group.check_commit(now, member),
+            Group::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Group::Consumer(group) => {
                 group.check_commit(member, knows_member_epochs, commit.partitions())
             }
@@ -192,6 +193,7 @@ impl GroupShard {
             };
             let mut is_read = |group: &Group| match group {
                 Group::Consumer(group) => group.is_subscribed(&offset.topic),
+                Group::Share(_) => false,
                 Group::Classic(group) => {
                     let topics = subscribed
                         .entry(offset.group.detached())
@@ -256,7 +258,9 @@ impl GroupShard {
             let has_been_long =
                 now.wall.0.saturating_sub(group.since().0) >= self.limits.offsets_kept_ms;
             let has_offsets = || values.with_prefix(&offsets_of(id)).next().is_some();
-            group.is_empty()
+            // A share group keeps its delivery state until it is deleted.
+            !matches!(group, Group::Share(_))
+                && group.is_empty()
                 && (has_been_long || group.is_simple())
                 && !has_offsets()
                 && !self.pending.has_any(&offsets_of(id))
@@ -291,7 +295,7 @@ impl GroupShard {
 
         let is_settled = match group {
             Group::Classic(group) => group.state() == classic::State::Stable,
-            Group::Consumer(_) => true,
+            Group::Consumer(_) | Group::Share(_) => true,
         };
         let since = if group.is_empty() {
             // For a group that never had members, retention is measured from the commit.
@@ -319,7 +323,7 @@ impl GroupShard {
         out: &mut Effects,
     ) {
         let is_read: Box<dyn Fn(&Text) -> bool> = match self.groups.get(id) {
-            None => {
+            None | Some(Group::Share(_)) => {
                 return out.respond(
                     ticket,
                     GroupResponse::Deleted(Err(ErrorCode::GROUP_ID_NOT_FOUND)),

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use ottla_base::ids::TopicId;
 use ottla_protocol::value::Text;
 
+use crate::group_config::GroupConfig;
+
 /// The size limit for a group's member metadata, and separately for its assignments. The limit
 /// exists because the whole group may have to be written at once.
 pub(crate) const GROUP_BYTES_MAX: usize = 8 << 20;
@@ -27,6 +29,10 @@ pub trait Topics {
     /// makes `names_since` return `None`.
     fn is_hidden(&self, _name: &str, _from: &AclIdentity) -> bool {
         false
+    }
+    /// Returns a group's effective configs.
+    fn group_config(&self, _group: &Text) -> Arc<GroupConfig> {
+        GroupConfig::shared_default()
     }
 }
 
@@ -67,6 +73,23 @@ pub struct Limits {
     pub consumer_heartbeat_ms: i32,
     /// How long offsets are retained once no member uses them (`offsets.retention.minutes`).
     pub offsets_kept_ms: i64,
+    /// The maximum number of members in a share group (`group.share.max.size`).
+    pub share_members_max: usize,
+}
+
+impl Limits {
+    /// Applies a consumer group's own configs.
+    pub(super) fn with_config(self, config: &GroupConfig) -> Self {
+        Self {
+            consumer_session_ms: config
+                .consumer_session_ms
+                .unwrap_or(self.consumer_session_ms),
+            consumer_heartbeat_ms: config
+                .consumer_heartbeat_ms
+                .unwrap_or(self.consumer_heartbeat_ms),
+            ..self
+        }
+    }
 }
 
 impl Default for Limits {
@@ -80,6 +103,7 @@ impl Default for Limits {
             consumer_session_ms: 45_000,
             consumer_heartbeat_ms: 5_000,
             offsets_kept_ms: 7 * 24 * 3_600_000,
+            share_members_max: 200,
         }
     }
 }

@@ -24,7 +24,7 @@ use super::pending::PendingOffsets;
 use super::record::{Record, group_key, offsets_of};
 use super::response::{Effects, GroupResponse};
 use super::setup::{Limits, Setup, Topics};
-use super::{Moment, Now, Ticket};
+use super::{Moment, Now, Ticket, share};
 use crate::last_values::LastValues;
 use crate::shard::Shard;
 
@@ -59,7 +59,7 @@ impl Shard for GroupShard {
 
     fn new(mut loaded: GroupLoader, setup: Setup) -> (Self, Vec<String>) {
         let pending = std::mem::take(&mut loaded.pending);
-        let (groups, unreadable) = loaded.end(setup.limits.consumer_session_ms);
+        let (groups, unreadable) = loaded.end(&setup);
         let deadlines = groups
             .iter()
             .filter_map(|(id, group)| Some((group.next_deadline()?, id.clone())))
@@ -94,6 +94,7 @@ impl Shard for GroupShard {
                 match group {
                     Group::Classic(group) => group.expire(now, heard_until, &limits, out),
                     Group::Consumer(group) => group.expire(now, heard_until, topics, out),
+                    Group::Share(group) => group.expire(heard_until, out),
                 }
                 group.next_deadline()
             });
@@ -106,16 +107,18 @@ impl Shard for GroupShard {
         }
     }
 
-    /// Writes one record for each changed classic group, regardless of how often the group changed
-    /// in this round.
+    /// Writes one record for each changed classic or share group, regardless of how often the group
+    /// changed in this round.
     fn end_turn(&mut self, out: &mut Effects) {
         let mut changed = out.take_changed();
         changed.append(&mut self.refusing);
         for id in changed {
             // Skip groups that were deleted or changed protocol, because their records have already
             // been added.
-            if let Some(Group::Classic(group)) = self.groups.get_mut(&id) {
-                out.records.push(group.store());
+            match self.groups.get_mut(&id) {
+                Some(Group::Classic(group)) => out.records.push(group.store()),
+                Some(Group::Share(group)) => out.records.push(group.store()),
+                Some(Group::Consumer(_)) | None => {}
             }
         }
         // Most rounds have at most one record, which is not worth a hash set.
@@ -214,6 +217,10 @@ impl GroupShard {
         let limits = self.limits;
         self.with_group(id, |group, topics| match group {
             Group::Classic(group) => group.join(now, &limits, join, out),
+            Group::Share(_) => out.respond(
+                join.ticket,
+                join.error_response(ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
+            ),
             Group::Consumer(group) => {
                 let joined = group.join(now, &limits, &join, topics, out);
                 out.respond(
@@ -268,6 +275,7 @@ impl GroupShard {
         };
         let found = self.with_group(id, |group, topics| match group {
             Group::Classic(group) => group.sync(now, sync, out),
+            Group::Share(_) => out.respond(ticket, refused(ErrorCode::UNKNOWN_MEMBER_ID)),
             Group::Consumer(group) => out.respond(
                 ticket,
                 group.sync(now, &sync, topics).unwrap_or_else(refused),
@@ -290,6 +298,7 @@ impl GroupShard {
         let code = self.with_group(id, |group, _| match group {
             Group::Classic(group) => group.heartbeat(now, member),
             Group::Consumer(group) => group.classic_heartbeat(now, member),
+            Group::Share(_) => ErrorCode::UNKNOWN_MEMBER_ID,
         });
         out.respond(ticket, code.unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID));
     }
@@ -314,6 +323,7 @@ impl GroupShard {
                 codes
             }
             Group::Consumer(group) => group.classic_leave(now, members, topics, out),
+            Group::Share(_) => vec![ErrorCode::UNKNOWN_MEMBER_ID; members.len()],
         });
         self.downgrade_if_due(now, id, out);
         out.respond(ticket, GroupResponse::Left(left));
@@ -347,13 +357,13 @@ impl GroupShard {
     ) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
         let mut heartbeat = beat.heartbeat;
         heartbeat.check(id, beat.must_have_id)?;
-        let limits = self.limits;
+        let limits = self.limits.with_config(&self.topics.group_config(id));
 
         if heartbeat.leaves() {
             self.consumers(id)?;
             let left = self.with_group(id, |group, topics| match group {
                 Group::Consumer(group) => group.leave(now, &heartbeat, topics, out),
-                Group::Classic(_) => Err(not_consumers(id)),
+                Group::Classic(_) | Group::Share(_) => Err(not_consumers(id)),
             });
             return left.unwrap_or_else(|| Err(no_group(id)));
         }
@@ -369,7 +379,7 @@ impl GroupShard {
 
         let told = self.with_group(id, |group, topics| match group {
             Group::Consumer(group) => Ok(group.heartbeat(now, &limits, &heartbeat, topics, out)),
-            Group::Classic(_) => Err(not_consumers(id)),
+            Group::Classic(_) | Group::Share(_) => Err(not_consumers(id)),
         });
         told.unwrap_or_else(|| Err(no_group(id)))
     }
@@ -377,7 +387,7 @@ impl GroupShard {
     fn consumers(&self, id: &Text) -> Result<&consumer::Group, GroupError> {
         match self.groups.get(id) {
             Some(Group::Consumer(group)) => Ok(group),
-            Some(Group::Classic(_)) => Err(not_consumers(id)),
+            Some(Group::Classic(_) | Group::Share(_)) => Err(not_consumers(id)),
             None => Err(no_group(id)),
         }
     }
@@ -405,6 +415,7 @@ impl GroupShard {
                 group.write_upgrade_records(now, out);
                 group
             }
+            Some(Group::Share(_)) => return Err(not_consumers(id)),
             found => {
                 let group = consumer::Group::new(id.clone(), now);
                 group.check_heartbeat(heartbeat, &limits)?;
@@ -426,7 +437,7 @@ impl GroupShard {
     pub fn describe(&self, id: &Text) -> Option<DescribedGroup> {
         match self.groups.get(id)? {
             Group::Classic(group) => Some(group.describe()),
-            Group::Consumer(_) => None,
+            Group::Consumer(_) | Group::Share(_) => None,
         }
     }
 
@@ -507,6 +518,10 @@ impl GroupShard {
     ) {
         match self.remove_group(id) {
             Some(Group::Consumer(group)) => group.delete_all_records(out),
+            Some(Group::Share(_)) => out.records.push(Record {
+                key: share::key(id),
+                value: None,
+            }),
             Some(Group::Classic(_)) | None => {}
         }
         let key = group_key(id);

@@ -83,6 +83,7 @@ impl GroupShard {
         let names_no_member =
             member.generation < 0 && member.member_id.is_empty() && member.instance_id.is_none();
         let checked = self.with_group(id, |group, _| match group {
+            Group::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             _ if names_no_member || (member.generation < 0 && group.is_empty()) => Ok(()),
             Group::Classic(group) => group.check_generation(member),
             Group::Consumer(group) => group.check_commit(member, true, commit.partitions()),

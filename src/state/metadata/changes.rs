@@ -67,6 +67,7 @@ impl ClusterMetadata {
             Record::ClusterFounded { .. }
             | Record::ProducerIdsReserved { .. }
             | Record::Access(_)
+            | Record::Queue(_)
             | Record::LevelRaised { .. } => return,
         };
         self.changes.push(Change { at, span, topic });

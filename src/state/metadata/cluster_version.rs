@@ -23,10 +23,12 @@ impl ClusterVersion {
     pub const FRAMED_APPENDS: Self = Self(5);
     /// Heartbeats carry only changes, and in a large cluster only neighbors exchange them.
     pub const SPARSE_HEARTBEATS: Self = Self(6);
+    /// Adds share groups and group configs.
+    pub const QUEUES: Self = Self(7);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =
-        Self(Self::SPARSE_HEARTBEATS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+        Self(Self::QUEUES.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         match from.u64("cluster version")?.try_into() {

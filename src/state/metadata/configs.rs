@@ -185,6 +185,7 @@ impl ClusterMetadata {
         present: &Values,
         values: &Values,
     ) -> Result<(), ControllerError> {
+        self.check_queue_topic_configs(values)?;
         let mut others = values.clone();
         if let Resource::Broker(broker) = resource
             && let Some(drain) = others.remove(DRAIN)

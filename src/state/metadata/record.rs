@@ -9,6 +9,7 @@ use ottla_base::ids::{
 };
 
 use super::cluster_version::ClusterVersion;
+use super::queue_registry::QueueChange;
 use crate::access;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::topic_config::Values;
@@ -38,6 +39,8 @@ const BROKER_REMOVED: u8 = 16;
 const LEVEL_RAISED: u8 = 17;
 /// Requires cluster version 4.
 const ACCESS: u8 = 18;
+/// Requires cluster version 7.
+const QUEUE: u8 = 19;
 
 // Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
@@ -218,6 +221,8 @@ pub enum Record {
     },
     /// Users, ACLs, quotas or listeners have changed.
     Access(access::AccessChange),
+    /// Group configs or share group subscriptions have changed.
+    Queue(QueueChange),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -326,6 +331,10 @@ impl Record {
             Self::BrokerLost { broker } => write_broker_record(out, BROKER_LOST, *broker),
             Self::LevelRaised { level } => write_level(out, *level),
             Self::Access(change) => write_access(out, change),
+            Self::Queue(change) => {
+                out.u8(QUEUE);
+                change.write(out);
+            }
             Self::ReplicaRefounded {
                 partition,
                 old,
@@ -402,6 +411,7 @@ impl Record {
                 level: ClusterVersion::read(from)?,
             },
             ACCESS => Self::Access(access::AccessChange::read(from)?),
+            QUEUE => Self::Queue(QueueChange::read(from)?),
             BROKER_LOST => Self::BrokerLost {
                 broker: BrokerId(from.i32("broker id")?),
             },

@@ -11,6 +11,7 @@ use ottla_base::sync::order;
 use super::cluster_version::ClusterVersion;
 use super::names::collision_key;
 use super::pending_reassignment::PendingReassignment;
+use super::queue_registry::{QueueChange, QueueRegistry};
 use super::recent_changes;
 use super::record::{self, DirectoryId, Endpoints, Record, Resource, Topic};
 use super::replica_counts::ReplicaCounts;
@@ -26,6 +27,8 @@ pub(super) const SNAPSHOT_VERSION: u8 = 4;
 pub(super) const LEVEL_SNAPSHOT_VERSION: u8 = 5;
 /// The snapshot format that adds users, ACLs and quotas.
 pub(super) const ACCESS_SNAPSHOT_VERSION: u8 = 6;
+/// The snapshot format that adds group configs and share group subscriptions.
+pub(super) const QUEUES_SNAPSHOT_VERSION: u8 = 7;
 /// From this size on, a checkpoint is deferred until the log has grown by as much.
 const LARGE_SNAPSHOT_BYTES: u64 = 256 << 10;
 
@@ -79,6 +82,7 @@ pub struct ClusterMetadata {
     pub(super) without_majority: BTreeMap<PartitionId, Vec<ReplicaId>>,
     pub(super) level: ClusterVersion,
     pub(super) access: Access,
+    pub(super) queues: QueueRegistry,
     pub(super) changes: recent_changes::Changes,
 }
 
@@ -316,6 +320,17 @@ impl ClusterMetadata {
                 self.access.apply(change);
                 true
             }
+            // The snapshot format of a lower cluster version cannot store the change.
+            Record::Queue(_) if self.level < ClusterVersion::QUEUES => false,
+            Record::Queue(QueueChange::Subscribed(_, topic, _))
+                if !self.topics.contains_key(&topic) =>
+            {
+                false
+            }
+            Record::Queue(change) => {
+                self.queues.apply(change);
+                true
+            }
             Record::ReplicaRefounded {
                 partition,
                 old,
@@ -360,6 +375,7 @@ impl ClusterMetadata {
         let Some(topic) = self.topics.remove(&id) else {
             return false;
         };
+        self.queues.remove_topic(id);
         let scope = PartitionScope::topic(id);
         scope.take_from(&mut self.founders);
         scope.take_from(&mut self.moving);
@@ -480,7 +496,7 @@ impl ClusterMetadata {
     }
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
-        let version = from.versions(1..=ACCESS_SNAPSHOT_VERSION)?;
+        let version = from.versions(1..=QUEUES_SNAPSHOT_VERSION)?;
         let mut state = Self::default();
         if version >= 2 {
             state.version = RaftIndex(from.u64("version")?);
@@ -600,6 +616,9 @@ impl ClusterMetadata {
         if version >= ACCESS_SNAPSHOT_VERSION {
             self.access = Access::read(from)?;
         }
+        if version >= QUEUES_SNAPSHOT_VERSION {
+            self.queues = QueueRegistry::read(from)?;
+        }
         Ok(())
     }
 }
@@ -627,7 +646,8 @@ impl StateMachine for ClusterMetadata {
     fn snapshot_size_hint(&self) -> u64 {
         let bytes = self.topics.len() * record::TOPIC_BYTES_MIN
             + self.partitions * size_of::<u32>()
-            + self.counts.total() * record::REPLICA_BYTES;
+            + self.counts.total() * record::REPLICA_BYTES
+            + self.queues.snapshot_bytes();
         let bytes = u64::try_from(bytes).expect("a size fits");
         if bytes < LARGE_SNAPSHOT_BYTES {
             0
@@ -638,6 +658,7 @@ impl StateMachine for ClusterMetadata {
 
     fn snapshot(&self) -> Bytes {
         let version = match self.level {
+            level if level >= ClusterVersion::QUEUES => QUEUES_SNAPSHOT_VERSION,
             level if level >= ClusterVersion::SECURITY => ACCESS_SNAPSHOT_VERSION,
             level if level > ClusterVersion::FIRST => LEVEL_SNAPSHOT_VERSION,
             _ => SNAPSHOT_VERSION,
@@ -702,6 +723,9 @@ impl StateMachine for ClusterMetadata {
         }
         if version >= ACCESS_SNAPSHOT_VERSION {
             self.access.write(&mut out);
+        }
+        if version >= QUEUES_SNAPSHOT_VERSION {
+            self.queues.write(&mut out);
         }
         out.finish()
     }

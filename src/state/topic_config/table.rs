@@ -64,6 +64,15 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "How long tombstones are retained in a compacted topic.",
     },
     Definition {
+        name: "errors.deadletterqueue.group.enable",
+        broker_name: None,
+        broker_default: false,
+        kind: ConfigType::Boolean,
+        default: "false",
+        valid: Validator::Any,
+        doc: "Whether share groups may use this topic as their dead-letter topic.",
+    },
+    Definition {
         name: "file.delete.delay.ms",
         broker_name: Some("log.segment.delete.delay.ms"),
         broker_default: true,
@@ -230,6 +239,16 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "When a write is acknowledged. With `fsync`, after it is synced to disk. With \
               `page-cache`, after it reaches the operating system's page cache, so a broker can \
               lose the write in a power failure.",
+    },
+    Definition {
+        name: "ottla.retention.wait.for.queues",
+        broker_name: None,
+        broker_default: false,
+        kind: ConfigType::Boolean,
+        default: "false",
+        valid: Validator::Any,
+        doc: "Whether retention.ms keeps the records that a share group has not finished. \
+              retention.bytes still applies.",
     },
     Definition {
         name: "preallocate",

@@ -33,6 +33,7 @@ fn config_definitions_are_sorted_and_have_valid_defaults() {
 fn config_names_and_defaults_match_kafka() {
     let kafka = "cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 \
          compression.type=producer compression.zstd.level=3 delete.retention.ms=86400000 \
+         errors.deadletterqueue.group.enable=false \
          file.delete.delay.ms=60000 flush.messages=9223372036854775807 \
          flush.ms=9223372036854775807 follower.replication.throttled.replicas= \
          index.interval.bytes=4096 leader.replication.throttled.replicas= \

@@ -1,0 +1,260 @@
+//! Acquires records for a member, and reads the batches that contain them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_base::ids::Offset;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
+use ottla_replica::watermarks::Watermarks;
+use ottla_replica::{ReadLimit, RepairWait};
+
+use crate::batches::read_batch;
+use crate::delivery::{AcquireLimits, AcquiredRange, Acquisition};
+use crate::error::QueueError;
+use crate::mailbox::Mailbox;
+use crate::partition::{GroupAccess, PartitionQueues};
+use crate::scan::Scan;
+use crate::window::{BatchRef, MemberId};
+
+/// The number of scans after which a fetch acquires what is ready.
+const SCANS_PER_FETCH: usize = 8;
+/// A batch of at least this size is rebuilt if less than a quarter of it is acquired.
+const REBUILD_BYTES_MIN: usize = 4 << 10;
+
+/// A member's limits on what it fetches from one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchLimits {
+    /// The maximum number of records.
+    pub records: i64,
+    /// The maximum number of bytes. The first batch may exceed it.
+    pub bytes: usize,
+    /// Whether `records` is exact. Otherwise it is rounded up to the end of a batch.
+    pub is_exact: bool,
+    /// The preferred number of records in an acquired range.
+    pub range_records: i64,
+    /// Whether the batches must be copies instead of views of the mapped files.
+    pub is_copied: bool,
+}
+
+/// The records that a member has acquired from one partition.
+#[derive(Debug)]
+pub struct AcquiredBatches {
+    /// The acquired ranges, in offset order.
+    pub ranges: Vec<AcquiredRange>,
+    /// The batches that contain the ranges.
+    pub slices: Vec<Bytes>,
+}
+
+impl AcquiredBatches {
+    /// Returns the number of acquired records.
+    #[must_use]
+    pub fn records(&self) -> i64 {
+        self.ranges
+            .iter()
+            .map(|it| it.offsets.end - it.offsets.start)
+            .sum()
+    }
+}
+
+/// The result of an attempt to acquire records.
+pub(crate) enum AcquireOutcome {
+    Acquired(AcquiredBatches),
+    /// The session is woken when there are records.
+    Parked,
+    /// The member holds its fair share.
+    AtLimit,
+    /// More of the log must be scanned, or the group must be loaded again.
+    Again,
+}
+
+impl PartitionQueues {
+    /// Scans more of the log if `is_needed` still holds once it is this caller's turn. Returns
+    /// whether it scanned.
+    pub(crate) async fn scan(
+        &self,
+        name: &Text,
+        is_needed: impl Fn(&GroupAccess<'_>) -> bool,
+    ) -> Result<bool, QueueError> {
+        let plan = |it: GroupAccess<'_>| {
+            let (group, delivery) = (&it.group, &it.group.delivery);
+            let scan = Scan::new(
+                name,
+                delivery.rules(),
+                delivery.cursor(),
+                it.now.wall,
+                self.flaws(),
+            );
+            (it.can_scan() && is_needed(&it)).then(|| {
+                (
+                    Arc::clone(&group.scanning),
+                    group.generation,
+                    it.marks,
+                    scan,
+                )
+            })
+        };
+        let Some((scanning, ..)) = self.with_group(name, plan).flatten() else {
+            return Ok(false);
+        };
+        let _turn = scanning.lock().await;
+        let Some((_, generation, marks, scan)) = self.with_group(name, plan).flatten() else {
+            return Ok(false);
+        };
+
+        // Box the scan so that a waiting fetch does not pay for the size of its future.
+        let scanned = Box::pin(scan.run(&self.replica, marks, &self.cache)).await?;
+        if scanned.is_empty() {
+            let why = "The log has no readable batch at the group's next offset.";
+            return Err(QueueError::new(ErrorCode::KAFKA_STORAGE_ERROR, why));
+        }
+        self.with_generation(name, generation, |it| {
+            it.group.delivery.add_scanned(scanned, it.now)
+        });
+        Ok(true)
+    }
+
+    /// Acquires records from a loaded group, or parks the session.
+    pub(crate) async fn acquire(
+        &self,
+        name: &Text,
+        member: MemberId,
+        mailbox: &Arc<Mailbox>,
+        limits: FetchLimits,
+    ) -> Result<AcquireOutcome, QueueError> {
+        let is_short = |it: &GroupAccess<'_>| {
+            let delivery = &it.group.delivery;
+            delivery.counts().ready < delivery.ready_target(member, limits.records)
+        };
+        for _ in 0..SCANS_PER_FETCH {
+            if !self.scan(name, is_short).await? {
+                break;
+            }
+        }
+
+        // The scans may have taken long, and only a leader with a lease may deliver.
+        self.check_lease()?;
+        mailbox.use_wakeup(self.id());
+        let attempt = self.with_group(name, |access| {
+            let FetchLimits {
+                records,
+                bytes,
+                is_exact,
+                range_records,
+                ..
+            } = limits;
+            let limits = AcquireLimits {
+                records,
+                bytes,
+                is_exact,
+                range_records,
+            };
+            access.group.delivery.join(member);
+            let acquisition = access.group.delivery.acquire(member, limits, access.now);
+            if !acquisition.ranges.is_empty() {
+                return Ok((acquisition, access.group.generation, access.marks));
+            }
+            let delivery = &access.group.delivery;
+            if !access.has_work() {
+                let waiters = &mut access.group.waiters;
+                // Prune before the list grows, so that its length is bounded at constant cost.
+                if waiters.len() == waiters.capacity() {
+                    let mut seen = BTreeSet::from([Arc::as_ptr(mailbox)]);
+                    waiters.retain(|it| it.strong_count() > 0 && seen.insert(it.as_ptr()));
+                    waiters.reserve(waiters.len());
+                }
+                waiters.push_back(Arc::downgrade(mailbox));
+                Err(AcquireOutcome::Parked)
+            } else if delivery.counts().ready == 0 && delivery.lock_allowance(member) > 0 {
+                Err(AcquireOutcome::Again)
+            } else {
+                Err(AcquireOutcome::AtLimit)
+            }
+        });
+        let (acquisition, generation, marks) = match attempt.unwrap_or(Err(AcquireOutcome::Again)) {
+            Ok(acquired) => acquired,
+            Err(outcome) => {
+                if matches!(outcome, AcquireOutcome::AtLimit) {
+                    self.wake_waiter(name);
+                }
+                return Ok(outcome);
+            }
+        };
+        self.wake_waiter(name);
+
+        match Box::pin(self.read_acquired(&acquisition, marks, limits)).await {
+            Ok(slices) => Ok(AcquireOutcome::Acquired(AcquiredBatches {
+                ranges: acquisition.ranges,
+                slices,
+            })),
+            Err(error) => {
+                self.with_generation(name, generation, |it| {
+                    it.group.delivery.cancel(member, &acquisition.ranges)
+                });
+                self.wake_waiter(name);
+                Err(error)
+            }
+        }
+    }
+
+    async fn read_acquired(
+        &self,
+        acquisition: &Acquisition,
+        marks: Watermarks,
+        limits: FetchLimits,
+    ) -> Result<Vec<Bytes>, QueueError> {
+        let is_sparse = |(batch, acquired): &(BatchRef, i64)| {
+            batch.bytes >= REBUILD_BYTES_MIN && 4 * acquired < batch.end - batch.first
+        };
+        let is_one_read = |a: &(BatchRef, i64), b: &(BatchRef, i64)| {
+            a.0.end == b.0.first && !is_sparse(a) && !is_sparse(b)
+        };
+
+        let (mut slices, mut next) = (Vec::new(), 0);
+        for batches in acquisition.batches.chunk_by(is_one_read) {
+            let (first, end) = (batches[0].0.first, batches[batches.len() - 1].0.end);
+            let ranges = &acquisition.ranges;
+            let ranges = &ranges[ranges.partition_point(|it| it.offsets.end <= first)..];
+            // The start of the batch may be below the log start offset.
+            next = next.max(first).max(ranges[0].offsets.start);
+
+            if is_sparse(&batches[0])
+                && let Some(decoded) = self.cache.load(&self.replica, marks, next).await?
+                && let own = ranges.iter().take_while(|it| it.offsets.start < end)
+                && let Some(rebuilt) = decoded
+                    .rebuild(own.map(|it| it.offsets.start.max(next)..it.offsets.end.min(end)))
+                && rebuilt.len() < batches[0].0.bytes
+            {
+                slices.push(rebuilt);
+                next = end;
+            }
+            while next < end {
+                let upto = Watermarks {
+                    high_watermark: Offset(end),
+                    ..marks
+                };
+                let limit = ReadLimit {
+                    bytes: limits.bytes,
+                    whole_first: true,
+                    is_copied: limits.is_copied,
+                };
+                let mut read = self
+                    .replica
+                    .read(upto, Offset(next), limit, &mut RepairWait::default())
+                    .await?;
+                if read.next_offset.0 <= next {
+                    // Compaction has moved the end of the batch since it was scanned.
+                    read = read_batch(&self.replica, marks, next, limits.is_copied).await?;
+                }
+                slices.append(&mut read.slices);
+                next = if read.next_offset.0 > next {
+                    read.next_offset.0
+                } else {
+                    end
+                };
+            }
+        }
+        Ok(slices)
+    }
+}

@@ -1,0 +1,162 @@
+use ottla_base::ids::Offset;
+
+use super::*;
+
+const ONE: MemberId = MemberId(1);
+const TWO: MemberId = MemberId(2);
+
+fn at(ms: u32) -> Now {
+    Now {
+        moment: Moment(ms.into()),
+        wall: Timestamp(1_000_000 + i64::from(ms)),
+    }
+}
+
+/// Creates a delivery that has scanned one batch with the given keys.
+fn delivery(configs: &[(&str, &str)], keys: &[Option<u64>]) -> Delivery {
+    let values = configs
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let config = Arc::new(GroupConfig::resolve(&values.collect()));
+    let stored = QueueState {
+        start: Offset(0),
+        ..QueueState::default()
+    };
+    let mut delivery = Delivery::new(&stored, config, Flaws::NONE);
+
+    let batch = BatchRef {
+        first: 0,
+        end: keys.len().try_into().expect("few keys"),
+        bytes: 100,
+    };
+    let scanned = (0..).zip(keys).map(|(offset, &key)| Scanned {
+        offsets: offset..offset + 1,
+        records: Some(ScannedRecords {
+            batch,
+            key,
+            due: AT_ONCE,
+            expires: None,
+            defect: None,
+        }),
+    });
+    delivery.add_scanned(scanned.collect(), at(0));
+    delivery
+}
+
+fn acquire(delivery: &mut Delivery, member: MemberId, ms: u32) -> Vec<i64> {
+    let limits = AcquireLimits {
+        records: 500,
+        bytes: 1 << 20,
+        is_exact: true,
+        range_records: 500,
+    };
+    delivery.join(member);
+    delivery.expire(at(ms));
+    let ranges = delivery.acquire(member, limits, at(ms)).ranges;
+    ranges.into_iter().flat_map(|range| range.offsets).collect()
+}
+
+fn acknowledge(
+    delivery: &mut Delivery,
+    member: MemberId,
+    offsets: Range<i64>,
+    kind: AckType,
+) -> Result<(), ErrorCode> {
+    let outcome = delivery.acknowledge(member, &[Acknowledgement { offsets, kind }], 1_000, at(0));
+    outcome.map_err(|error| error.code)
+}
+
+fn commit(delivery: &mut Delivery) {
+    let settlements = delivery.take_settlements();
+    delivery.committed(&settlements, at(0));
+}
+
+#[test]
+fn a_key_is_held_until_its_outcome_is_committed_and_during_its_backoff() {
+    let configs = [("share.ordering", "key"), ("share.retry.backoff.ms", "100")];
+    let mut delivery = delivery(&configs, &[Some(7), Some(7), Some(8), Some(8), None]);
+    assert_eq!(acquire(&mut delivery, ONE, 0), [0, 2, 4]);
+
+    assert_eq!(
+        acknowledge(&mut delivery, ONE, 0..1, AckType::Release),
+        Ok(())
+    );
+    assert_eq!(
+        acknowledge(&mut delivery, ONE, 2..3, AckType::Accept),
+        Ok(())
+    );
+    assert_eq!(acquire(&mut delivery, ONE, 0), [0; 0]);
+    commit(&mut delivery);
+    assert_eq!(acquire(&mut delivery, ONE, 99), [3]);
+    assert_eq!(acquire(&mut delivery, ONE, 100), [0]);
+}
+
+#[test]
+fn one_slow_record_does_not_stall_the_partition() {
+    let mut delivery = delivery(&[("share.partition.max.record.locks", "100")], &[None; 250]);
+    assert_eq!(acquire(&mut delivery, ONE, 0).len(), 100);
+    assert_eq!(
+        acknowledge(&mut delivery, ONE, 1..100, AckType::Accept),
+        Ok(())
+    );
+    commit(&mut delivery);
+    assert_eq!(
+        acquire(&mut delivery, ONE, 0),
+        (100..199).collect::<Vec<_>>()
+    );
+}
+
+#[test]
+fn a_failing_batch_is_split_and_then_dead_lettered() {
+    let mut delivery = delivery(&[("errors.deadletterqueue.topic.name", "dlq")], &[None; 8]);
+    let mut sizes = Vec::new();
+    for _ in 0..5 {
+        let offsets = acquire(&mut delivery, ONE, 0);
+        sizes.push(offsets.len());
+        let all = 0..offsets.last().expect("the first record is retried") + 1;
+        assert_eq!(
+            acknowledge(&mut delivery, ONE, all, AckType::Release),
+            Ok(())
+        );
+        commit(&mut delivery);
+    }
+    assert_eq!(sizes, [8, 8, 8, 4, 1]);
+    assert_eq!(
+        delivery.dead_spans().map(|it| it.first).collect::<Vec<_>>(),
+        [0]
+    );
+}
+
+#[test]
+fn a_failed_acknowledgement_changes_nothing() {
+    let mut delivery = delivery(&[], &[None; 4]);
+    acquire(&mut delivery, ONE, 0);
+    let refused = Err(ErrorCode::INVALID_RECORD_STATE);
+    assert_eq!(
+        acknowledge(&mut delivery, TWO, 0..1, AckType::Accept),
+        refused
+    );
+    assert_eq!(
+        acknowledge(&mut delivery, ONE, 0..5, AckType::Accept),
+        refused
+    );
+    assert_eq!(
+        (delivery.held_by(ONE), delivery.has_settlements()),
+        (4, false)
+    );
+
+    delivery.expire(at(30_000));
+    assert_eq!(
+        acknowledge(&mut delivery, ONE, 0..4, AckType::Accept),
+        refused
+    );
+}
+
+#[test]
+fn deleting_the_first_record_of_a_key_frees_the_next_one() {
+    let mut delivery = delivery(&[("share.ordering", "key")], &[Some(7); 3]);
+    assert_eq!(acquire(&mut delivery, ONE, 0), [0]);
+    delivery.trim(2, at(0));
+    assert_eq!(acquire(&mut delivery, TWO, 0), [2]);
+    assert_eq!(delivery.held_by(ONE), 0);
+}

@@ -1,0 +1,37 @@
+//! Delivers the records of a partition to the members of share groups (decision 28).
+//!
+//! - `delivery`, `window` and `acknowledgement`: the pure state of one group on one partition.
+//! - `partition`: all groups of one partition for one term. `task` commits their changes and runs
+//!   their timers.
+//! - `acquire`, `scan` and `batches`: read the log, and classify and return its records.
+//! - `dead_letters`: copies failed records to the dead-letter topic.
+//! - `sessions` and `mailbox`: the members' share sessions, and how a waiting fetch is woken.
+//! - `admin`, `status` and `oldest_records`: open, reset and describe a group.
+//! - `retention`: protects unfinished records.
+
+mod acknowledgement;
+mod acquire;
+mod admin;
+mod batches;
+mod dead_letters;
+mod delivery;
+mod environment;
+mod error;
+mod mailbox;
+mod oldest_records;
+mod partition;
+mod queues;
+mod retention;
+mod scan;
+mod sessions;
+mod status;
+mod task;
+mod window;
+
+pub use acquire::{AcquiredBatches, FetchLimits};
+pub use delivery::AcquiredRange;
+pub use error::QueueError;
+pub use mailbox::PendingFetch;
+pub use partition::PendingCommit;
+pub use queues::Queues;
+pub use sessions::{BROKER_PARTITIONS_MAX, SESSION_PARTITIONS_MAX, SessionRequest, ShareSession};

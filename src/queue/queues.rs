@@ -1,0 +1,371 @@
+//! The entry point for share group requests on this broker.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_base::clock::Clock;
+use ottla_base::ids::{PartitionId, Timestamp};
+use ottla_base::sync::{Mutex, RwLock, end_broker_on_panic};
+use ottla_controller::handle::ControllerHandle;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::Lane;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::share_fetch::AcknowledgementBatch;
+use ottla_raft::Node;
+use ottla_replica::{ReadFailure, ReplicaSet};
+use ottla_state::group_config::OffsetReset;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::acknowledgement;
+use crate::acquire::{AcquireOutcome, AcquiredBatches, FetchLimits};
+use crate::environment::{Environment, GroupView};
+use crate::error::QueueError;
+use crate::mailbox::PendingFetch;
+use crate::oldest_records::OldestRecords;
+use crate::partition::{PartitionQueues, PendingCommit};
+use crate::sessions::{SessionRequest, Sessions, ShareSession};
+
+/// The share groups of the partitions that this broker leads, and their members' sessions.
+pub struct Queues {
+    pub(crate) environment: Arc<Environment>,
+    partitions: RwLock<BTreeMap<PartitionId, Arc<PartitionQueues>>>,
+    /// The partitions whose tasks [`Queues::run`] has not started yet.
+    starting: Mutex<Vec<Arc<PartitionQueues>>>,
+    started: Notify,
+    sessions: Mutex<Sessions>,
+    sessions_max: usize,
+    pub(crate) oldest_records: OldestRecords,
+}
+
+impl Queues {
+    /// Creates the broker's share group state. [`Queues::run`] must be spawned.
+    #[must_use]
+    pub fn new(
+        controller: &Arc<ControllerHandle>,
+        node: &Arc<Node>,
+        replicas: &Arc<ReplicaSet>,
+        clock: &Arc<dyn Clock>,
+        sessions_max: usize,
+    ) -> Arc<Self> {
+        let environment = Environment {
+            controller: Arc::clone(controller),
+            node: Arc::clone(node),
+            replicas: Arc::clone(replicas),
+            clock: Arc::clone(clock),
+            began: Instant::now(),
+            spans: 0.into(),
+        };
+        Arc::new(Self {
+            environment: Arc::new(environment),
+            partitions: RwLock::default(),
+            starting: Mutex::default(),
+            started: Notify::new(),
+            sessions: Mutex::default(),
+            sessions_max,
+            oldest_records: OldestRecords::default(),
+        })
+    }
+
+    /// Runs the partitions' tasks until it is canceled.
+    pub async fn run(self: Arc<Self>) {
+        let mut tasks = JoinSet::new();
+        loop {
+            let starting = std::mem::take(&mut *self.starting.lock());
+            for partition in starting {
+                let this = Arc::clone(&self);
+                tasks.spawn(end_broker_on_panic(
+                    "the share groups of a partition",
+                    async move {
+                        Arc::clone(&partition).run().await;
+                        let mut partitions = this.partitions.write();
+                        if partitions
+                            .get(&partition.id())
+                            .is_some_and(|it| Arc::ptr_eq(it, &partition))
+                        {
+                            partitions.remove(&partition.id());
+                        }
+                    },
+                ));
+            }
+            tokio::select! {
+                biased;
+                () = self.started.notified() => {}
+                Some(_) = tasks.join_next() => {}
+            }
+        }
+    }
+
+    /// Returns a partition's groups, if any are in memory.
+    pub(crate) fn loaded(&self, id: PartitionId) -> Option<Arc<PartitionQueues>> {
+        self.partitions.read().get(&id).cloned()
+    }
+
+    /// Returns the groups of a partition that this broker leads, and starts its task if necessary.
+    pub(crate) fn led(&self, id: PartitionId) -> Result<Arc<PartitionQueues>, QueueError> {
+        let replica = self
+            .environment
+            .replicas
+            .get(id)
+            .ok_or_else(QueueError::not_leader)?;
+        replica.mark_in_use(Instant::now());
+        let marks = replica.watermarks();
+        let term = marks.term.ok_or_else(QueueError::not_leader)?;
+        if replica.coordinates() {
+            let why = "Share groups cannot read internal topics.";
+            return Err(QueueError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, why));
+        }
+
+        loop {
+            let known = self.loaded(id);
+            if let Some(known) = known
+                .as_ref()
+                .filter(|it| Arc::ptr_eq(&it.replica, &replica))
+            {
+                if known.term > term {
+                    return Err(QueueError::not_leader());
+                }
+                if known.term == term && !known.state.lock().is_closed {
+                    known.observe(marks);
+                    return Ok(Arc::clone(known));
+                }
+            }
+
+            let partition = Arc::new(PartitionQueues {
+                environment: Arc::clone(&self.environment),
+                replica: Arc::clone(&replica),
+                term,
+                state: Mutex::default(),
+                changed: Notify::new(),
+                cache: Default::default(),
+            });
+            let mut partitions = self.partitions.write();
+            if partitions.get(&id).map(Arc::as_ptr) == known.as_ref().map(Arc::as_ptr) {
+                partitions.insert(id, Arc::clone(&partition));
+                drop(partitions);
+                partition.observe(marks);
+                self.starting.lock().push(Arc::clone(&partition));
+                self.started.notify_one();
+                return Ok(partition);
+            }
+        }
+    }
+
+    /// Opens a group on a partition at its `share.auto.offset.reset`, unless it is already open.
+    pub(crate) async fn open(
+        &self,
+        partition: &PartitionQueues,
+        view: &GroupView,
+    ) -> Result<(), QueueError> {
+        let marks = partition.check_lease()?;
+        let end = match view.config.rules.is_read_committed {
+            true => marks.last_stable(),
+            false => marks.high_watermark,
+        };
+        let start = match view.config.offset_reset {
+            _ if view.is_new_partition => marks.log_start,
+            OffsetReset::Earliest => marks.log_start,
+            OffsetReset::Latest => end,
+            OffsetReset::ByDuration(ms) => {
+                let since = Timestamp(self.environment.clock.now().0.saturating_sub(ms).max(0));
+                let log = Arc::clone(partition.replica.log());
+                let find =
+                    move || log.offset_for_time(since, marks.log_start..marks.high_watermark);
+                let found = on_disk(&partition.replica.log().disk(), Lane::Read, find).await?;
+                let found = found.map_err(ReadFailure::from)?;
+                found.map_or(end, |found| found.offset)
+            }
+        };
+        partition.open(view, start, false).wait().await
+    }
+
+    /// Opens, continues or closes a share session. After a closing request's acknowledgements, the
+    /// caller must call [`Queues::close_session`].
+    ///
+    /// # Errors
+    /// Fails if there is no such session, the epoch is wrong, or the broker has too many sessions.
+    pub fn session(&self, request: &SessionRequest) -> Result<Arc<ShareSession>, QueueError> {
+        if !request.opens() {
+            return self.sessions.lock().resume(request);
+        }
+        let (session, replaced) = self.sessions.lock().open(request, self.sessions_max)?;
+        if let Some(replaced) = replaced {
+            let (joined, holding) = {
+                let mut state = replaced.state.lock();
+                state.has_ended = true;
+                (
+                    std::mem::take(&mut state.joined),
+                    std::mem::take(&mut state.holding),
+                )
+            };
+            replaced.mailbox.interrupt();
+            joined.iter().for_each(|id| self.leave(&replaced, *id));
+            let mut state = session.state.lock();
+            state.joined.extend(joined);
+            state.holding.extend(holding);
+        }
+        Ok(session)
+    }
+
+    /// Removes a partition from a session. The member keeps its locks.
+    pub fn forget(&self, session: &ShareSession, id: PartitionId) {
+        session.remove(id);
+        self.leave(session, id);
+    }
+
+    fn leave(&self, session: &ShareSession, id: PartitionId) {
+        if let Some(partition) = self.loaded(id) {
+            partition.with_group(&session.group, |it| it.group.delivery.leave(session.member));
+        }
+    }
+
+    /// Ends a session and releases its member's locks.
+    pub fn close_session(&self, session: &ShareSession) {
+        let joined = {
+            let mut state = session.state.lock();
+            (state.has_ended, state.is_closed) = (true, true);
+            std::mem::take(&mut state.joined)
+        };
+        session.mailbox.interrupt();
+        joined
+            .into_iter()
+            .for_each(|id| self.release_all(session, id));
+    }
+
+    fn release_all(&self, session: &ShareSession, id: PartitionId) {
+        if let Some(partition) = self.loaded(id) {
+            partition.with_group(&session.group, |it| {
+                it.group.delivery.release_all(session.member, it.now)
+            });
+        }
+    }
+
+    /// Closes the sessions of a connection that has ended.
+    pub fn close_connection(&self, connection: u64) {
+        let sessions = self.sessions.lock().remove_connection(connection);
+        sessions
+            .iter()
+            .for_each(|session| self.close_session(session));
+    }
+
+    /// Applies a member's acknowledgements for one partition. They succeed or fail together.
+    ///
+    /// # Errors
+    /// Fails if they are malformed, the member does not hold the records, or this broker is not the
+    /// leader.
+    pub fn acknowledge(
+        &self,
+        session: &ShareSession,
+        id: PartitionId,
+        batches: &[AcknowledgementBatch],
+        may_renew: bool,
+    ) -> Result<PendingCommit, QueueError> {
+        let acknowledgements = acknowledgement::parse(batches, may_renew)?;
+        let view = self.environment.view(&session.group, id)?;
+        let partition = self.led(id)?;
+        if !partition.load(&view)? {
+            return Err(ErrorCode::INVALID_RECORD_STATE.into());
+        }
+        partition.acknowledge(&session.group, session.member, &acknowledgements)
+    }
+
+    /// Begins a fetch, which is woken when one of the session's partitions has records.
+    #[must_use]
+    pub fn begin_fetch(self: &Arc<Self>, session: &ShareSession) -> PendingFetch {
+        let (this, group) = (Arc::clone(self), session.group.clone());
+        let hand_back = move |id| {
+            this.loaded(id)
+                .into_iter()
+                .for_each(|it| it.wake_waiter(&group))
+        };
+        PendingFetch::new(Arc::clone(&session.mailbox), Box::new(hand_back))
+    }
+
+    /// Acquires records from a partition that `fetch` returned, and parks or defers the partition.
+    /// Unless `is_hurried`, a partition whose scan is incomplete is returned by `fetch` again.
+    ///
+    /// # Errors
+    /// Fails if this broker is not the leader, the group has no subscription, or the log cannot be
+    /// read. The caller must then defer the partition.
+    pub async fn acquire(
+        &self,
+        session: &ShareSession,
+        fetch: &mut PendingFetch,
+        id: PartitionId,
+        limits: FetchLimits,
+        is_hurried: bool,
+    ) -> Result<Option<AcquiredBatches>, QueueError> {
+        let view = self.environment.view(&session.group, id)?;
+        let partition = self.led(id)?;
+        if !partition.load(&view)? {
+            // Clients report a partition's timeout to the application, but retry on this code.
+            let retriable = |error: QueueError| match error.code {
+                ErrorCode::REQUEST_TIMED_OUT => QueueError::not_leader(),
+                _ => error,
+            };
+            Box::pin(self.open(&partition, &view))
+                .await
+                .map_err(retriable)?;
+            partition.load(&view)?;
+        }
+
+        session.state.lock().joined.insert(id);
+        let outcome = partition
+            .acquire(&session.group, session.member, &session.mailbox, limits)
+            .await;
+        // Another connection may have ended the session in the meantime.
+        let (has_ended, is_closed) = {
+            let mut state = session.state.lock();
+            if matches!(outcome, Ok(AcquireOutcome::Acquired(_))) {
+                state.holding.insert(id, Instant::now());
+            }
+            (state.has_ended, state.is_closed)
+        };
+        if is_closed {
+            self.release_all(session, id);
+            fetch.defer(id);
+            return Ok(None);
+        } else if has_ended {
+            self.leave(session, id);
+        }
+
+        match outcome? {
+            AcquireOutcome::Acquired(acquired) => {
+                fetch.defer(id);
+                let bytes: usize = acquired.slices.iter().map(|slice| slice.len()).sum();
+                partition
+                    .replica
+                    .traffic()
+                    .fetched(bytes as u64, acquired.records().unsigned_abs());
+                return Ok(Some(acquired));
+            }
+            AcquireOutcome::Parked => {}
+            AcquireOutcome::AtLimit => fetch.defer(id),
+            AcquireOutcome::Again if is_hurried => fetch.defer(id),
+            AcquireOutcome::Again => {
+                tokio::task::yield_now().await;
+                session.mailbox.push(id);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the time of the member's latest acquisition, if it still holds records.
+    #[must_use]
+    pub fn holding_since(&self, session: &ShareSession) -> Option<Instant> {
+        let (group, mut latest) = (&session.group, None);
+        let holding = session.state.lock().holding.clone();
+        for (id, at) in holding {
+            let held = |it: Arc<PartitionQueues>| {
+                it.with_group(group, |it| it.group.delivery.held_by(session.member))
+            };
+            if self.loaded(id).and_then(held) > Some(0) {
+                latest = latest.max(Some(at));
+            } else {
+                session.state.lock().holding.remove(&id);
+            }
+        }
+        latest
+    }
+}

@@ -1,0 +1,50 @@
+//! Tells retention which records share groups still need.
+
+use ottla_base::ids::Offset;
+use ottla_protocol::value::Text;
+use ottla_replica::Replica;
+
+use crate::queues::Queues;
+
+impl Queues {
+    /// Returns the groups that subscribe to a replica's topic, each with its subscription's epoch.
+    fn subscribers(&self, replica: &Replica) -> Vec<(Text, u64)> {
+        self.environment.controller.read(|metadata| {
+            let subscribers = metadata.queues().subscribers(replica.id().topic);
+            subscribers
+                .map(|(group, it)| (group.clone(), it.epoch))
+                .collect()
+        })
+    }
+
+    /// Returns the offset from which time-based retention must keep records, if the topic waits for
+    /// its share groups. A group that has not opened the partition yet may need all of them.
+    #[must_use]
+    pub fn retention_limit(&self, replica: &Replica) -> Option<Offset> {
+        if !replica.config().waits_for_queues {
+            return None;
+        }
+        let subscribers = self.subscribers(replica);
+        let machine = replica.machine().lock();
+        let starts = subscribers.iter().map(|(group, epoch)| {
+            let stored = machine.queues().get(group).filter(|it| it.epoch >= *epoch);
+            stored.map_or(Offset(0), |stored| stored.start)
+        });
+        starts.min()
+    }
+
+    /// Returns the groups that have unfinished records below `offset`, with their number.
+    #[must_use]
+    pub fn unfinished_below(&self, replica: &Replica, offset: Offset) -> Vec<(Text, i64)> {
+        let subscribers = self.subscribers(replica);
+        let machine = replica.machine().lock();
+        let unfinished = subscribers.into_iter().filter_map(|(group, epoch)| {
+            let stored = machine
+                .queues()
+                .get(&group)
+                .filter(|it| it.epoch >= epoch)?;
+            Some((group, stored.unfinished_below(offset))).filter(|it| it.1 > 0)
+        });
+        unfinished.collect()
+    }
+}

@@ -1,0 +1,84 @@
+//! Reports a group's delivery state on a partition that this broker leads.
+
+use ottla_base::ids::PartitionId;
+use ottla_protocol::value::Text;
+use ottla_rpc::queue_calls::QueueStatus;
+use ottla_state::queues::{QueueState, RecordState};
+
+use crate::error::QueueError;
+use crate::queues::Queues;
+
+impl Queues {
+    /// Describes a group on a partition, without waking the partition.
+    ///
+    /// # Errors
+    /// Fails if this broker is not the leader or the group has no subscription.
+    pub async fn status(&self, group: &Text, id: PartitionId) -> Result<QueueStatus, QueueError> {
+        let view = self.environment.view(group, id)?;
+        let replica = self
+            .environment
+            .replicas
+            .get(id)
+            .ok_or_else(QueueError::not_leader)?;
+        let (marks, now) = (replica.watermarks(), self.environment.clock.now());
+        let mut status = QueueStatus {
+            leader_epoch: marks.term.ok_or_else(QueueError::not_leader)?.epoch(),
+            start: -1,
+            end: marks.high_watermark.0,
+            ..QueueStatus::default()
+        };
+
+        {
+            let machine = replica.machine().lock();
+            let unread = QueueState {
+                start: marks.log_start,
+                ..QueueState::default()
+            };
+            let stored = machine
+                .queues()
+                .get(group)
+                .filter(|it| it.epoch >= view.epoch);
+            let Some(stored) = stored.or(view.is_new_partition.then_some(&unread)) else {
+                return Ok(status);
+            };
+            status.start = stored.start.0;
+            status.lag = stored.unfinished_below(marks.high_watermark);
+            (status.dead_letters, status.lost) = (stored.dead_letters, stored.lost);
+            for (offsets, state) in stored.runs.iter() {
+                let records = offsets.end - offsets.start;
+                match state {
+                    RecordState::Retry { due, .. } if due > now => status.delayed += records,
+                    RecordState::Dead { .. } => status.pending_dead_letters += records,
+                    RecordState::Retry { .. } | RecordState::Finished => {}
+                }
+            }
+        }
+
+        if status.pending_dead_letters > 0 {
+            // A new leader has not loaded a group without members, so nothing writes its letters.
+            self.led(id)?.load(&view)?;
+        }
+        if let Some(partition) = self.loaded(id) {
+            partition.with_group(group, |access| {
+                let (delivery, end) = (&access.group.delivery, access.group.end(&access.marks));
+                status.in_flight = delivery.counts().locked;
+                status.delayed = status.delayed.max(delivery.counts().delayed);
+                status.dead_letter_problem = access.group.letter_problem.clone().map(|it| it.0);
+                status.is_look_ahead_full = delivery.cursor() < end
+                    && delivery.counts().ready == 0
+                    && !delivery.has_old_rules()
+                    && !access.can_scan();
+            });
+        }
+
+        if status.lag > 0 {
+            let created = self
+                .oldest_records
+                .timestamp(&replica, marks, group, status.start)
+                .await;
+            let created = created.filter(|created| *created >= 0);
+            status.oldest_age_ms = created.map(|created| now.0.saturating_sub(created).max(0));
+        }
+        Ok(status)
+    }
+}

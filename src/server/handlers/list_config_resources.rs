@@ -1,0 +1,73 @@
+//! ListConfigResources (KIP-1142).
+
+use std::collections::BTreeSet;
+
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::list_config_resources::ConfigResource;
+use ottla_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::Operation;
+use ottla_state::metadata::ClusterMetadata;
+
+use super::alter::{BROKER, GROUP, TOPIC};
+use crate::call::Call;
+
+/// The resource types that Kafka has, and of which Ottla has no resources.
+const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
+
+/// Handles one ListConfigResources request.
+pub async fn handle(
+    call: &Call,
+    request: ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
+    match list(call, request) {
+        Ok(config_resources) => ListConfigResourcesResponse {
+            config_resources,
+            ..Default::default()
+        },
+        Err(error_code) => ListConfigResourcesResponse {
+            error_code,
+            ..Default::default()
+        },
+    }
+}
+
+fn list(
+    call: &Call,
+    request: ListConfigResourcesRequest,
+) -> Result<Vec<ConfigResource>, ErrorCode> {
+    call.check_cluster(Operation::DescribeConfigs)?;
+    let types: BTreeSet<i8> = match call.version() {
+        0 => [CLIENT_METRICS].into(),
+        _ if request.resource_types.is_empty() => [GROUP, BROKER, TOPIC].into(),
+        _ => request.resource_types.into_iter().collect(),
+    };
+
+    let mut resources = Vec::new();
+    for resource_type in types.into_iter().rev() {
+        let names = call.context.controller.read(|it| names(it, resource_type));
+        let names = names.ok_or(ErrorCode::UNSUPPORTED_VERSION)?.into_iter();
+        resources.extend(names.map(|resource_name| ConfigResource {
+            resource_name,
+            resource_type,
+        }));
+    }
+    Ok(resources)
+}
+
+fn names(controller: &ClusterMetadata, resource_type: i8) -> Option<Vec<Text>> {
+    Some(match resource_type {
+        GROUP => controller.queues().configured_groups().cloned().collect(),
+        BROKER => controller
+            .brokers()
+            .map(|(id, _)| id.to_string().into())
+            .collect(),
+        TOPIC => controller
+            .topics()
+            .map(|topic| topic.name.as_str().into())
+            .collect(),
+        BROKER_LOGGER | CLIENT_METRICS => Vec::new(),
+        _ => return None,
+    })
+}

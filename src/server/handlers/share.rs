@@ -1,0 +1,64 @@
+//! The share group APIs (KIP-932).
+
+pub mod acknowledge;
+pub mod describe;
+pub mod fetch;
+pub mod heartbeat;
+pub mod offsets;
+pub mod queues;
+mod session;
+pub(super) mod subscriptions;
+
+use ottla_coordinator::GroupRound;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_queue::QueueError;
+use ottla_state::groups::consumer::GroupError;
+use ottla_state::metadata::queues::GROUP_ID_BYTES_MAX;
+use ottla_state::metadata::{ClusterMetadata, CoordinatorKind};
+
+use super::alter;
+use crate::call::Call;
+
+/// Checks that the cluster version supports share groups.
+fn check_enabled(call: &Call) -> Result<(), QueueError> {
+    let checked = call
+        .context
+        .controller
+        .read(ClusterMetadata::check_queues_enabled);
+    checked.map_err(|why| QueueError::new(ErrorCode::UNSUPPORTED_VERSION, why))
+}
+
+/// Checks that a share group with this ID can exist.
+fn check_group_id(group: &str, code: ErrorCode) -> Result<(), QueueError> {
+    if group.is_empty() || group.len() > GROUP_ID_BYTES_MAX {
+        let why = format!("The ID of a share group must be 1 to {GROUP_ID_BYTES_MAX} bytes long.");
+        return Err(QueueError::new(code, why));
+    }
+    Ok(())
+}
+
+fn denied(code: ErrorCode) -> QueueError {
+    QueueError::new(code, alter::denied(code).1)
+}
+
+/// Runs `work` on the group's coordinator, and returns its result once it is committed.
+async fn on_coordinator<T: Send + 'static>(
+    call: &Call,
+    group: &str,
+    work: impl FnOnce(&mut GroupRound<'_>) -> Result<T, GroupError> + Send + 'static,
+) -> Result<T, QueueError> {
+    let context = &call.context;
+    let id = context
+        .controller
+        .read(|it| it.coordinator_for(CoordinatorKind::Group, group));
+    let id = id.ok_or(ErrorCode::NOT_COORDINATOR)?;
+    if let Some(replica) = context.replicas.get(id) {
+        replica.mark_in_use(tokio::time::Instant::now());
+    }
+    let outcome = context
+        .coordinators
+        .inspect(id, work)
+        .await
+        .map_err(ErrorCode::from)?;
+    outcome.map_err(|error| QueueError::new(error.code, error.message))
+}

@@ -1,0 +1,89 @@
+//! ShareAcknowledge. An acknowledgement is confirmed once it is durable on a majority.
+
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::share_acknowledge::{PartitionData, ShareAcknowledgeTopicResponse};
+use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use ottla_queue::QueueError;
+
+use super::session::{self, Acknowledgements, LeaderHints, error_fields, partition_id};
+use crate::call::Call;
+
+/// Handles one ShareAcknowledge request.
+pub async fn handle(call: &Call, request: ShareAcknowledgeRequest) -> ShareAcknowledgeResponse {
+    acknowledge(call, request).await.unwrap_or_else(|error| {
+        let (error_code, error_message) = error_fields(call, Err(error));
+        ShareAcknowledgeResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        }
+    })
+}
+
+async fn acknowledge(
+    call: &Call,
+    request: ShareAcknowledgeRequest,
+) -> Result<ShareAcknowledgeResponse, QueueError> {
+    let identity = session::session_request(
+        call,
+        request.group_id,
+        request.member_id,
+        request.share_session_epoch,
+    )?;
+    if identity.opens() {
+        let why = "Only ShareFetch can open a share session.";
+        return Err(QueueError::new(ErrorCode::INVALID_SHARE_SESSION_EPOCH, why));
+    }
+    let session = call.context.queues.session(&identity)?;
+
+    let mut acknowledgements = Acknowledgements::new();
+    for topic in request.topics {
+        for partition in topic
+            .partitions
+            .into_iter()
+            .filter(|it| !it.acknowledgement_batches.is_empty())
+        {
+            let id = partition_id(topic.topic_id, partition.partition_index);
+            acknowledgements
+                .entry(id)
+                .or_default()
+                .extend(partition.acknowledgement_batches);
+        }
+    }
+    let pending = session::acknowledge(
+        call,
+        (&identity, &session),
+        acknowledgements,
+        request.is_renew_ack,
+    );
+
+    let mut hints = LeaderHints::default();
+    let results = session::await_commits(pending)
+        .await
+        .into_iter()
+        .map(|(id, outcome)| {
+            let (error_code, error_message) = error_fields(call, outcome);
+            let current_leader = hints.of(call, id, &[error_code]);
+            (
+                id,
+                PartitionData {
+                    partition_index: id.partition.0,
+                    error_code,
+                    error_message,
+                    current_leader,
+                },
+            )
+        });
+    let topics = session::by_topic(results).into_iter();
+    Ok(ShareAcknowledgeResponse {
+        acquisition_lock_timeout_ms: session::lock_duration_ms(call, &session),
+        responses: topics
+            .map(|(topic_id, partitions)| ShareAcknowledgeTopicResponse {
+                topic_id,
+                partitions,
+            })
+            .collect(),
+        node_endpoints: hints.endpoints(call),
+        ..Default::default()
+    })
+}
