@@ -3,6 +3,7 @@
 mod args;
 mod member;
 mod output;
+mod queue;
 mod reader;
 mod template;
 
@@ -44,6 +45,13 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         false => chosen.clone(),
     };
     let out = Output::start().map_err(Failure::stdout)?;
+    if let Some(group) = &args.queue {
+        if !is_whole {
+            let why = "partitions cannot be specified with --queue: the group assigns them";
+            return Err(Failure::Usage(why.to_owned()));
+        }
+        return queue::run(args, client, group, out).await;
+    }
     let Some(group) = &args.group else {
         let offsets = args
             .offset

@@ -25,6 +25,7 @@ pub mod man;
 pub mod probe;
 pub mod produce;
 mod progress;
+pub mod queue;
 pub mod quota;
 mod record_json;
 pub mod repair;
@@ -56,6 +57,7 @@ enum Command {
     Cluster(cluster::Args),
     Topic(topic::Args),
     Group(group::Args),
+    Queue(queue::Args),
     Txn(txn::Args),
     User(user::Args),
     Acl(acl::Args),
@@ -137,6 +139,7 @@ pub fn run_with_version(
         Command::Cluster(args) => cluster::run(&args),
         Command::Topic(args) => topic::run(&args),
         Command::Group(args) => group::run(&args),
+        Command::Queue(args) => queue::run(&args),
         Command::Txn(args) => txn::run(&args),
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),

@@ -20,6 +20,11 @@ impl StopSignals {
         ]))
     }
 
+    /// Returns whether a signal has arrived since the last check.
+    pub(super) fn is_requested(&mut self) -> bool {
+        futures::FutureExt::now_or_never(self.requested()).is_some()
+    }
+
     pub(super) async fn requested(&mut self) {
         let [interrupt, terminate] = &mut self.0;
         tokio::select! {

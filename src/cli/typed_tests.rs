@@ -39,6 +39,7 @@ const VERBATIM: &[(&str, &str)] = &[
     ("produce", "key_separator"),
     ("produce", "header"),
     ("consume", "format"),
+    ("queue work", "command"),
 ];
 /// The `(command, argument)` pairs that are parsed by the configuration loader, which has its own
 /// test.
@@ -88,9 +89,12 @@ fn is_list(argument: &Arg) -> bool {
 
 /// Parses a command line and returns the debug representation of the result.
 fn parse(program: &mut Command, words: &[String]) -> Result<String, clap::Error> {
-    let matches = program.try_get_matches_from_mut(
-        std::iter::once("ottla").chain(words.iter().map(String::as_str)),
-    )?;
+    let mut line = vec!["ottla"];
+    line.extend(words.iter().map(String::as_str));
+    if line.starts_with(&["ottla", "queue", "work"]) {
+        line.extend(["--", "true"]);
+    }
+    let matches = program.try_get_matches_from_mut(line)?;
     Cli::from_arg_matches(&matches).map(|cli| format!("{cli:?}"))
 }
 
@@ -125,7 +129,7 @@ fn line(
         .get_arguments()
         .filter(|other| other.get_action().takes_values());
     let others: Vec<&Arg> = others
-        .filter(|other| other.get_id() != argument.get_id())
+        .filter(|other| other.get_id() != argument.get_id() && !other.is_last_set())
         .collect();
     let mut words = path.to_vec();
     for other in others.iter().filter(|other| other.is_required_set()) {

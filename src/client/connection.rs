@@ -391,6 +391,13 @@ impl Connection {
             })
     }
 
+    /// Uses at most version `newest` of an API from now on.
+    pub fn limit_version(&mut self, api: ApiKey, newest: i16) {
+        for (_, _, last) in self.versions.0.iter_mut().filter(|it| it.0 == api.key()) {
+            *last = newest.min(*last);
+        }
+    }
+
     /// Builds the error for a request that the broker rejected.
     #[must_use]
     pub fn refused(&self, what: &str, code: ErrorCode, message: Option<&str>) -> ClientError {

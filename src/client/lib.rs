@@ -21,6 +21,7 @@ mod pool;
 mod report;
 mod sasl;
 pub mod sender;
+mod share_consumer;
 mod shared;
 mod stream;
 mod transaction;
@@ -35,6 +36,7 @@ pub use connection::{
 pub use credentials::{Credentials, Login, read_secret, secret};
 pub use error::ClientError;
 pub use leaders::{ListedOffset, OffsetSpec, fetch_request, group_by_leader};
+pub use share_consumer::{Acknowledge, AcquiredRecord, ShareConsumer};
 pub use shared::SharedClient;
 pub use stream::Stream;
 pub use transaction::{TransactionCoordinator, TransactionManager};

@@ -31,6 +31,11 @@ pub struct Args {
     /// so prefer `--num 10` to `| head` with a group.
     #[arg(short, long, value_name = "GROUP", value_parser = value::group)]
     pub(super) group: Option<String>,
+    /// Consume as a member of this share group, and accept each record once it is printed. The
+    /// group's configs select the isolation level, and where a new group starts (by default, at the
+    /// end). Prefer `--num 10` to `| head`, as with --group.
+    #[arg(long, value_name = "GROUP", value_parser = value::group, conflicts_with_all = ["group", "offset", "read_committed"])]
+    pub(super) queue: Option<String>,
     /// The position to start at. With --group, applies only to partitions without a committed
     /// offset.
     #[arg(

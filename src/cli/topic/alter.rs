@@ -8,8 +8,8 @@ use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
 /// The SET operation code of IncrementalAlterConfigs (KIP-339). The other operations follow.
-pub(super) const SET: i8 = 0;
-pub(super) const DELETE: i8 = 1;
+pub(crate) const SET: i8 = 0;
+pub(crate) const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 

@@ -1,0 +1,99 @@
+//! `ottla queue reset` and `ottla queue purge`.
+
+use std::collections::BTreeMap;
+
+use ottla_admin::group_offsets::Partition;
+use ottla_admin::offset_reset::{Target, target_offsets};
+use ottla_admin::queues::{describe_queue, reset_queue};
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::position::Position;
+use ottla_command::value;
+use serde_json::json;
+
+/// Set the offsets from which a queue delivers records.
+///
+/// All records from there on are delivered again, with new delivery counts. The group must have no
+/// members, and is created if necessary. Without --apply, only shows what would change.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "The positions are those of `ottla group reset`.\n\nExamples:\n  ottla queue reset shipping --topic orders --to start --apply"
+)]
+pub struct Args {
+    #[command(flatten)]
+    common: PurgeArgs,
+    /// The position to deliver from.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    to: Position,
+}
+
+/// Skip all records that a queue has not finished.
+///
+/// The records stay in the topic. The group must have no members. Without --apply, only shows what
+/// would change.
+#[derive(Debug, clap::Args)]
+pub struct PurgeArgs {
+    /// The share group.
+    #[arg(value_parser = value::group)]
+    group: String,
+    /// Only these topics (default: all topics that the group reads).
+    #[arg(short, long = "topics", visible_alias = "topic", value_delimiter = ',', value_name = "TOPIC,...", value_parser = value::topic)]
+    topics: Vec<String>,
+    /// Set the new offsets instead of only showing them.
+    #[arg(long)]
+    apply: bool,
+    /// The output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    reset(&args.common, args.to, true).await
+}
+
+pub(super) async fn purge(args: &PurgeArgs) -> Result<(), Failure> {
+    reset(args, Position::End, false).await
+}
+
+async fn reset(args: &PurgeArgs, to: Position, may_create: bool) -> Result<(), Failure> {
+    let mut client = args.connect.client().await?;
+    let partitions = match describe_queue(&mut client, &args.group).await {
+        Err(Failure::NoGroup(_)) if may_create && !args.topics.is_empty() => Vec::new(),
+        queue => queue?.partitions,
+    };
+    let starts = partitions
+        .iter()
+        .map(|it| ((it.topic.to_string(), it.partition_index), it.start_offset));
+    let before: BTreeMap<Partition, i64> = starts.collect();
+    let after = target_offsets(&mut client, &args.topics, Target::To(to), &before).await?;
+    if after.is_empty() {
+        return Err(Failure::Usage(
+            "the group reads no topic; specify one with --topic".to_owned(),
+        ));
+    }
+    if args.apply {
+        reset_queue(&mut client, &args.group, &after).await?;
+    }
+
+    let start_before = |partition: &Partition| before.get(partition).filter(|offset| **offset >= 0);
+    if args.format == Format::Json {
+        let offset = |(it, after): (&Partition, &i64)| json!({"topic": it.0, "partition": it.1, "before": start_before(it), "after": after});
+        let offsets: Vec<_> = after.iter().map(offset).collect();
+        return print_json(
+            &json!({"group": args.group, "applied": args.apply, "offsets": offsets}),
+        );
+    }
+    let row = |(it, after): (&Partition, &i64)| {
+        let before = start_before(it).map_or_else(|| "-".to_owned(), ToString::to_string);
+        [it.0.clone(), it.1.to_string(), before, after.to_string()]
+    };
+    print_table(
+        ["TOPIC", "PARTITION", "BEFORE", "AFTER"],
+        &after.iter().map(row).collect::<Vec<_>>(),
+    )?;
+    match args.apply {
+        true => Ok(()),
+        false => print_text("Nothing was changed; pass --apply to set these offsets.\n"),
+    }
+}
