@@ -8,10 +8,11 @@ use crate::guard::Access;
 use crate::page_request::PageRequest;
 
 /// The navigation sections. Each has a name, a main page, and the path prefixes of its other pages.
-const SECTIONS: [(&str, &str, &[&str]); 9] = [
+const SECTIONS: [(&str, &str, &[&str]); 10] = [
     ("Overview", "/", &["/broker"]),
     ("Topics", "/topics", &["/topic", "/message", "/produce"]),
     ("Groups", "/groups", &["/group"]),
+    ("Queues", "/queues", &["/queue"]),
     ("Partitions", "/partitions", &[]),
     ("Transactions", "/transactions", &[]),
     ("Users", "/users", &[]),

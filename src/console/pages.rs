@@ -9,6 +9,7 @@ pub(super) mod messages;
 pub(super) mod overview;
 pub(super) mod partitions;
 pub(super) mod produce;
+pub(super) mod queues;
 pub(super) mod quotas;
 pub(super) mod reset;
 pub(super) mod slow;

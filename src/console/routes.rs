@@ -7,8 +7,8 @@ use crate::guard::Access;
 use crate::guard::Access::{Full, Look};
 use crate::page_request::{PageRequest, PageResult};
 use crate::pages::{
-    acls, configs, group, groups, message, messages, overview, partitions, produce, quotas, reset,
-    slow, topic, topics, transactions, users,
+    acls, configs, group, groups, message, messages, overview, partitions, produce, queues, quotas,
+    reset, slow, topic, topics, transactions, users,
 };
 
 pub(super) struct Route {
@@ -38,6 +38,8 @@ static PAGES: &[Route] = &[
     route!("/topic/configs", Look, configs::of_topic),
     route!("/groups", Look, groups::show),
     route!("/group", Look, group::show),
+    route!("/queues", Look, queues::list),
+    route!("/queue", Look, queues::show),
     route!("/partitions", Look, partitions::show),
     route!("/transactions", Look, transactions::show),
     route!("/broker", configs::of_broker),
@@ -61,6 +63,7 @@ static CHANGES: &[Route] = &[
     route!("/produce", produce::send),
     route!("/group/reset", reset::apply),
     route!("/group/delete", group::delete),
+    route!("/queue/redrive", queues::redrive),
     route!("/partitions/move", partitions::reassign),
     route!("/users/set", users::set),
     route!("/users/delete", users::delete),

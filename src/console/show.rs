@@ -156,6 +156,10 @@ pub(super) fn group_link(group: &str) -> Markup {
     html! { a href=(link("/group", &[("group", group)])) { bdi { @if group.is_empty() { "(no name)" } @else { (group) } } } }
 }
 
+pub(super) fn queue_link(group: &str) -> Markup {
+    html! { a href=(link("/queue", &[("group", group)])) { bdi { (group) } } }
+}
+
 /// Renders a status as text, with a symbol so that the meaning does not depend on color alone.
 pub(super) fn state(is_good: bool, words: &str) -> Markup {
     html! { span class=(if is_good { "good" } else { "bad" }) { (words) } }

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use maud::html;
 use ottla_client::Client;
+use ottla_state::groups::share::SHARE;
 
 use crate::lag::ClusterQuery;
 use crate::page_request::{PageRequest, PageResult, page};
 use crate::show;
-use crate::show::{count, count_if_known, group_link, table, topic_link};
+use crate::show::{count, count_if_known, group_link, queue_link, table, topic_link};
 
 const TOPICS_NAMED_MAX: usize = 3;
 
@@ -29,7 +30,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
             @let offsets = offsets.get(group.group_id.as_str());
             @let topics: BTreeSet<&str> = offsets.into_iter().flatten().map(|((topic, _), _)| topic.as_str()).collect();
             tr {
-                td { (group_link(&group.group_id)) }
+                td { @if group.group_type == SHARE { (queue_link(&group.group_id)) } @else { (group_link(&group.group_id)) } }
                 td.n { @if let Some(offsets) = offsets { (count_if_known(bounds.lag(offsets))) } }
                 td { (group.group_state.as_str()) }
                 td { (group.group_type.as_str()) }
