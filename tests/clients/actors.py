@@ -34,8 +34,8 @@ class Ended(Exception):
 class Actors:
     """One process of a client's program."""
 
-    def __init__(self, program: list[str], bootstrap: str) -> None:
-        command = [*program, "transactions", bootstrap]
+    def __init__(self, program: list[str], bootstrap: str, mode: str = "transactions") -> None:
+        command = [*program, mode, bootstrap]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.writing = threading.Lock()
         self.waiting: dict[str, Future[list[str]]] = {}
