@@ -385,6 +385,61 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
+  - name: "OttlaDeadLettersBlocked: fires if dead letters stay blocked, even across a failover, but not briefly"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_queue_dead_letters_blocked{job="ottla", instance="a", group="blocked", topic="t"}', values: 1x2 0x9}
+      - {series: 'ottla_queue_dead_letters_blocked{job="ottla", instance="b", group="blocked", topic="t"}', values: 0x2 1x9}
+      - {series: 'ottla_queue_dead_letters_blocked{job="ottla", instance="a", group="brief", topic="t"}', values: 0x2 1 1 1 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job, group) (ALERTS{alertname="OttlaDeadLettersBlocked", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla", group="blocked"}', value: 1}
+
+  - name: "OttlaQueueRecordsLost: fires for an hour after a loss, but not for a failover with an old loss"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_queue_lost_records{job="ottla", instance="a", group="losing", topic="t"}', values: 0x79 5x80}
+      - {series: 'ottla_queue_lost_records{job="ottla", instance="a", group="new", topic="t"}', values: _x80 5x80}
+      - {series: 'ottla_queue_lost_records{job="ottla", instance="a", group="gap", topic="t"}', values: 7x79 stale}
+      - {series: 'ottla_queue_lost_records{job="ottla", instance="b", group="gap", topic="t"}', values: _x82 7x80}
+      - {series: 'ottla_queue_lost_records{job="ottla", instance="a", group="overlap", topic="t"}', values: 7x79}
+      - {series: 'ottla_queue_lost_records{job="ottla", instance="b", group="overlap", topic="t"}', values: _x80 7x80}
+    promql_expr_test:
+      - expr: &firing group by (job, group) (ALERTS{alertname="OttlaQueueRecordsLost", alertstate="firing"})
+        eval_time: 83m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 91m
+        exp_samples:
+          - {labels: '{job="ottla", group="losing"}', value: 1}
+          - {labels: '{job="ottla", group="new"}', value: 1}
+      - expr: *firing
+        eval_time: 141m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 155m
+        exp_samples: []
+
+  - name: "OttlaQueueLookAheadFull: fires if the look-ahead stays full, but not for a burst"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_queue_look_ahead_full{job="ottla", instance="a", group="full", topic="t"}', values: 1x20}
+      - {series: 'ottla_queue_look_ahead_full{job="ottla", instance="b", group="full", topic="t"}', values: 0x20}
+      - {series: 'ottla_queue_look_ahead_full{job="ottla", instance="a", group="burst", topic="t"}', values: 0x5 1x9 0x5}
+    promql_expr_test:
+      - expr: &firing group by (job, group) (ALERTS{alertname="OttlaQueueLookAheadFull", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{job="ottla", group="full"}', value: 1}
+
   - name: "OttlaCertificateExpires: fires 13 days before expiry, but not 15, or without a certificate"
     interval: 1m
     input_series:

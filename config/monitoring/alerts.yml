@@ -228,6 +228,41 @@ groups:
           description: The coordinator cannot write a marker to a partition that has no leader or no disk space. The producer is blocked.
           action: Run `ottla txn list --state PrepareCommit,PrepareAbort` and `ottla cluster status`, and bring the partition back online.
 
+  - name: ottla-queues
+    rules:
+      - alert: OttlaDeadLettersBlocked
+        expr: max by (job, group, topic) (ottla_queue_dead_letters_blocked) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} of {{ $labels.job }} cannot write dead letters for {{ $labels.topic }}"
+          description: The dead-letter topic is missing, is misconfigured or rejects writes, or the user who configured it has lost a permission. The failed records wait in the source topic.
+          action: Run `ottla queue describe` to see the reason. The dead letters are written automatically once it is fixed.
+
+      - alert: OttlaQueueRecordsLost
+        # The metric is a running total that moves between brokers with partition leadership, so `increase` would
+        # report a failover as a loss. The `for` outlasts a failover, in which a partition is counted twice or not at all.
+        expr: |
+          sum by (job, group, topic) (ottla_queue_lost_records) - (
+            sum by (job, group, topic) (ottla_queue_lost_records offset 1h)
+            or sum by (job, group, topic) (ottla_queue_lost_records) * 0
+          ) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Share group {{ $labels.group }} of {{ $labels.job }} has lost {{ $value | humanize }} records of {{ $labels.topic }} within an hour"
+          description: Retention or a DeleteRecords request removed records that the group had not finished.
+          action: Add workers, lengthen the topic's retention, or set `ottla.retention.wait.for.queues`. If the group is no longer used, remove it with `ottla group delete`.
+
+      - alert: OttlaQueueLookAheadFull
+        expr: max by (job, group, topic) (ottla_queue_look_ahead_full) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} of {{ $labels.job }} cannot look further ahead in {{ $labels.topic }}"
+          description: In one partition, 100,000 records are delayed or are waiting for an earlier record with the same key. Later records are not delivered, even to idle workers.
+          action: Run `ottla queue describe`. Fix the failing or slow key, or move records that are scheduled far ahead to a topic of their own.
+
   - name: ottla-security
     rules:
       - alert: OttlaCertificateExpires

@@ -18,7 +18,7 @@ from harness.prometheus import MONITORING, Prometheus, documented, program
 from harness.table import eventually, expect
 from harness.wire import Wire
 
-from .samples import PATIENCE_SECONDS, RECORDS, fill, scrape, text_of, write
+from .samples import PATIENCE_SECONDS, RECORDS, create_queue, fill, scrape, text_of, write
 
 FIRST_PORT = 25000
 NAME = re.compile(r"\b(?:ottla|process)_[a-z_]+")
@@ -101,6 +101,7 @@ def each_query_of_the_board_gives_data_of_one_cluster(home: Path) -> None:
         cluster.start()
         other.start()
         fill(cluster.bootstrap, 3)
+        create_queue(cluster.bootstrap)
         jobs = {"ottla": [broker.admin for broker in cluster.brokers.values()], "ottla-other": [other.admin]}
         with Prometheus(home / "prometheus", free_port(), jobs, (MONITORING / "alerts.yml").read_text()) as prometheus:
             check_board(prometheus, cluster)

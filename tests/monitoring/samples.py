@@ -42,6 +42,13 @@ def fill(bootstrap: str, replicas: int) -> None:
     expect(f"group reset: {done.stderr}", done.returncode, 0)
 
 
+def create_queue(bootstrap: str) -> None:
+    """Creates a share group that has finished none of the topic's records."""
+    reset = ["queue", "reset", "workers", "--topic", TOPIC, "--to", "earliest", "--apply", "--timeout", "60"]
+    done = subprocess.run([ottla_binary(), *reset, "--brokers", bootstrap], capture_output=True, text=True, check=False)
+    expect(f"queue reset: {done.stderr}", done.returncode, 0)
+
+
 def text_of(broker: Ottla) -> str:
     with urllib.request.urlopen(f"http://{broker.admin}/metrics", timeout=PATIENCE_SECONDS) as answer:
         return answer.read().decode()
