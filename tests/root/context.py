@@ -19,6 +19,8 @@ class Context:
     kind: str
     a_second: int
     """Records a second in loads of small writes."""
+    queue_seconds: float
+    """For how long the queue test causes faults."""
 
     @property
     def of_kafka(self) -> bool:
