@@ -6,17 +6,24 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
+from harness import queues
 from harness.brokers import BrokerFailed, Ottla, ottla_binary
 from harness.cluster import Cluster
 from harness.measure import run_ottla
-from harness.table import expect
+from harness.routes import Routes
+from harness.table import eventually, expect
+from harness.wire import Wire
 
 from .forming import TOPIC, all_there, say, write
 from .records import Settings
 
 PATIENCE = 60.0
-NEWEST = 6
+NEWEST = 7
 """The highest level that this version knows."""
+QUEUES_FROM = 7
+"""The first cluster version with share groups."""
+JOBS, WORKERS = "jobs", "workers"
+QUEUE_CONFIG = {"share.auto.offset.reset": "earliest", "share.ordering": "key"}
 MOVED, RESERVED = "moved", "__transaction_state"
 NAME_TAKEN = "Delete that topic first"
 NO_LEVELS = "The queried broker does not support cluster versions"
@@ -124,6 +131,48 @@ def has_transactions(cluster: Cluster, times: int = 1) -> None:
     expect("committed records", read.split(), [str(number) for number in cluster.ids] * times)
 
 
+def has_no_queues(at: Ottla) -> None:
+    """A broker of this version must refuse share groups and group configs, and name the command that enables them."""
+    member = queues.Member(WORKERS, JOBS)
+    with Wire(at.bootstrap) as wire:
+        requests = {
+            "ShareGroupHeartbeat": lambda: member.heartbeat(wire),
+            "ShareFetch": lambda: queues.Session(wire, member, bytes(range(16)), [0]).fetch(1),
+            "IncrementalAlterConfigs": lambda: queues.alter_group_configs(wire, WORKERS, QUEUE_CONFIG),
+        }
+        for name, send in requests.items():
+            try:
+                send()
+            except queues.Refused as refusal:
+                got = refusal.code, "ottla cluster upgrade" in refusal.message
+                expect(str(refusal), got, (queues.UNSUPPORTED_VERSION, True))
+            else:
+                raise AssertionError(f"{name} succeeded below cluster version {QUEUES_FROM}")
+
+
+def has_queues(cluster: Cluster, earlier_calls: int = 0) -> None:
+    """Produce a record, then acquire and accept it. The group must keep its configs and its earlier accepts."""
+    with Routes(cluster.bootstrap) as routes:
+        if not earlier_calls:
+            routes.create_topic(JOBS, 1)
+            queues.configure_group(routes, WORKERS, QUEUE_CONFIG)
+        for address in routes.bootstrap:
+            expect(f"configs at {address}", queues.group_configs(routes.to(address), WORKERS, QUEUE_CONFIG), QUEUE_CONFIG)
+        command = [str(ottla_binary()), "produce", JOBS, "--brokers", cluster.bootstrap]
+        subprocess.run(command, input=b"job", capture_output=True, timeout=2 * PATIENCE, check=True)
+
+        member, offset = queues.Member(WORKERS, JOBS).join(routes), earlier_calls
+        # A restarted broker takes its leaderships back at any time, which ends the lock.
+        for _ in range(5):
+            session, acquired = queues.acquire_through(routes, member, offset)
+            with session.wire:
+                expect("acquired records", [(one.record.offset, one.record.value) for one in acquired], [(offset, b"job")])
+                code = session.acknowledge(0, {offset: queues.ACCEPT})
+            if code == 0 or queues.progress(routes, WORKERS) == {0: (offset + 1, 0)}:
+                break
+        eventually("start offset and lag", lambda: queues.progress(routes, WORKERS), {0: (offset + 1, 0)}, PATIENCE)
+
+
 def founded(home: Path, port: int, third: Path | None) -> None:
     """A new cluster has the highest level that all its seeds know. `third` is the last seed's binary, if it is old."""
     cluster = Cluster(home, port=port)
@@ -132,6 +181,7 @@ def founded(home: Path, port: int, third: Path | None) -> None:
         cluster.start()
         has_formats(cluster, 1 if third else NEWEST, "in a new cluster")
         has_no_transactions(cluster.brokers[1]) if third else has_transactions(cluster)
+        has_no_queues(cluster.brokers[1]) if third else has_queues(cluster)
         say(f"founded {'with' if third else 'without'} a released seed")
     finally:
         cluster.remove()
@@ -158,10 +208,12 @@ def raise_level(cluster: Cluster) -> None:
     upgrade(first, this, 0, READY)
     for broker in cluster.brokers.values():
         has_no_transactions(broker)
+        has_no_queues(broker)
     has_formats(cluster, 1, "before the level is raised")
     upgrade(first, this, 0, RAISED, "--apply")
     has_formats(cluster, NEWEST, "after the level is raised")
     has_transactions(cluster)
+    has_queues(cluster)
     for broker in cluster.brokers.values():
         upgrade(broker, this, 0, NOTHING)
     say("raised")
@@ -223,6 +275,7 @@ def run(home: Path, port: int, settings: Settings) -> bool:
         upgrade(cluster.brokers[1], ottla_binary(), 0, NOTHING)
         all_there(cluster, ledger, f"{TOPIC}, after it was raised")
         has_transactions(cluster, times=2)
+        has_queues(cluster, earlier_calls=1)
         return True
     finally:
         cluster.remove()

@@ -66,6 +66,8 @@ class Upgrade(Rounds):
         self.wrong: list[str] = []
         self.groups: list[Groups] = []
         self.number = 0
+        self.jobs = 0
+        """The number of records that a share group has accepted."""
         self.kept_out = False
         """Whether the released version has met the directory of a crash: every run has that once at least."""
         for broker in cluster.brokers.values():
@@ -135,6 +137,8 @@ class Upgrade(Rounds):
         if not broker.binary and self.is_first_release:
             # A transactional client must not make this version write what the released one cannot read.
             level.has_no_transactions(broker)
+        if not broker.binary and self.level < level.QUEUES_FROM:
+            level.has_no_queues(broker)
         is_mixed = any(other.binary for other in self.cluster.brokers.values())
         if not broker.binary and is_mixed and self.level < level.NEWEST:
             too_old = f"which supports cluster versions up to {self.level}: upgrade it first"
@@ -145,10 +149,14 @@ class Upgrade(Rounds):
         """Raise the cluster version through this broker, without a restart."""
         level.upgrade(broker, ottla_binary(), 0, level.READY)
         level.has_formats(self.cluster, self.level, "before the cluster version is raised")
+        if self.level < level.QUEUES_FROM:
+            for upgraded in self.cluster.brokers.values():
+                level.has_no_queues(upgraded)
         self.back_at = time.monotonic()
         level.upgrade(broker, ottla_binary(), 0, level.RAISED, "--apply")
         level.has_formats(self.cluster, level.NEWEST, "after the cluster version is raised")
         self.work()
+        self.use_queue()
 
         newcomer = self.cluster.make(max(self.cluster.ids) + 1)
         try:
@@ -170,6 +178,7 @@ class Upgrade(Rounds):
         self.back_at = time.monotonic()
         ready = broker.start()
         self.work()
+        self.use_queue()
         return f"{'killed' if killed else 'stopped'}, rollback refused, ready in {ready:.0f} ms"
 
     def scan_under_load(self, when: str) -> None:
@@ -206,6 +215,10 @@ class Upgrade(Rounds):
         self.write(made)
         self.kept.append(made)
         self.known()
+
+    def use_queue(self) -> None:
+        level.has_queues(self.cluster, self.jobs)
+        self.jobs += 1
 
     def write(self, made: Kept) -> None:
         """Write some records as a new producer, and delete the first ones."""
@@ -249,6 +262,7 @@ class Upgrade(Rounds):
         for broker in self.cluster.brokers.values():
             level.upgrade(broker, ottla_binary(), 0, level.NOTHING)
         level.has_transactions(self.cluster)
+        self.use_queue()
         verdict = check.judge(self.load.ledger, check.scan(self.cluster.bootstrap, TOPIC, self.partitions))
         print(f"\n{clock()} all restarted at once: {verdict}")
         self.wrong += self.said()
