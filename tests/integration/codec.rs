@@ -493,6 +493,77 @@ fn fields_added_in_kafka_4_4_match_the_kafka_encoding() {
     );
 }
 
+/// The bytes are from kafka-clients 4.4.0. The other messages of these versions have the fields of
+/// the version before.
+#[test]
+fn share_group_fields_newer_than_the_oracle_match_the_kafka_encoding() {
+    use describe_share_group_offsets::{
+        DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
+        DescribeShareGroupOffsetsResponseTopic,
+    };
+    let request = ShareFetchRequest {
+        group_id: Some("g".into()),
+        member_id: Some("m".into()),
+        share_session_epoch: 1,
+        max_wait_ms: 2,
+        min_bytes: 3,
+        max_bytes: 4,
+        max_records: 5,
+        batch_size: 6,
+        share_acquire_mode: 7,
+        is_renew_ack: true,
+        ..Default::default()
+    };
+    assert_written(
+        2,
+        &request,
+        "0267026d0000000100000002000000030000000400000005000000060701010100",
+    );
+
+    let request = ShareAcknowledgeRequest {
+        group_id: Some("g".into()),
+        member_id: Some("m".into()),
+        share_session_epoch: 3,
+        is_renew_ack: true,
+        ..Default::default()
+    };
+    assert_written(2, &request, "0267026d00000003010100");
+    let response = ShareAcknowledgeResponse {
+        throttle_time_ms: 9,
+        error_message: Some("m".into()),
+        acquisition_lock_timeout_ms: 7,
+        ..Default::default()
+    };
+    assert_written(2, &response, "000000090000026d00000007010100");
+
+    let partitions = vec![DescribeShareGroupOffsetsResponsePartition {
+        partition_index: 1,
+        start_offset: 5,
+        leader_epoch: 2,
+        lag: 7,
+        ..Default::default()
+    }];
+    let topics = vec![DescribeShareGroupOffsetsResponseTopic {
+        topic_name: "t".into(),
+        partitions,
+        ..Default::default()
+    }];
+    let groups = vec![DescribeShareGroupOffsetsResponseGroup {
+        group_id: "g".into(),
+        topics,
+        ..Default::default()
+    }];
+    let response = DescribeShareGroupOffsetsResponse {
+        throttle_time_ms: 0,
+        groups,
+    };
+    assert_written(
+        1,
+        &response,
+        "00000000020267020274000000000000000000000000000000000200000001000000000000000500000002000000000000000700000000000000000000",
+    );
+}
+
 fn offsets_by_id(topic_id: TopicId) {
     let partitions = vec![offset_commit::OffsetCommitRequestPartition {
         partition_index: 1,

@@ -18,7 +18,7 @@ use crate::codec::generator::{body, generate};
 
 /// The versions that the crate does not know: it has the definitions of Kafka 4.1.
 /// `tests/integration/codec.rs` checks them against Kafka's own bytes.
-const NEWER: [(&str, i16); 14] = [
+const NEWER: [(&str, i16); 20] = [
     ("ListOffsetsRequest", 11),
     ("ListOffsetsResponse", 11),
     ("OffsetCommitRequest", 10),
@@ -33,6 +33,12 @@ const NEWER: [(&str, i16); 14] = [
     ("WriteTxnMarkersResponse", 2),
     ("TxnOffsetCommitRequest", 6),
     ("TxnOffsetCommitResponse", 6),
+    ("ShareFetchRequest", 2),
+    ("ShareFetchResponse", 2),
+    ("ShareAcknowledgeRequest", 2),
+    ("ShareAcknowledgeResponse", 2),
+    ("DescribeShareGroupOffsetsRequest", 1),
+    ("DescribeShareGroupOffsetsResponse", 1),
 ];
 
 fn agree<
@@ -190,6 +196,24 @@ fn consumer_protocol_group_messages_match_the_oracle() {
 }
 
 #[test]
+fn share_group_messages_match_the_oracle() {
+    agree::<ours::ShareGroupHeartbeatRequest, theirs::ShareGroupHeartbeatRequest>();
+    agree::<ours::ShareGroupHeartbeatResponse, theirs::ShareGroupHeartbeatResponse>();
+    agree::<ours::ShareGroupDescribeRequest, theirs::ShareGroupDescribeRequest>();
+    agree::<ours::ShareGroupDescribeResponse, theirs::ShareGroupDescribeResponse>();
+    agree::<ours::ShareFetchRequest, theirs::ShareFetchRequest>();
+    agree::<ours::ShareFetchResponse, theirs::ShareFetchResponse>();
+    agree::<ours::ShareAcknowledgeRequest, theirs::ShareAcknowledgeRequest>();
+    agree::<ours::ShareAcknowledgeResponse, theirs::ShareAcknowledgeResponse>();
+    agree::<ours::DescribeShareGroupOffsetsRequest, theirs::DescribeShareGroupOffsetsRequest>();
+    agree::<ours::DescribeShareGroupOffsetsResponse, theirs::DescribeShareGroupOffsetsResponse>();
+    agree::<ours::AlterShareGroupOffsetsRequest, theirs::AlterShareGroupOffsetsRequest>();
+    agree::<ours::AlterShareGroupOffsetsResponse, theirs::AlterShareGroupOffsetsResponse>();
+    agree::<ours::DeleteShareGroupOffsetsRequest, theirs::DeleteShareGroupOffsetsRequest>();
+    agree::<ours::DeleteShareGroupOffsetsResponse, theirs::DeleteShareGroupOffsetsResponse>();
+}
+
+#[test]
 fn topic_config_and_log_dir_messages_match_the_oracle() {
     agree::<ours::CreateTopicsRequest, theirs::CreateTopicsRequest>();
     agree::<ours::CreateTopicsResponse, theirs::CreateTopicsResponse>();
@@ -199,6 +223,8 @@ fn topic_config_and_log_dir_messages_match_the_oracle() {
     agree::<ours::CreatePartitionsResponse, theirs::CreatePartitionsResponse>();
     agree::<ours::DescribeConfigsRequest, theirs::DescribeConfigsRequest>();
     agree::<ours::DescribeConfigsResponse, theirs::DescribeConfigsResponse>();
+    agree::<ours::ListConfigResourcesRequest, theirs::ListConfigResourcesRequest>();
+    agree::<ours::ListConfigResourcesResponse, theirs::ListConfigResourcesResponse>();
     agree::<ours::AlterConfigsRequest, theirs::AlterConfigsRequest>();
     agree::<ours::AlterConfigsResponse, theirs::AlterConfigsResponse>();
     agree::<ours::IncrementalAlterConfigsRequest, theirs::IncrementalAlterConfigsRequest>();

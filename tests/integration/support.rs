@@ -5,4 +5,5 @@ pub mod client;
 pub mod connection;
 pub mod process;
 pub mod server;
+pub mod share;
 pub mod transactional;

@@ -53,18 +53,20 @@ fn reported_features_depend_on_the_api_versions_request_version() {
     let (group, metadata) = ("group.version".to_owned(), "metadata.version".to_owned());
     assert_eq!(told(2), (vec![], vec![], -1), "there is no place for them");
     let (level, transaction) = ("ottla.version".to_owned(), "transaction.version".to_owned());
+    let share = "share.version".to_owned();
     let turned_on = vec![
         (group.clone(), 1..=1),
         (metadata.clone(), 33..=33),
-        (level.clone(), 6..=6),
+        (level.clone(), 7..=7),
+        (share.clone(), 2..=2),
         (transaction.clone(), 2..=2),
     ];
     assert_eq!(
         told(3),
         (
-            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=6)],
+            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=7)],
             turned_on.clone(),
-            7
+            8
         ),
         "old clients fail on a level of 0"
     );
@@ -74,11 +76,12 @@ fn reported_features_depend_on_the_api_versions_request_version() {
             vec![
                 (group, 0..=1),
                 (metadata, 7..=33),
-                (level, 1..=6),
+                (level, 1..=7),
+                (share, 0..=2),
                 (transaction, 0..=2)
             ],
             turned_on,
-            7
+            8
         )
     );
 }
@@ -154,6 +157,21 @@ fn every_version_of_the_security_apis_gets_a_response() {
         DescribeUserScramCredentialsRequest::default()
     });
     every(&mut client, |_| AlterUserScramCredentialsRequest::default());
+}
+
+#[test]
+fn every_version_of_the_share_group_apis_gets_a_response() {
+    let server = Server::start();
+    let mut client = server.connect();
+    every(&mut client, |_| ListConfigResourcesRequest::default());
+    every(&mut client, |_| ShareGroupHeartbeatRequest::default());
+    every(&mut client, |_| ShareGroupDescribeRequest::default());
+    every(&mut client, |_| ShareFetchRequest::default());
+    every(&mut client, |_| ShareAcknowledgeRequest::default());
+    every(&mut client, |_| DescribeShareGroupOffsetsRequest::default());
+    every(&mut client, |_| AlterShareGroupOffsetsRequest::default());
+    every(&mut client, |_| DeleteShareGroupOffsetsRequest::default());
+    every(&mut client, |_| OttlaDescribeQueuesRequest::default());
 }
 
 #[test]

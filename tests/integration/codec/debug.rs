@@ -10,6 +10,11 @@ const NEWER_FIELDS: &[(&str, &str)] = &[
     ("ApiVersionsRequest", "node_id"),
     ("DeleteGroupsResponse", "error_message"),
     ("DescribeLogDirsResponse", "is_cordoned"),
+    ("DescribeShareGroupOffsetsResponse", "lag"),
+    ("ShareAcknowledgeRequest", "is_renew_ack"),
+    ("ShareAcknowledgeResponse", "acquisition_lock_timeout_ms"),
+    ("ShareFetchRequest", "is_renew_ack"),
+    ("ShareFetchRequest", "share_acquire_mode"),
     ("TxnOffsetCommit", "topic_id"),
     ("WriteTxnMarkersRequest", "transaction_version"),
 ];
