@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::marker::Marker;
-use ottla_protocol::messages::FetchResponse;
+use ottla_protocol::messages::{FetchResponse, ShareFetchResponse};
 use ottla_protocol::record::read_records;
 use ottla_protocol::value::Records;
 use ottla_protocol::wire::Response;
@@ -62,6 +62,8 @@ const SHUFFLED: &[(&str, &str)] = &[
     ("DeleteTopicsResponse", "responses"),
     ("JoinGroupResponse", "members"),
     ("DescribeGroupsResponse", "members"),
+    ("ShareFetchResponse", "responses"),
+    ("ShareAcknowledgeResponse", "responses"),
 ];
 /// Unordered lists whose elements have no identifying field, by message. They are sorted before
 /// comparison.
@@ -77,6 +79,7 @@ const SORTED: &[(&str, &[&str])] = &[
         "DescribeUserScramCredentialsResponse",
         &["credential_infos"],
     ),
+    ("ListConfigResourcesResponse", &["config_resources"]),
     ("SaslHandshakeResponse", &["mechanisms"]),
 ];
 /// The source of a config with its default value.
@@ -107,6 +110,9 @@ pub fn fields<R: Response + 'static>(
     flat.value("", "", &value);
     if let Some(fetch) = (response as &dyn Any).downcast_ref::<FetchResponse>() {
         flat.records(fetch);
+    }
+    if let Some(fetch) = (response as &dyn Any).downcast_ref::<ShareFetchResponse>() {
+        flat.shared_records(fetch);
     }
     flat.fields
 }
@@ -176,6 +182,13 @@ impl Flat<'_> {
                 if fields
                     .values()
                     .all(|value| *value == Value::Atom("-1".to_owned())) => {}
+            // In share responses, the defaults are 0, which is not a partition's first epoch.
+            Value::Struct(_)
+                if field == "current_leader"
+                    && has(value, "leader_id", "0")
+                    && has(value, "leader_epoch", "0") => {}
+            // `shared_records` adds these.
+            Value::List(_) if field == "acquired_records" => {}
             Value::Struct(fields) => {
                 // The path already contains the field that identifies the element.
                 let named = path
@@ -279,7 +292,49 @@ impl Flat<'_> {
                 .name()
                 .to_owned();
         }
+        // Kafka's share group epochs depend on the timing of its background work.
+        if self.message.starts_with("ShareGroup")
+            && field.ends_with("_epoch")
+            && value.parse().is_ok_and(|epoch: i32| epoch > 0)
+        {
+            return "positive".to_owned();
+        }
         self.mapping.value(path, field, value, self.version)
+    }
+
+    /// Adds each partition's acquired ranges, and the base offsets of its batches.
+    fn shared_records(&mut self, fetch: &ShareFetchResponse) {
+        for topic in &fetch.responses {
+            let id = topic.topic_id.to_string();
+            let name = self.mapping.topic(&id).unwrap_or_default().to_owned();
+            for partition in &topic.partitions {
+                let path = format!(
+                    "responses[{name}].partitions[{}]",
+                    partition.partition_index
+                );
+                let ranges: Vec<_> = partition
+                    .acquired_records
+                    .iter()
+                    .map(|range| {
+                        let (first, last) = (range.first_offset, range.last_offset);
+                        format!("{first}-{last} delivery {}", range.delivery_count)
+                    })
+                    .collect();
+                self.add(
+                    &format!("{path}.acquired"),
+                    format!("[{}]", ranges.join(", ")),
+                );
+
+                let offsets: Vec<_> = batches(&partition.records)
+                    .into_iter()
+                    .map(|mut fields| fields.remove(0).1)
+                    .collect();
+                self.add(
+                    &format!("{path}.batches"),
+                    format!("[{}]", offsets.join(", ")),
+                );
+            }
+        }
     }
 
     /// Adds the fields of each partition's batches.

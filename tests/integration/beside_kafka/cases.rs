@@ -8,6 +8,7 @@ mod consumer_groups;
 mod coordinators;
 mod features;
 mod fetch;
+mod group_configs;
 mod group_offsets;
 mod groups;
 mod kit;
@@ -19,6 +20,8 @@ mod quorum;
 pub mod secured;
 mod security;
 mod sessions;
+mod share_groups;
+mod share_records;
 mod topics;
 mod transaction_kit;
 mod transaction_offsets;
@@ -36,7 +39,8 @@ type Group = (&'static str, fn(&mut Run));
 const GROUPS: &[Group] = &[
     ("api_versions", versions::cases),
     ("security", security::cases),
-    // Must run before other groups create topics, because it lists all topics.
+    // These must run before other groups create topics, because they list all topics.
+    ("group_configs", group_configs::cases),
     ("metadata", metadata::cases),
     ("bytes", bytes::cases),
     ("produce", produce::cases),
@@ -59,6 +63,8 @@ const GROUPS: &[Group] = &[
     ("transaction_states", transaction_states::cases),
     ("transaction_records", transaction_records::cases),
     ("transaction_offsets", transaction_offsets::cases),
+    ("share_groups", share_groups::cases),
+    ("share_records", share_records::cases),
 ];
 
 pub fn groups() -> impl Iterator<Item = &'static str> {

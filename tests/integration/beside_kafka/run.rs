@@ -189,6 +189,12 @@ impl Run {
         exchanged.ok()
     }
 
+    /// Records a response that was received without recording, such as the last one of a wait.
+    pub fn record<R: Response + 'static>(&mut self, name: &str, version: i16, response: &R) {
+        let fields = answer::fields(response, version, &mut self.mapping, self.with_defaults);
+        self.write_down(name, R::API.key(), version, fields);
+    }
+
     /// Sends a request that gets a response only on failure, and records the state of the
     /// connection.
     pub fn one_way<R: Request + 'static>(&mut self, name: &str, version: i16, request: &R) {
@@ -421,7 +427,8 @@ impl Run {
         response
     }
 
-    fn reconnect(&mut self) {
+    /// Closes the connection and opens a new one.
+    pub fn reconnect(&mut self) {
         self.connection = self.peer.connect();
     }
 

@@ -9,9 +9,9 @@ use super::kit::create;
 use super::topics::BAD_VALUES;
 use crate::beside_kafka::run::Run;
 
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-const APPEND: i8 = 2;
+pub(super) const SET: i8 = 0;
+pub(super) const DELETE: i8 = 1;
+pub(super) const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
 pub fn cases(run: &mut Run) {
@@ -44,7 +44,11 @@ pub(super) fn resource(
     }
 }
 
-fn change(kind: i8, name: &str, changes: &[Change<'_>]) -> IncrementalAlterConfigsRequest {
+pub(super) fn change(
+    kind: i8,
+    name: &str,
+    changes: &[Change<'_>],
+) -> IncrementalAlterConfigsRequest {
     IncrementalAlterConfigsRequest {
         resources: vec![resource(kind, name, changes)],
         validate_only: false,

@@ -11,6 +11,7 @@ mod groups;
 mod quotas;
 mod rights;
 mod sasl;
+mod share_groups;
 mod tokens;
 mod topics;
 mod transactions;
@@ -39,6 +40,7 @@ const GROUPS: &[Group] = &[
     ("secured_groups", groups::cases),
     ("secured_transactions", transactions::cases),
     ("secured_cluster", cluster::cases),
+    ("secured_share_groups", share_groups::cases),
     ("secured_acls", acls::cases),
     ("secured_users", users::cases),
     ("secured_quotas", quotas::cases),
