@@ -10,6 +10,7 @@ mod certificates;
 mod kit;
 mod listeners;
 mod passwords;
+mod queues;
 mod quotas;
 mod requests;
 mod rights;

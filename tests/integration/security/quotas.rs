@@ -4,9 +4,10 @@
 use std::io::{ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream};
 
+use ottla_base::ids::TopicId;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::frame::encode_request;
-use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest};
+use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest, ShareFetchRequest};
 use ottla_state::access::Quota;
 use socket2::{Domain, Socket, Type};
 
@@ -15,11 +16,13 @@ use crate::security::requests::{FETCH, OK, add_user, enforce, fetch, is_served, 
 use crate::security::site::{SASL, Site};
 use crate::support::client::{Client, batch, produce, topic};
 use crate::support::server::Server;
+use crate::support::share;
 
 /// A broker with the topic `shared`, on which `ann` has a quota and `bob` has none.
 struct Tenants {
     broker: Server,
     admin: Client,
+    topic: TopicId,
     _site: Site,
 }
 
@@ -29,7 +32,7 @@ impl Tenants {
         let broker = site.server(&[SASL]);
         let mut admin = admin(broker.address());
         assert_eq!(enforce(&mut admin, false), OK);
-        admin.create_topic("shared", 1);
+        let topic = admin.create_topic("shared", 1);
         add_user(&mut admin, "ann");
         add_user(&mut admin, "bob");
         assert_eq!(
@@ -39,6 +42,7 @@ impl Tenants {
         Self {
             broker,
             admin,
+            topic,
             _site: site,
         }
     }
@@ -132,6 +136,30 @@ fn a_consumer_over_its_quota_gets_no_records_on_any_connection() {
     );
     assert_eq!(read("ann", "another"), (false, true));
     assert_eq!(read("bob", "one"), (true, false));
+}
+
+#[test]
+fn a_share_group_member_over_its_quota_acquires_no_records_on_any_connection() {
+    let mut tenants = Tenants::with(Quota::FetchedBytes, 1000.0);
+    share::create_group(&mut tenants.admin, "workers", "shared");
+    for _ in 0..2 {
+        tenants.admin.produce("shared", 0, 1, 200_000);
+    }
+    // The connections stay open, because closing one releases its records.
+    let mut connections = Vec::new();
+    let mut acquire = |name, member| {
+        let mut client = tenants.connect(name);
+        let response = client.ask(&ShareFetchRequest {
+            max_records: 1,
+            ..share::fetch("workers", member, 0, &[(tenants.topic, 0, &[])])
+        });
+        connections.push(client);
+        assert_eq!(response.error_code, OK);
+        (share::acquired(&response), response.throttle_time_ms > 0)
+    };
+    assert_eq!(acquire("ann", "one"), (vec![(0, 0)], true));
+    assert_eq!(acquire("ann", "another"), (vec![], true));
+    assert_eq!(acquire("bob", "third"), (vec![(1, 1)], false));
 }
 
 #[test]

@@ -24,6 +24,8 @@ use crate::support::client::Client;
 pub const OK: ErrorCode = ErrorCode::NONE;
 /// The newest version of Fetch in which topics have names.
 pub const FETCH: i16 = 12;
+/// The resource type of topic configs.
+pub const TOPIC: i8 = 2;
 /// The resource type of brokers' configs.
 pub const BROKER: i8 = 4;
 /// The code that matches any value in an ACL filter.
@@ -152,14 +154,24 @@ pub fn set_quota(
 
 /// Sets a config on one broker, or on all brokers if `broker` is empty.
 pub fn set_broker_config(client: &mut Client, broker: &str, name: &str, value: &str) -> ErrorCode {
+    set_config(client, BROKER, broker, name, value)
+}
+
+pub fn set_config(
+    client: &mut Client,
+    resource_type: i8,
+    resource: &str,
+    name: &str,
+    value: &str,
+) -> ErrorCode {
     let configs = vec![AlterableConfig {
         name: name.into(),
         config_operation: 0,
         value: Some(value.into()),
     }];
     let resources = vec![AlterConfigsResource {
-        resource_type: BROKER,
-        resource_name: broker.into(),
+        resource_type,
+        resource_name: resource.into(),
         configs,
     }];
     client
