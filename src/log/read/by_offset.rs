@@ -108,18 +108,10 @@ impl Log {
             let first = fetched.bytes == 0;
             match self.read_segment(&segment, from, left, visible_end, first)? {
                 SegmentRead::Spans { spans, next_offset } => {
-                    for span in &spans {
-                        let len = usize::try_from(span.to - span.from)
-                            .expect("a part of what fits into memory");
-                        match is_copied {
-                            true => {
-                                pooled::copy(&*segment.file, span.from, len, &mut fetched.slices)?
-                            }
-                            false => fetched.slices.push(segment.file.view(span.from, len)?),
-                        }
-                        fetched.bytes += len;
-                        left = left.saturating_sub(span.to - span.from);
-                    }
+                    pooled::collect(&*segment.file, &spans, is_copied, &mut fetched.slices)?;
+                    let len: u64 = spans.iter().map(|span| span.to - span.from).sum();
+                    fetched.bytes += usize::try_from(len).expect("a read fits into memory");
+                    left = left.saturating_sub(len);
                     fetched.next_offset = next_offset;
                     if next_offset < segment.lock().end.offset {
                         break;
