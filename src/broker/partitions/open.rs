@@ -404,14 +404,16 @@ impl Partitions {
             tracing::error!(topic = wanted.name, partition = %id, reason, "a partition is offline");
             self.replicas
                 .insert(id, HostedPartition::Offline(reason.into()));
-            let (has_met, is_state) = (
-                !wanted.damage.is_empty(),
-                log.cleaned().end.0 > 0
-                    || self
-                        .controller
-                        .read(|controller| controller.has_coordinators(&wanted.name)),
-            );
-            return self.reopen_after_repair(log, wanted.me, (has_met, is_state));
+            // A replica that is being added may have found the remains of an earlier one, whose
+            // deletion was interrupted.
+            let is_replaceable = |controller: &ClusterMetadata| {
+                let adding = controller.reassigning(id).map(|it| it.adding);
+                controller.has_coordinators(&wanted.name)
+                    || adding.is_some_and(|adding| adding.contains(&wanted.me.broker))
+            };
+            let may_rebuild = log.cleaned().end.0 > 0 || self.controller.read(is_replaceable);
+            let has_met = !wanted.damage.is_empty();
+            return self.reopen_after_repair(log, wanted.me, (has_met, may_rebuild));
         }
 
         let (reason, is_tried_again) = match why {

@@ -74,14 +74,14 @@ impl Partitions {
     ///
     /// - `has_met`: the replica was open before. It is reopened even if no other replica has the
     ///   missing entries.
-    /// - `is_state`: only the latest state of the log matters, so the other replicas may have
-    ///   purged the missing entries. Once another replica is the leader, this replica is discarded
-    ///   and rebuilt from that state.
+    /// - `may_rebuild`: only the latest state of the log matters, or the replica is still being
+    ///   added. The other replicas may have purged the missing entries. Once one of them is the
+    ///   leader, this replica is discarded and rebuilt.
     pub(crate) fn reopen_after_repair(
         &self,
         log: Arc<Log>,
         me: ReplicaId,
-        (has_met, is_state): (bool, bool),
+        (has_met, may_rebuild): (bool, bool),
     ) {
         let (replica_repair, controller, node) = (
             Arc::clone(&self.replica_repair),
@@ -104,7 +104,7 @@ impl Partitions {
                     return;
                 }
                 let Err(why) = outcome else { break };
-                if is_state
+                if may_rebuild
                     && node.leader(id).is_some()
                     && discard_corrupt_replica(&controller, &journal, &log, me).await
                 {
