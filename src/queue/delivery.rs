@@ -4,7 +4,7 @@
 //! A record whose state changes is *settling* until the change is committed. It is not delivered in
 //! the meantime, and it still holds up the later records of its key.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -21,6 +21,8 @@ use crate::window::{BatchRef, Counts, MemberId, Phase, Span, Window};
 
 /// The most spans that one scan adds.
 pub(crate) const SCAN_SPANS: usize = 1_000;
+/// The size of a member's first acquisition with order by key. It doubles whenever it is reached.
+const FIRST_ORDERED_RECORDS: i64 = 16;
 /// The due time of a record that is not delayed.
 pub(crate) const AT_ONCE: Timestamp = Timestamp(0);
 
@@ -121,8 +123,9 @@ pub(crate) struct Delivery {
     window: Window,
     /// The key hash and offset of each unfinished record that has an ordering key.
     keys: BTreeSet<(u64, i64)>,
-    /// The members that fetch the partition.
-    members: BTreeSet<MemberId>,
+    /// The members that fetch the partition, each with the most records that its next acquisition
+    /// may have with order by key.
+    members: BTreeMap<MemberId, i64>,
     /// The changes that have not been proposed yet.
     settlements: Vec<Settlement>,
     has_acquired: bool,
@@ -143,7 +146,7 @@ impl Delivery {
             stored_dead_end: dead.last().map_or(0, |(offsets, _)| offsets.end),
             window: Window::default(),
             keys: BTreeSet::new(),
-            members: BTreeSet::new(),
+            members: BTreeMap::new(),
             settlements: Vec::new(),
             has_acquired: false,
         }
@@ -306,7 +309,7 @@ impl Delivery {
 
     /// Registers a member as one that fetches the partition.
     pub(crate) fn join(&mut self, member: MemberId) {
-        self.members.insert(member);
+        self.members.entry(member).or_insert(FIRST_ORDERED_RECORDS);
     }
 
     /// Removes a member from those that fetch the partition. It keeps its locks.
@@ -348,6 +351,8 @@ impl Delivery {
             // the others idle.
             let share = self.fair_share(counts.ready + counts.locked);
             allowance = allowance.min(share - self.held_by(member));
+            // The first member of a starting group would otherwise take every key.
+            allowance = allowance.min(self.members.get(&member).copied().unwrap_or(1));
         }
         let is_exact = limits.is_exact || self.rules.is_ordered;
         let until = self.lock_deadline(now);
@@ -393,6 +398,11 @@ impl Delivery {
             self.has_acquired = true;
         }
 
+        if let Some(most) = self.members.get_mut(&member)
+            && taken.records >= *most
+        {
+            *most *= 2;
+        }
         if taken.records == 0 && self.flaws.has(Flaw::QueueLockNotExclusive) {
             self.take_over_lock(member, &mut taken);
         }

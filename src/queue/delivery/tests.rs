@@ -160,3 +160,11 @@ fn deleting_the_first_record_of_a_key_frees_the_next_one() {
     assert_eq!(acquire(&mut delivery, TWO, 0), [2]);
     assert_eq!(delivery.held_by(ONE), 0);
 }
+
+#[test]
+fn the_first_member_of_an_ordered_group_leaves_keys_for_later_ones() {
+    let keys: Vec<_> = (0..500).map(Some).collect();
+    let mut delivery = delivery(&[("share.ordering", "key")], &keys);
+    let sizes = [ONE, TWO, ONE, ONE].map(|member| acquire(&mut delivery, member, 0).len());
+    assert_eq!(sizes, [16, 16, 32, 64]);
+}
