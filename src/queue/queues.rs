@@ -111,7 +111,11 @@ impl Queues {
             .ok_or_else(QueueError::not_leader)?;
         replica.mark_in_use(Instant::now());
         let marks = replica.watermarks();
-        let term = marks.term.ok_or_else(QueueError::not_leader)?;
+        // A stopped Raft core keeps its lease for a moment, but no task would keep its locks.
+        let term = marks
+            .term
+            .filter(|it| replica.term_to_propose() == Some(*it));
+        let term = term.ok_or_else(QueueError::not_leader)?;
         if replica.coordinates() {
             let why = "Share groups cannot read internal topics.";
             return Err(QueueError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, why));
