@@ -174,10 +174,9 @@ fn find_destination(
         format!("the dead-letter topic {topic} does not exist: create it with errors.deadletterqueue.group.enable=true")
     })?;
 
-    let target_config = partition
-        .environment
-        .controller
-        .topic_config(metadata, &target.configs);
+    let controller = &partition.environment.controller;
+    let source_config = controller.topic_config(metadata, &source.configs);
+    let target_config = controller.topic_config(metadata, &target.configs);
     let unsuitable = if target.id == source.id {
         Some("is the topic that the records come from: choose another one")
     } else if !target_config.accepts_dead_letters {
@@ -185,7 +184,7 @@ fn find_destination(
     } else if target_config.compact {
         Some("is compacted, which would discard letters: set its cleanup.policy to delete")
     } else if target_config.durability == Durability::PageCache
-        && partition.replica.config().durability != Durability::PageCache
+        && source_config.durability != Durability::PageCache
     {
         Some("could lose letters in a power failure: set its ottla.durability to fsync")
     } else {

@@ -34,9 +34,10 @@ const POLLS_WITHOUT_LEASE_MAX: u32 = 3;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) type CommitSender = oneshot::Sender<Result<(), QueueError>>;
+type CommitReceiver = oneshot::Receiver<Result<(), QueueError>>;
 
 /// A change that is waiting to be committed.
-pub struct PendingCommit(Option<(Arc<Replica>, oneshot::Receiver<Result<(), QueueError>>)>);
+pub struct PendingCommit(Option<(Arc<Replica>, CommitReceiver)>);
 
 impl PendingCommit {
     /// Waits until the change is durable on a majority.

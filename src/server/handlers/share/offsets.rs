@@ -238,10 +238,7 @@ async fn alter_topics(
         starts.clone().into_iter().collect(),
     )
     .await;
-    let respond = |(topic_name, partitions): (
-        Text,
-        Vec<(i32, Result<PartitionId, QueueError>)>,
-    )| {
+    let respond = |(topic_name, partitions): (Text, Vec<_>)| {
         let respond = |(partition_index, id): (i32, Result<PartitionId, QueueError>)| {
             let outcome = id.and_then(|id| {
                 reset[&id].as_ref().map_err(|code| QueueError::from(*code))?;
