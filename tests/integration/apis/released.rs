@@ -1,26 +1,44 @@
 //! Tests that this version can fully read data directories written by released versions (see
 //! `tests/golden/make`).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ottla_base::clock::{Clock, SystemClock};
 use ottla_config::Config;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use ottla_protocol::messages::{FetchRequest, MetadataRequest, OffsetFetchRequest};
+use ottla_protocol::messages::{
+    DescribeConfigsRequest, FetchRequest, MetadataRequest, OffsetFetchRequest,
+    OttlaDescribeQueuesRequest,
+};
 use ottla_protocol::record::read_records;
 
 use crate::apis::kit::{Client, Server};
 use crate::support::client::produce;
 use crate::support::server::copy;
+use crate::support::share;
 
-const RELEASED: [&str; 3] = ["data-5cbd310", "data-level-5", "data-level-6"];
+const RELEASED: [&str; 4] = [
+    "data-5cbd310",
+    "data-level-5",
+    "data-level-6",
+    "data-level-7",
+];
+/// The directories that were written with `--queue`.
+const WITH_QUEUES: [&str; 1] = ["data-level-7"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
 const TRIMMED: i64 = 4;
 const COMMITTED: i64 = 7;
+/// The offset of the last record of `jobs`, which no share group has acquired.
+const LAST_JOB: i64 = 6;
+const DAY_MS: i64 = 86_400_000;
+/// The scheduled delay and the retry back-off of the delayed jobs.
+const DELAY_MS: i64 = 300 * DAY_MS;
 
 /// The batches of a topic's first partition from an offset on.
 fn batches(client: &mut Client, topic: &str, from: i64) -> Vec<Bytes> {
@@ -88,7 +106,7 @@ fn committed(client: &mut Client) -> i64 {
 }
 
 /// Checks that all data written by `tests/golden/make` is present and that writes can continue.
-fn check(client: &mut Client) {
+fn check(client: &mut Client, has_queues: bool) {
     let metadata = client.ask(&MetadataRequest {
         topics: None,
         ..Default::default()
@@ -99,11 +117,12 @@ fn check(client: &mut Client) {
         .map(|topic| topic.name.clone().unwrap().to_string())
         .collect();
     topics.sort();
-    assert_eq!(
-        topics,
-        ["__consumer_offsets", "codecs", "trimmed"],
-        "what was deleted is gone"
-    );
+    let mut wanted = vec!["__consumer_offsets", "codecs", "trimmed"];
+    if has_queues {
+        wanted.extend(["jobs", "jobs.dead"]);
+        wanted.sort_unstable();
+    }
+    assert_eq!(topics, wanted, "what was deleted is gone");
 
     let stored = batches(client, "codecs", 0);
     let text = |codec: &str, number: i64| format!("{codec} {number}: {}", "once more, ".repeat(20));
@@ -132,6 +151,124 @@ fn check(client: &mut Client) {
         "a batch is whole, though its first record was deleted"
     );
     assert_eq!(committed(client), COMMITTED);
+
+    if has_queues {
+        check_queues(client);
+    }
+}
+
+fn group_config(client: &mut Client, group: &str, name: &str) -> String {
+    let resources = vec![DescribeConfigsResource {
+        resource_type: share::GROUP,
+        resource_name: group.into(),
+        configuration_keys: Some(vec![name.into()]),
+    }];
+    let response = client.ask(&DescribeConfigsRequest {
+        resources,
+        ..Default::default()
+    });
+    let value = &response.results[0].configs[0].value;
+    value.as_ref().unwrap().to_string()
+}
+
+/// Returns a share group's start offset, lag and number of dead letters on `jobs`.
+fn queue_state(client: &mut Client, group: &str) -> (i64, i64, i64) {
+    let request = OttlaDescribeQueuesRequest {
+        group_id: group.into(),
+    };
+    loop {
+        let response = client.ask(&request);
+        let partition = response.partitions.first();
+        match partition.map_or(response.error_code, |partition| partition.error_code) {
+            // After a start, the coordinator and the partition first need a leader.
+            ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+            | ErrorCode::NOT_COORDINATOR
+            | ErrorCode::NOT_LEADER_OR_FOLLOWER => std::thread::yield_now(),
+            ErrorCode::NONE => {
+                let partition = partition.unwrap();
+                return (
+                    partition.start_offset,
+                    partition.lag,
+                    partition.dead_letters,
+                );
+            }
+            code => panic!("{code:?}"),
+        }
+    }
+}
+
+/// Acquires all available records of `jobs`, and returns their offsets and delivery counts.
+fn acquire_jobs(client: &mut Client, group: &str) -> Vec<(i64, i16)> {
+    let joined = loop {
+        let response = client.ask(&share::join(group, "member", &["jobs"]));
+        match response.error_code {
+            ErrorCode::COORDINATOR_LOAD_IN_PROGRESS | ErrorCode::NOT_COORDINATOR => {
+                std::thread::yield_now()
+            }
+            ErrorCode::NONE => break response,
+            code => panic!("{code:?}"),
+        }
+    };
+    let topic = joined.assignment.unwrap().topic_partitions[0].topic_id;
+
+    let mut acquired = Vec::new();
+    for epoch in 0..10 {
+        let response = client.ask(&share::fetch(group, "member", epoch, &[(topic, 0, &[])]));
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        for partition in response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+        {
+            assert_eq!(partition.error_code, ErrorCode::NONE);
+            for range in &partition.acquired_records {
+                let offsets = range.first_offset..=range.last_offset;
+                acquired.extend(offsets.map(|offset| (offset, range.delivery_count)));
+            }
+        }
+        if acquired.contains(&(LAST_JOB, 1)) {
+            return acquired;
+        }
+    }
+    panic!("{group} acquired only {acquired:?}");
+}
+
+/// Checks the share groups that `tests/golden/make --queue` wrote.
+fn check_queues(client: &mut Client) {
+    assert_eq!(group_config(client, "ordered", "share.ordering"), "key");
+    assert_eq!(
+        group_config(client, "workers", "errors.deadletterqueue.topic.name"),
+        "jobs.dead"
+    );
+    assert_eq!(queue_state(client, "workers"), (2, 3, 1));
+    assert_eq!(queue_state(client, "ordered"), (0, 4, 0));
+    let letters = batches(client, "jobs.dead", 0);
+    let letters: Vec<_> = letters.iter().flat_map(values).collect();
+    assert_eq!(letters, [(0, "job 1".to_owned())]);
+
+    // Delays are bounded, so the stored ones end some day. Each must hold until then and no longer.
+    let first_job = BatchHeader::parse(&batches(client, "jobs", 0)[0]).unwrap();
+    let overdue_ms = SystemClock.now().0 - first_job.max_timestamp - DELAY_MS;
+    let take_delayed = |acquired: &mut Vec<(i64, i16)>, job: (i64, i16)| {
+        if overdue_ms.abs() > DAY_MS {
+            assert_eq!(acquired.contains(&job), overdue_ms > 0, "{job:?}");
+        }
+        acquired.retain(|other| *other != job);
+    };
+    let (scheduled, backed_off) = ((5, 1), (0, 2));
+
+    let mut acquired = acquire_jobs(client, "workers");
+    take_delayed(&mut acquired, scheduled);
+    assert_eq!(
+        acquired,
+        [(2, 2), (LAST_JOB, 1)],
+        "offset 2 was released once"
+    );
+
+    let mut acquired = acquire_jobs(client, "ordered");
+    take_delayed(&mut acquired, scheduled);
+    take_delayed(&mut acquired, backed_off);
+    assert_eq!(acquired, [(LAST_JOB, 1)], "offset 4 waits behind offset 0");
 }
 
 /// Sends a stored batch as its producer did, without the base offset that the log has stamped.
@@ -146,6 +283,12 @@ fn send(client: &mut Client, batch: &Bytes) -> Result<i64, ErrorCode> {
     }
 }
 
+fn golden(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/golden")
+        .join(name)
+}
+
 fn open(directory: &Path) -> Server {
     let adjust = |config: &mut Config| config.groups.offsets_retention_minutes = u32::MAX;
     Server::builder().copy_of(directory).config(adjust).start()
@@ -153,37 +296,27 @@ fn open(directory: &Path) -> Server {
 
 /// Starts a broker on a data directory from the first release (cluster version 1).
 pub fn first_release() -> Server {
-    open(
-        &Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("tests/golden")
-            .join(RELEASED[0]),
-    )
+    open(&golden(RELEASED[0]))
 }
 
 #[test]
 fn data_directories_from_released_versions_are_fully_readable() {
     for released in RELEASED {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("tests/golden")
-            .join(released);
-        let server = open(&directory);
-        check(&mut server.connect());
+        let server = open(&golden(released));
+        check(&mut server.connect(), WITH_QUEUES.contains(&released));
     }
 }
 
 #[test]
 fn data_directories_from_released_versions_are_fully_readable_when_marked_unclean() {
     for released in RELEASED {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("tests/golden")
-            .join(released);
         let killed = tempfile::tempdir().unwrap();
-        copy(&directory, killed.path());
+        copy(&golden(released), killed.path());
         let life = killed.path().join("life.toml");
         let clean = std::fs::read_to_string(&life).unwrap();
         assert!(clean.contains("\"clean\""));
         std::fs::write(&life, clean.replace("\"clean\"", "\"running\"")).unwrap();
         let server = open(killed.path());
-        check(&mut server.connect());
+        check(&mut server.connect(), WITH_QUEUES.contains(&released));
     }
 }
