@@ -262,3 +262,19 @@ fn share_fetches_and_group_config_changes_are_audited() {
         });
     }
 }
+
+#[test]
+fn a_member_subscribes_its_group_only_to_topics_that_it_may_read() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut queue = Queue::create(broker.address());
+    allow(&mut queue.admin, "ann", Read, Group, WORKERS);
+
+    for (operation, subscriptions) in [(Describe, 1), (Read, 2)] {
+        allow(&mut queue.admin, "ann", operation, Topic, LETTERS);
+        let response = queue.ann.ask(&share::join(WORKERS, "m", &[LETTERS]));
+        assert_eq!(response.error_code, OK);
+        let described = queue.admin.ask(&describe_queue());
+        assert_eq!(described.partitions.len(), subscriptions, "{operation}");
+    }
+}
