@@ -3,8 +3,8 @@
 //!
 //! A seed and a list of faults determine a run. The checks use only client observations, and must
 //! catch planted bugs. `OTTLA_SIM_SEEDS` sets the seeds of random runs. `groups` adds consumer
-//! groups, `cluster` runs three brokers, and `transactions` runs transactional clients against
-//! three brokers.
+//! groups, `cluster` runs three brokers, and `transactions` and `queues` run transactional clients
+//! and share groups against three brokers.
 
 #[macro_use]
 mod own_process;
@@ -17,6 +17,7 @@ mod groups;
 mod history;
 mod network;
 mod panics;
+mod queues;
 mod runner;
 mod sim_broker;
 mod switch;
