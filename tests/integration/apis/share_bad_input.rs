@@ -317,6 +317,7 @@ fn a_topic_has_at_most_a_thousand_groups_and_they_keep_working() {
         .heartbeat()
         .error_code;
     assert_eq!(code, ErrorCode::POLICY_VIOLATION);
+    assert_eq!(admin.delete_group("another"), ErrorCode::GROUP_ID_NOT_FOUND);
 
     worker.expect(&attempt(1, 0..2));
     worker.acknowledge(0..=1, ACCEPT);

@@ -13,7 +13,7 @@ use ottla_state::groups::share::{ShareHeartbeat, ShareMember};
 use tokio::time::{Duration, Instant};
 
 use super::session::check_member_id;
-use super::subscriptions::{partitions_of, subscribe};
+use super::subscriptions::{check_limits, partitions_of, subscribe};
 use super::{check_enabled, check_group_id, denied, on_coordinator};
 use crate::call::Call;
 use crate::handlers::group::{NAME_BYTES_MAX, truncate_name};
@@ -59,6 +59,16 @@ async fn heartbeat(
         return Err(QueueError::new(ErrorCode::INVALID_REQUEST, why));
     }
 
+    // A subscription can hold back retention, so it needs the permission to read the topic.
+    let controller = &call.context.controller;
+    let may_read = |id: &TopicId| {
+        let may = |name: Text| call.may(Operation::Read, ResourceType::Topic, &name);
+        controller.topic_name(*id).is_some_and(may)
+    };
+    // Check the limits first, so that a rejected member does not join the group.
+    let named = names.iter().filter_map(|name| controller.topic_id(name));
+    check_limits(call, &request.group_id, &named.filter(may_read).collect())?;
+
     let heartbeat = ShareHeartbeat {
         member: ShareMember {
             member_id: request.member_id.detached(),
@@ -77,11 +87,6 @@ async fn heartbeat(
     })
     .await?;
 
-    // A subscription can hold back retention, so it needs the permission to read the topic.
-    let may_read = |id: &TopicId| {
-        let may = |name: Text| call.may(Operation::Read, ResourceType::Topic, &name);
-        call.context.controller.topic_name(*id).is_some_and(may)
-    };
     let readable: BTreeSet<TopicId> = topics.into_iter().filter(may_read).collect();
     let added = subscribe(call, group, readable.clone()).await?;
 

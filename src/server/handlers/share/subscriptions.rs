@@ -24,6 +24,19 @@ fn change_failed(failure: ChangeError<ControllerError>) -> QueueError {
     }
 }
 
+/// Fails if subscribing a group to `topics` would exceed a limit.
+pub(super) fn check_limits(
+    call: &Call,
+    group: &Text,
+    topics: &BTreeSet<TopicId>,
+) -> Result<(), QueueError> {
+    let controller = &call.context.controller;
+    match controller.read(|it| it.decide_subscribe(group, topics)) {
+        Ok(_) => Ok(()),
+        Err(refusal) => Err(change_failed(ChangeError::Refused(refusal))),
+    }
+}
+
 /// Subscribes a group to those of `topics` that are new to it, and returns them.
 pub(super) async fn subscribe(
     call: &Call,
