@@ -1,0 +1,7 @@
+//! Tests of the Protobuf format through `ProtobufSchema`.
+
+mod bad_input;
+mod compatibility;
+mod records;
+mod support;
+mod text;
