@@ -109,7 +109,7 @@ class Ottla(Broker):
         self.log_file = Path(self.home.name) / "log"
         self.process: subprocess.Popen[str] | None = None
         self.port = 0
-        self.admin = ""
+        self.admin = self.registry = self.gateway = ""
 
     def configure(self, **config: str) -> None:
         """Set these keys, from the next start on."""
@@ -125,14 +125,16 @@ class Ottla(Broker):
         command += ["--data-dir", str(self.data_dir)]
         command += ["--config", str(self.file)] if self.file else ["--listen", f"127.0.0.1:{self.port}"]
         keys = {f"OTTLA_{key.upper()}": value for key, value in self.settings.items()}
-        environment = {**os.environ, "OTTLA_ADMIN_LISTEN": "127.0.0.1:0", **keys}
+        # Brokers share this host. A released binary ignores the sections that it does not know.
+        free_ports = {f"OTTLA_{section}_LISTEN": "127.0.0.1:0" for section in ("ADMIN", "REGISTRY", "GATEWAY")}
+        environment = {**os.environ, **free_ports, **keys}
         with open(self.log_file, "a") as log:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True, env=environment
             )
         ready = self.ready_line(began + patience)
         self.port = int(ready["kafka"].rsplit(":", 1)[1])
-        self.admin = ready.get("admin", "")
+        self.admin, self.registry, self.gateway = (ready.get(name, "") for name in ("admin", "registry", "gateway"))
         return (time.monotonic() - began) * 1000
 
     def ready_line(self, deadline: float) -> dict[str, str]:
