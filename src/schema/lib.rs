@@ -1,0 +1,173 @@
+//! Avro, Protobuf and JSON Schema: parsing, canonical text, compatibility, and the encoding of
+//! records. The crate is pure, and every function bounds its time and memory for any input.
+
+mod avro;
+mod common;
+pub mod framing;
+pub mod json;
+mod json_schema;
+mod protobuf;
+
+use avro::AvroSchema;
+pub use common::{
+    Budget, DECODED_BYTES_MAX, DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, DEPTH_MAX, Dependency,
+    INCOMPATIBILITIES_MAX, Incompatibility, Input, InvalidSchema, PayloadError, Policy,
+    SCHEMA_BYTES_MAX, Strictness, TooComplex,
+};
+use json::Json;
+use json_schema::JsonSchema;
+use protobuf::ProtobufSchema;
+
+/// A parsed schema with its dependencies.
+///
+/// Methods with a `message` argument take the message indexes of a Protobuf record, and the other
+/// formats ignore it.
+pub struct Schema(Format);
+
+enum Format {
+    Avro(AvroSchema),
+    Protobuf(ProtobufSchema),
+    Json(Box<JsonSchema>),
+}
+
+macro_rules! each_format {
+    ($schema:expr, $it:ident => $call:expr) => {
+        match &$schema.0 {
+            Format::Avro($it) => $call,
+            Format::Protobuf($it) => $call,
+            Format::Json($it) => $call,
+        }
+    };
+}
+
+impl Schema {
+    /// Parses a schema. `schema_type` is `AVRO`, `PROTOBUF` or `JSON`. Each of the `dependencies`
+    /// comes after those that it refers to.
+    ///
+    /// # Errors
+    /// Fails if the schema is invalid or exceeds a limit.
+    pub fn parse(
+        schema_type: &str,
+        text: &str,
+        dependencies: &[Dependency<'_>],
+        strictness: Strictness,
+    ) -> Result<Self, InvalidSchema> {
+        Ok(Self(match schema_type {
+            "AVRO" => Format::Avro(AvroSchema::parse(text, dependencies, strictness)?),
+            "PROTOBUF" => Format::Protobuf(ProtobufSchema::parse(text, dependencies, strictness)?),
+            "JSON" => Format::Json(JsonSchema::parse(text, dependencies, strictness)?.into()),
+            other => {
+                return Err(InvalidSchema(format!(
+                    "the schema type {:?} is not AVRO, PROTOBUF or JSON",
+                    common::excerpt(other)
+                )));
+            }
+        }))
+    }
+
+    /// Returns `AVRO`, `PROTOBUF` or `JSON`.
+    #[must_use]
+    pub const fn schema_type(&self) -> &'static str {
+        match self.0 {
+            Format::Avro(_) => "AVRO",
+            Format::Protobuf(_) => "PROTOBUF",
+            Format::Json(_) => "JSON",
+        }
+    }
+
+    /// Returns the text that the registry stores.
+    #[must_use]
+    pub fn canonical(&self) -> String {
+        each_format!(self, it => it.canonical())
+    }
+
+    /// Returns the text that the registry stores with `normalize=true`.
+    #[must_use]
+    pub fn normalized(&self) -> String {
+        each_format!(self, it => it.normalized())
+    }
+
+    /// Returns a Protobuf schema as a base64 `FileDescriptorProto`, or `None` for other formats.
+    #[must_use]
+    pub fn serialized(&self) -> Option<String> {
+        match &self.0 {
+            Format::Protobuf(it) => Some(it.serialized()),
+            _ => None,
+        }
+    }
+
+    /// Returns the record's full name, as the record name strategies use it.
+    #[must_use]
+    pub fn record_name(&self, message: &[i32]) -> Option<String> {
+        each_format!(self, it => it.record_name(message))
+    }
+
+    /// Returns the indexes of the Protobuf message with this name.
+    #[must_use]
+    pub fn message_indexes(&self, name: &str) -> Option<Vec<i32>> {
+        match &self.0 {
+            Format::Protobuf(it) => it.message_indexes(name),
+            _ => None,
+        }
+    }
+
+    /// Returns the reasons why this schema cannot read records that were written with `writer`.
+    ///
+    /// # Errors
+    /// Fails if the comparison exceeds the budget.
+    pub fn incompatibilities(
+        &self,
+        writer: &Self,
+        policy: Policy,
+        budget: &mut Budget,
+    ) -> Result<Vec<Incompatibility>, TooComplex> {
+        match (&self.0, &writer.0) {
+            (Format::Avro(it), Format::Avro(writer)) => it.incompatibilities(writer, budget),
+            (Format::Protobuf(it), Format::Protobuf(writer)) => {
+                it.incompatibilities(writer, budget)
+            }
+            (Format::Json(it), Format::Json(writer)) => {
+                it.incompatibilities(writer, policy, budget)
+            }
+            _ => Ok(vec![Incompatibility {
+                error_type: "SCHEMA_TYPE_CHANGED",
+                path: "/".to_owned(),
+                reason: format!(
+                    "The reader's schema type is {}, but the writer's is {}",
+                    self.schema_type(),
+                    writer.schema_type()
+                ),
+            }]),
+        }
+    }
+
+    /// Checks that a payload decodes under this schema.
+    ///
+    /// # Errors
+    /// Names the first field that does not.
+    pub fn validate(&self, message: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
+        each_format!(self, it => it.validate(message, payload))
+    }
+
+    /// Decodes a payload to one line of JSON.
+    ///
+    /// # Errors
+    /// Names the first field that does not decode.
+    pub fn decode(&self, message: &[i32], payload: &[u8]) -> Result<String, PayloadError> {
+        each_format!(self, it => it.decode(message, payload))
+    }
+
+    /// Appends the payload for `value` to `out`.
+    ///
+    /// # Errors
+    /// Names the first field that does not match the schema.
+    pub fn encode(
+        &self,
+        message: &[i32],
+        value: &Json,
+        input: Input,
+        out: &mut Vec<u8>,
+    ) -> Result<(), PayloadError> {
+        each_format!(self, it => it.encode(message, value, input, out))
+    }
+}
