@@ -224,6 +224,10 @@ apis! {
     OttlaDescribeHealth = 20005: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Returns the delivery state of a share group.
     OttlaDescribeQueues = 20006: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Carries a request of the schema registry's REST API.
+    OttlaSchemaRegistry = 20007: 0..=0, advertised None, flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Acknowledges records that a share session on another connection holds.
+    OttlaAcknowledge = 20008: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

@@ -71,11 +71,12 @@ pub mod write_txn_markers;
 pub use add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 pub use add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 pub use admin::{
-    OttlaCompactTopicRequest, OttlaCompactTopicResponse, OttlaDeclareBrokerLostRequest,
-    OttlaDeclareBrokerLostResponse, OttlaDescribeBrokerRequest, OttlaDescribeBrokerResponse,
-    OttlaDescribeCompactionRequest, OttlaDescribeCompactionResponse, OttlaDescribeGroupLagRequest,
-    OttlaDescribeGroupLagResponse, OttlaDescribeHealthRequest, OttlaDescribeHealthResponse,
-    OttlaDescribeQueuesRequest, OttlaDescribeQueuesResponse,
+    OttlaAcknowledgeRequest, OttlaAcknowledgeResponse, OttlaCompactTopicRequest,
+    OttlaCompactTopicResponse, OttlaDeclareBrokerLostRequest, OttlaDeclareBrokerLostResponse,
+    OttlaDescribeBrokerRequest, OttlaDescribeBrokerResponse, OttlaDescribeCompactionRequest,
+    OttlaDescribeCompactionResponse, OttlaDescribeGroupLagRequest, OttlaDescribeGroupLagResponse,
+    OttlaDescribeHealthRequest, OttlaDescribeHealthResponse, OttlaDescribeQueuesRequest,
+    OttlaDescribeQueuesResponse, OttlaSchemaRegistryRequest, OttlaSchemaRegistryResponse,
 };
 pub use alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 pub use alter_configs::{AlterConfigsRequest, AlterConfigsResponse};

@@ -231,13 +231,7 @@ pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<KeyedRecord<'a>, RecordE
     let bytes = &records[..records.len() - rest.len()];
     skip(&mut body, 1)?;
     let (timestamp_delta, offset_delta) = (get_varlong(&mut body)?, get_varint(&mut body)?);
-    let key = match get_varint(&mut body)? {
-        -1 => None,
-        length => {
-            let length = usize::try_from(length).map_err(|_| RecordError::Length(length))?;
-            Some(body.split_off(..length).ok_or(RecordError::CutShort)?)
-        }
-    };
+    let key = take_slice(&mut body)?;
     let is_tombstone = !skip_bytes(&mut body, Nullable::Yes)?;
     *records = rest;
     Ok(KeyedRecord {
@@ -247,6 +241,64 @@ pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<KeyedRecord<'a>, RecordE
         key,
         is_tombstone,
     })
+}
+
+/// The key, value and headers of a record, borrowed from its batch.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordContents<'a> {
+    /// The record key.
+    pub key: Option<&'a [u8]>,
+    /// The record value, or `None` for a tombstone.
+    pub value: Option<&'a [u8]>,
+    /// The encoded headers, starting with their count.
+    headers: &'a [u8],
+}
+
+impl<'a> RecordContents<'a> {
+    /// Parses the first record in `records` and advances the slice past it.
+    ///
+    /// # Errors
+    /// Fails if the record is malformed. Record headers are not validated.
+    #[inline]
+    pub fn take(records: &mut &'a [u8]) -> Result<Self, RecordError> {
+        let (mut body, rest) = split(records)?;
+        skip(&mut body, 1)?;
+        get_varlong(&mut body)?;
+        get_varint(&mut body)?;
+        let (key, value) = (take_slice(&mut body)?, take_slice(&mut body)?);
+        *records = rest;
+        Ok(Self {
+            key,
+            value,
+            headers: body,
+        })
+    }
+
+    /// Returns the value of the last header with this name.
+    #[must_use]
+    #[inline]
+    pub fn header(&self, name: &str) -> Option<&'a [u8]> {
+        let (mut rest, mut found) = (self.headers, None);
+        for _ in 0..get_length(&mut rest).ok()? {
+            let (key, value) = (take_slice(&mut rest).ok()?, take_slice(&mut rest).ok()?);
+            if key == Some(name.as_bytes()) {
+                found = value;
+            }
+        }
+        found
+    }
+}
+
+/// Takes a nullable field with a length prefix from the front of `body`.
+#[inline]
+fn take_slice<'a>(body: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RecordError> {
+    match get_varint(body)? {
+        -1 => Ok(None),
+        length => {
+            let length = usize::try_from(length).map_err(|_| RecordError::Length(length))?;
+            Ok(Some(body.split_off(..length).ok_or(RecordError::CutShort)?))
+        }
+    }
 }
 
 /// Returns a copy of `records` with consecutive offset deltas starting at 0. This supports clients

@@ -494,6 +494,15 @@ impl Delivery {
         Ok(())
     }
 
+    /// Returns the delivery count of a record that is locked.
+    pub(crate) fn delivery_count(&self, offset: i64) -> Option<i16> {
+        let locked = self
+            .window
+            .at(offset)
+            .filter(|it| matches!(it.phase, Phase::Locked(..)));
+        locked.map(|it| it.deliveries)
+    }
+
     fn check_acknowledgement(
         &self,
         member: MemberId,

@@ -10,6 +10,7 @@ use ottla_controller::handle::ControllerHandle;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::Lane;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::admin;
 use ottla_protocol::messages::share_fetch::AcknowledgementBatch;
 use ottla_raft::Node;
 use ottla_replica::{ReadFailure, ReplicaSet};
@@ -272,6 +273,50 @@ impl Queues {
             return Err(ErrorCode::INVALID_RECORD_STATE.into());
         }
         partition.acknowledge(&session.group, session.member, &acknowledgements)
+    }
+
+    /// Like [`Queues::acknowledge`], for a session that may belong to another connection. The
+    /// request's epoch is ignored.
+    ///
+    /// # Errors
+    /// Also fails if the member has no session, or if a record has been delivered again since.
+    pub fn acknowledge_for(
+        &self,
+        request: &SessionRequest,
+        id: PartitionId,
+        deliveries: &[admin::Delivery],
+        kind: i8,
+    ) -> Result<PendingCommit, QueueError> {
+        let session = self.sessions.lock().find(request);
+        let session = session.ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
+        // Several workers can share one member, so holding the record is not enough.
+        let is_stale = self.led(id)?.with_group(&session.group, |it| {
+            let count_at = |offset| it.group.delivery.delivery_count(offset);
+            deliveries
+                .iter()
+                .any(|it| count_at(it.offset).is_some_and(|count| count != it.delivery_count))
+        });
+        if is_stale == Some(true) {
+            return Err(ErrorCode::INVALID_RECORD_STATE.into());
+        }
+        let batch = |it: &admin::Delivery| AcknowledgementBatch {
+            first_offset: it.offset,
+            last_offset: it.offset,
+            acknowledge_types: vec![kind],
+        };
+        self.acknowledge(
+            &session,
+            id,
+            &deliveries.iter().map(batch).collect::<Vec<_>>(),
+            true,
+        )
+    }
+
+    /// Returns whether a member has a session that holds records.
+    #[must_use]
+    pub fn holds_records(&self, request: &SessionRequest) -> bool {
+        let session = self.sessions.lock().find(request);
+        session.is_some_and(|it| self.holding_since(&it).is_some())
     }
 
     /// Begins a fetch, which is woken when one of the session's partitions has records.

@@ -206,6 +206,14 @@ impl Sessions {
         Ok(session)
     }
 
+    /// Returns a member's session without advancing its epoch.
+    pub(crate) fn find(&self, request: &SessionRequest) -> Option<Arc<ShareSession>> {
+        let found = self
+            .open
+            .get(&(request.group.clone(), request.member.clone()));
+        found.map(|(session, _)| Arc::clone(session))
+    }
+
     /// Removes and returns the sessions that a connection opened.
     pub(crate) fn remove_connection(&mut self, connection: u64) -> Vec<Arc<ShareSession>> {
         let from = self

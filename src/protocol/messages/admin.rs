@@ -1,6 +1,9 @@
 //! Ottla's admin API: operations for which Apache Kafka has no request. Each one applies to the
 //! broker that receives it.
 
+use bytes::Bytes;
+use ottla_base::ids::TopicId;
+
 use crate::error_code::ErrorCode;
 use crate::value::Text;
 use crate::wire::message;
@@ -275,5 +278,66 @@ message! {
         oldest_age_ms: i64 [0..],
         /// The reason why delivery or dead letters are blocked, or null.
         problem: Option<Text> [0..] [null 0..],
+    }
+}
+
+message! {
+    /// Carries a request of the schema registry's REST API.
+    request OttlaSchemaRegistry OttlaSchemaRegistryRequest -> OttlaSchemaRegistryResponse {
+        /// The HTTP method.
+        method: Text [0..],
+        /// The percent-encoded path and query.
+        target: Text [0..],
+        /// The JSON body, or empty if there is none.
+        body: Bytes [0..],
+    }
+
+    /// The response to [`OttlaSchemaRegistryRequest`].
+    response OttlaSchemaRegistry OttlaSchemaRegistryResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The HTTP status.
+        status: i16 [0..],
+        /// The body.
+        body: Bytes [0..],
+    }
+}
+
+message! {
+    /// Acknowledges records of one partition without advancing the share session that holds them.
+    request OttlaAcknowledge OttlaAcknowledgeRequest -> OttlaAcknowledgeResponse {
+        /// The group id.
+        group_id: Text [0..],
+        /// The member id of the share session.
+        member_id: Text [0..],
+        /// The topic id.
+        topic_id: TopicId [0..],
+        /// The partition index.
+        partition_index: i32 [0..],
+        /// The acknowledge type, as in ShareAcknowledge.
+        acknowledge_type: i8 [0..],
+        /// The records, in offset order. They succeed or fail together. Without any, the request
+        /// only asks whether the session holds records.
+        deliveries: Vec<Delivery> [0..],
+    }
+
+    /// One delivery of a record.
+    part Delivery {
+        /// The record's offset.
+        offset: i64 [0..],
+        /// The delivery count with which it was acquired.
+        delivery_count: i16 [0..],
+    }
+
+    /// The response to [`OttlaAcknowledgeRequest`].
+    response OttlaAcknowledge OttlaAcknowledgeResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+        /// Whether the session holds records on this broker. Set only if the request had none.
+        holds_records: bool [0..],
     }
 }

@@ -2,7 +2,10 @@
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::share_acknowledge::{PartitionData, ShareAcknowledgeTopicResponse};
-use ottla_protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use ottla_protocol::messages::{
+    OttlaAcknowledgeRequest, OttlaAcknowledgeResponse, ShareAcknowledgeRequest,
+    ShareAcknowledgeResponse,
+};
 use ottla_queue::QueueError;
 
 use super::session::{self, Acknowledgements, LeaderHints, error_fields, partition_id};
@@ -18,6 +21,37 @@ pub async fn handle(call: &Call, request: ShareAcknowledgeRequest) -> ShareAckno
             ..Default::default()
         }
     })
+}
+
+/// Handles one OttlaAcknowledge request.
+pub async fn for_session(
+    call: &Call,
+    request: OttlaAcknowledgeRequest,
+) -> OttlaAcknowledgeResponse {
+    let acknowledge = async {
+        let (group, member) = (Some(request.group_id), Some(request.member_id));
+        let identity = session::session_request(call, group, member, 0)?;
+        if request.deliveries.is_empty() {
+            return Ok(call.context.queues.holds_records(&identity));
+        }
+        let id = partition_id(request.topic_id, request.partition_index);
+        session::authorize_read(call, id)?;
+        let (queues, kind) = (&call.context.queues, request.acknowledge_type);
+        queues
+            .acknowledge_for(&identity, id, &request.deliveries, kind)?
+            .wait()
+            .await?;
+        Ok(false)
+    };
+    let outcome: Result<bool, QueueError> = acknowledge.await;
+    let holds_records = matches!(outcome, Ok(true));
+    let (error_code, error_message) = error_fields(call, outcome.map(drop));
+    OttlaAcknowledgeResponse {
+        error_code,
+        error_message,
+        holds_records,
+        ..Default::default()
+    }
 }
 
 async fn acknowledge(
