@@ -84,12 +84,18 @@ impl<M: StateMachine> SharedMachine for Mutex<M, M::Lock> {
     }
 
     fn snapshot(&self) -> (Bytes, Offset) {
-        let machine = self.lock();
-        (machine.snapshot(), machine.log_start())
+        let (finish, log_start) = {
+            let machine = self.lock();
+            (machine.begin_snapshot(), machine.log_start())
+        };
+        (finish(), log_start)
     }
 
     fn restore(self: Arc<Self>, snapshot: &[u8]) -> Result<RestoredState, MachineError> {
         let machine = M::restore(snapshot)?;
-        Ok(Box::new(move || *self.lock() = machine))
+        Ok(Box::new(move || {
+            // The old state is freed after the lock is released.
+            let _old = std::mem::replace(&mut *self.lock(), machine);
+        }))
     }
 }

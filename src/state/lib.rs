@@ -25,6 +25,7 @@ pub mod metadata;
 pub mod partition;
 pub mod producer_state;
 pub mod queues;
+pub mod schemas;
 pub mod shard;
 pub mod state_codec;
 pub mod topic_config;
@@ -76,6 +77,13 @@ pub trait StateMachine: Send + 'static {
     /// Serializes the whole state for [`StateMachine::restore`]. Equal states produce identical
     /// bytes.
     fn snapshot(&self) -> Bytes;
+
+    /// Like [`StateMachine::snapshot`], but may leave part of the work to the returned closure, which
+    /// is called after the state machine's lock is released.
+    fn begin_snapshot(&self) -> Box<dyn FnOnce() -> Bytes> {
+        let snapshot = self.snapshot();
+        Box::new(move || snapshot)
+    }
 
     /// Restores the state machine from a snapshot.
     ///

@@ -38,6 +38,7 @@ pub mod reassign;
 mod recent_changes;
 pub mod record;
 mod replica_counts;
+mod schemas;
 mod scope;
 mod state;
 pub mod topics;

@@ -7,11 +7,13 @@
 //! The order of precedence is: topic config, dynamic per-broker config, dynamic cluster-wide
 //! default, the broker's config file, built-in default.
 
+mod schema_rules;
 mod table;
 
 use std::collections::BTreeMap;
 
 use ottla_protocol::batch::BATCH_BYTES_MAX;
+pub use schema_rules::{SchemaRule, SchemaRules, SubjectStrategy, is_schema_config};
 pub use table::DEFINITIONS;
 
 use crate::compaction::CompactionConfig;
@@ -569,6 +571,8 @@ pub struct TopicConfig {
     pub accepts_dead_letters: bool,
     /// `ottla.retention.wait.for.queues`.
     pub waits_for_queues: bool,
+    /// The schema validation, or `None` if it is off.
+    pub schemas: Option<std::sync::Arc<SchemaRules>>,
 }
 
 impl TopicConfig {
@@ -628,6 +632,10 @@ impl TopicConfig {
             flush_ms: number("flush.ms"),
             accepts_dead_letters: text(DEAD_LETTER_ENABLE).eq_ignore_ascii_case("true"),
             waits_for_queues: text(WAIT_FOR_QUEUES).eq_ignore_ascii_case("true"),
+            schemas: Some(topic)
+                .filter(|topic| topic.keys().any(|name| is_schema_config(name)))
+                .and_then(|_| SchemaRules::resolve(text))
+                .map(Into::into),
         }
     }
 }

@@ -29,6 +29,7 @@ use ottla_state::metadata::{
     ClusterMetadata, ClusterVersion, CoordinatorKind, DirectoryId, Record,
 };
 use ottla_state::partition::PartitionState;
+use ottla_state::schemas::SchemaChange;
 use ottla_state::topic_config::Durability;
 use rand::Rng;
 
@@ -261,6 +262,10 @@ async fn bootstrap_cluster(
                 (is_closed && level >= ClusterVersion::SECURITY)
                     .then_some(Record::Access(AccessChange::Enforced(true))),
             );
+            let ports = controller
+                .schemas()
+                .guarded(SchemaChange::DefaultPortsEnabled);
+            records.extend((level >= ClusterVersion::SCHEMAS).then_some(Record::Schema(ports)));
         }
         Ok::<_, Infallible>((records, ()))
     };

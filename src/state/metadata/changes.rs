@@ -21,6 +21,9 @@ impl ClusterMetadata {
     /// Adds `record` to the change history. Must be called before the record is applied, while the
     /// name of a deleted topic can still be looked up.
     pub(super) fn track_change(&mut self, record: &Record, at: RaftIndex) {
+        if !matches!(record, Record::Schema(_)) {
+            self.changes.metadata_changed = at;
+        }
         let name = |topic: &TopicId| self.topics.get(topic).map(|topic| topic.name.clone());
         let all_of = |topic: TopicId| from(topic, PartitionIndex(0));
         let (span, topic) = match record {
@@ -68,6 +71,7 @@ impl ClusterMetadata {
             | Record::ProducerIdsReserved { .. }
             | Record::Access(_)
             | Record::Queue(_)
+            | Record::Schema(_)
             | Record::LevelRaised { .. } => return,
         };
         self.changes.push(Change { at, span, topic });
@@ -83,7 +87,8 @@ impl ClusterMetadata {
     /// the same way now.
     ///
     /// Many brokers register or complete reassignments at once, and those decisions depend only on
-    /// one broker or partition. Every other decision requires an unchanged state.
+    /// one broker or partition. A change to the schema registry has its own guards. Every other
+    /// decision requires that nothing but the registry has changed.
     #[must_use]
     pub fn is_still_valid(&self, records: &[Record], version: RaftIndex) -> bool {
         let is_unaffected = |record: &Record| match record {
@@ -99,7 +104,8 @@ impl ClusterMetadata {
             | Record::Access(access::AccessChange::Listeners(broker, _)) => {
                 self.changes.registration_changed(*broker) <= version
             }
-            _ => false,
+            Record::Schema(update) => self.schemas.accepts(update),
+            _ => self.changes.metadata_changed <= version,
         };
         version == self.version() || version < self.version() && records.iter().all(is_unaffected)
     }

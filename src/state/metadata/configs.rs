@@ -186,6 +186,7 @@ impl ClusterMetadata {
         values: &Values,
     ) -> Result<(), ControllerError> {
         self.check_queue_topic_configs(values)?;
+        self.check_schema_topic_configs(values)?;
         let mut others = values.clone();
         if let Resource::Broker(broker) = resource
             && let Some(drain) = others.remove(DRAIN)

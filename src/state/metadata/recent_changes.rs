@@ -33,6 +33,8 @@ pub(super) struct Changes {
     registrations: BTreeMap<BrokerId, RaftIndex>,
     /// An upper bound on the index of the last entry that changed any broker's registration.
     pub(super) brokers_changed: RaftIndex,
+    /// An upper bound on the index of the last entry that changed anything but the schema registry.
+    pub(super) metadata_changed: RaftIndex,
 }
 
 /// Always equal, so that the change history is ignored when controller states are compared.
@@ -51,6 +53,7 @@ impl Changes {
             forgotten: version,
             restored: version,
             brokers_changed: version,
+            metadata_changed: version,
             ..Self::default()
         }
     }

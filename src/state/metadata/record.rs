@@ -11,6 +11,7 @@ use ottla_base::ids::{
 use super::cluster_version::ClusterVersion;
 use super::queue_registry::QueueChange;
 use crate::access;
+use crate::schemas::SchemaUpdate;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::topic_config::Values;
 
@@ -41,6 +42,8 @@ const LEVEL_RAISED: u8 = 17;
 const ACCESS: u8 = 18;
 /// Requires cluster version 7.
 const QUEUE: u8 = 19;
+/// Requires cluster version 8.
+const SCHEMA: u8 = 20;
 
 // Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
@@ -223,6 +226,8 @@ pub enum Record {
     Access(access::AccessChange),
     /// Group configs or share group subscriptions have changed.
     Queue(QueueChange),
+    /// The schema registry has changed.
+    Schema(SchemaUpdate),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -335,6 +340,10 @@ impl Record {
                 out.u8(QUEUE);
                 change.write(out);
             }
+            Self::Schema(update) => {
+                out.u8(SCHEMA);
+                update.write(out);
+            }
             Self::ReplicaRefounded {
                 partition,
                 old,
@@ -412,6 +421,7 @@ impl Record {
             },
             ACCESS => Self::Access(access::AccessChange::read(from)?),
             QUEUE => Self::Queue(QueueChange::read(from)?),
+            SCHEMA => Self::Schema(SchemaUpdate::read(from)?),
             BROKER_LOST => Self::BrokerLost {
                 broker: BrokerId(from.i32("broker id")?),
             },

@@ -1,6 +1,7 @@
 //! The cluster metadata: its accessors, record application and snapshot encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_base::ids::{
@@ -17,6 +18,7 @@ use super::record::{self, DirectoryId, Endpoints, Record, Resource, Topic};
 use super::replica_counts::ReplicaCounts;
 use super::scope::PartitionScope;
 use crate::access::Access;
+use crate::schemas::SchemaStore;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::topic_config::Values;
 use crate::{CommittedEntry, MachineError, Payload, StateMachine};
@@ -29,6 +31,8 @@ pub(super) const LEVEL_SNAPSHOT_VERSION: u8 = 5;
 pub(super) const ACCESS_SNAPSHOT_VERSION: u8 = 6;
 /// The snapshot format that adds group configs and share group subscriptions.
 pub(super) const QUEUES_SNAPSHOT_VERSION: u8 = 7;
+/// The snapshot format that adds the schema registry.
+pub(super) const SCHEMAS_SNAPSHOT_VERSION: u8 = 8;
 /// From this size on, a checkpoint is deferred until the log has grown by as much.
 const LARGE_SNAPSHOT_BYTES: u64 = 256 << 10;
 
@@ -83,6 +87,7 @@ pub struct ClusterMetadata {
     pub(super) level: ClusterVersion,
     pub(super) access: Access,
     pub(super) queues: QueueRegistry,
+    pub(super) schemas: Arc<SchemaStore>,
     pub(super) changes: recent_changes::Changes,
 }
 
@@ -331,6 +336,10 @@ impl ClusterMetadata {
                 self.queues.apply(change);
                 true
             }
+            Record::Schema(update) => {
+                self.level >= ClusterVersion::SCHEMAS
+                    && Arc::make_mut(&mut self.schemas).apply(update)
+            }
             Record::ReplicaRefounded {
                 partition,
                 old,
@@ -496,7 +505,7 @@ impl ClusterMetadata {
     }
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
-        let version = from.versions(1..=QUEUES_SNAPSHOT_VERSION)?;
+        let version = from.versions(1..=SCHEMAS_SNAPSHOT_VERSION)?;
         let mut state = Self::default();
         if version >= 2 {
             state.version = RaftIndex(from.u64("version")?);
@@ -619,6 +628,9 @@ impl ClusterMetadata {
         if version >= QUEUES_SNAPSHOT_VERSION {
             self.queues = QueueRegistry::read(from)?;
         }
+        if version >= SCHEMAS_SNAPSHOT_VERSION {
+            self.schemas = SchemaStore::read(from)?.into();
+        }
         Ok(())
     }
 }
@@ -647,7 +659,8 @@ impl StateMachine for ClusterMetadata {
         let bytes = self.topics.len() * record::TOPIC_BYTES_MIN
             + self.partitions * size_of::<u32>()
             + self.counts.total() * record::REPLICA_BYTES
-            + self.queues.snapshot_bytes();
+            + self.queues.snapshot_bytes()
+            + self.schemas.size_bytes();
         let bytes = u64::try_from(bytes).expect("a size fits");
         if bytes < LARGE_SNAPSHOT_BYTES {
             0
@@ -657,7 +670,12 @@ impl StateMachine for ClusterMetadata {
     }
 
     fn snapshot(&self) -> Bytes {
+        self.begin_snapshot()()
+    }
+
+    fn begin_snapshot(&self) -> Box<dyn FnOnce() -> Bytes> {
         let version = match self.level {
+            level if level >= ClusterVersion::SCHEMAS => SCHEMAS_SNAPSHOT_VERSION,
             level if level >= ClusterVersion::QUEUES => QUEUES_SNAPSHOT_VERSION,
             level if level >= ClusterVersion::SECURITY => ACCESS_SNAPSHOT_VERSION,
             level if level > ClusterVersion::FIRST => LEVEL_SNAPSHOT_VERSION,
@@ -727,7 +745,13 @@ impl StateMachine for ClusterMetadata {
         if version >= QUEUES_SNAPSHOT_VERSION {
             self.queues.write(&mut out);
         }
-        out.finish()
+        let schemas = Arc::clone(&self.schemas);
+        Box::new(move || {
+            if version >= SCHEMAS_SNAPSHOT_VERSION {
+                schemas.write(&mut out);
+            }
+            out.finish()
+        })
     }
 
     fn restore(snapshot: &[u8]) -> Result<Self, MachineError> {

@@ -130,6 +130,7 @@ impl ClusterMetadata {
         self.check_name_is_free(&new.name, taken)?;
         let configs = check_new_configs(&new.configs)?;
         self.check_queue_topic_configs(&configs)?;
+        self.check_schema_topic_configs(&configs)?;
         let brokers = if new.assignments.is_empty() {
             self.place(new, defaults, is_alive, taken)?
         } else {

@@ -2,6 +2,34 @@
 
 use super::{ConfigType, Definition, Validator};
 
+const fn schema_flag(name: &'static str, doc: &'static str) -> Definition {
+    Definition {
+        name,
+        broker_name: None,
+        broker_default: false,
+        kind: ConfigType::Boolean,
+        default: "false",
+        valid: Validator::Any,
+        doc,
+    }
+}
+
+const fn subject_strategy(name: &'static str, doc: &'static str) -> Definition {
+    Definition {
+        kind: ConfigType::String,
+        default: "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+        valid: Validator::OneOf(&[
+            "TopicNameStrategy",
+            "RecordNameStrategy",
+            "TopicRecordNameStrategy",
+            "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+            "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+            "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+        ]),
+        ..schema_flag(name, doc)
+    }
+}
+
 /// The definitions of all topic configs, sorted by name.
 pub static DEFINITIONS: &[Definition] = &[
     Definition {
@@ -54,6 +82,31 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "The compression level for compression.type=zstd, used when the broker recompresses \
               a batch that was produced with another codec.",
     },
+    schema_flag(
+        "confluent.key.schema.validation",
+        "Whether each key must name a schema of its subject. Null keys are accepted.",
+    ),
+    subject_strategy(
+        "confluent.key.subject.name.strategy",
+        "How schema validation names the subject of a key.",
+    ),
+    Definition {
+        name: "confluent.schema.validation.context.name",
+        broker_name: None,
+        broker_default: false,
+        kind: ConfigType::String,
+        default: "default",
+        valid: Validator::Any,
+        doc: "The registry context in which schema validation looks up subjects.",
+    },
+    schema_flag(
+        "confluent.value.schema.validation",
+        "Whether each value must name a schema of its subject. Tombstones are accepted.",
+    ),
+    subject_strategy(
+        "confluent.value.subject.name.strategy",
+        "How schema validation names the subject of a value.",
+    ),
     Definition {
         name: "delete.retention.ms",
         broker_name: Some("log.cleaner.delete.retention.ms"),
@@ -240,6 +293,10 @@ pub static DEFINITIONS: &[Definition] = &[
               `page-cache`, after it reaches the operating system's page cache, so a broker can \
               lose the write in a power failure.",
     },
+    schema_flag(
+        "ottla.key.schema.payload.validation",
+        "Whether each key must name a schema of its subject and decode under it.",
+    ),
     Definition {
         name: "ottla.retention.wait.for.queues",
         broker_name: None,
@@ -250,6 +307,10 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "Whether retention.ms keeps the records that a share group has not finished. \
               retention.bytes still applies.",
     },
+    schema_flag(
+        "ottla.value.schema.payload.validation",
+        "Whether each value must name a schema of its subject and decode under it.",
+    ),
     Definition {
         name: "preallocate",
         broker_name: Some("log.preallocate"),
@@ -260,6 +321,22 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "Whether to preallocate the file of a new segment. Accepted but ignored, because \
               disk space is always reserved before a write.",
     },
+    schema_flag(
+        "redpanda.key.schema.id.validation",
+        "Another name for confluent.key.schema.validation.",
+    ),
+    subject_strategy(
+        "redpanda.key.subject.name.strategy",
+        "Another name for confluent.key.subject.name.strategy.",
+    ),
+    schema_flag(
+        "redpanda.value.schema.id.validation",
+        "Another name for confluent.value.schema.validation.",
+    ),
+    subject_strategy(
+        "redpanda.value.subject.name.strategy",
+        "Another name for confluent.value.subject.name.strategy.",
+    ),
     Definition {
         name: "remote.log.copy.disable",
         broker_name: None,
