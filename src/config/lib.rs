@@ -12,6 +12,7 @@
 mod entries;
 mod environment;
 mod host_port;
+mod http_ports;
 mod java_regex;
 pub mod lenient;
 mod listener;
@@ -30,6 +31,7 @@ use std::path::PathBuf;
 pub use entries::{ConfigEntry, entries};
 pub use environment::kafka_hint;
 pub use host_port::HostPort;
+pub use http_ports::{COMPATIBILITY_LEVELS, Gateway, HttpListen, Registry};
 pub use listener::{ClientCertificates, Listener, Protocol};
 use ottla_base::ids::BrokerId;
 pub use principal_rules::PrincipalRules;
@@ -66,6 +68,10 @@ pub struct Config {
     pub log: Log,
     /// The listener for `/metrics`, `/healthz` and `/readyz`.
     pub admin: Admin,
+    /// The schema registry.
+    pub registry: Registry,
+    /// The HTTP gateway.
+    pub gateway: Gateway,
     /// The TLS certificates shared by all ports.
     pub tls: Tls,
     /// Client authentication and super users.
@@ -506,9 +512,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 59 general keys and 33
+/// A cap on the number of keys, to keep the configuration manageable: 62 general keys and 36
 /// security keys.
-const KEYS_MAX: usize = 59 + 33;
+const KEYS_MAX: usize = 62 + 36;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -784,6 +790,25 @@ const KEYS: &[Key] = &[
     }),
     key("admin", "otlp_authorization", |c, v| {
         Secret::read(v).map(|secret| c.admin.otlp_authorization = secret)
+    }),
+    key("registry", "listen", |c, v| {
+        HttpListen::read(v).map(|it| c.registry.listen = it)
+    }),
+    key("registry", "tls", |c, v| {
+        v.boolean().map(|yes| c.registry.tls = yes)
+    }),
+    key("registry", "compatibility", |c, v| {
+        v.word(&COMPATIBILITY_LEVELS.map(|it| (it, it)))
+            .map(|it| c.registry.compatibility = it)
+    }),
+    key("gateway", "listen", |c, v| {
+        HttpListen::read(v).map(|it| c.gateway.listen = it)
+    }),
+    key("gateway", "tls", |c, v| {
+        v.boolean().map(|yes| c.gateway.tls = yes)
+    }),
+    key("gateway", "origins", |c, v| {
+        http_ports::origins(v).map(|it| c.gateway.origins = it)
     }),
     key("tls", "dir", |c, v| {
         v.path_or_empty().map(|path| c.tls.dir = path)

@@ -176,6 +176,12 @@ impl Config {
             tls.files_of(&self.admin.certificate),
         );
         let is_half = |own: &CertificateFiles| own.cert.is_some() != own.key.is_some();
+        let has_client_certificate = tls.files_of(&CertificateFiles::default()).cert.is_some()
+            || self
+                .kafka
+                .all_listeners()
+                .iter()
+                .any(|it| it.protocol.has_tls());
         let rules = [
             (
                 is_half(&self.cluster.certificate),
@@ -215,6 +221,16 @@ impl Config {
             (
                 self.admin.tls && admin.cert.is_none(),
                 "admin.tls",
+                NO_CERTIFICATE,
+            ),
+            (
+                self.registry.tls && !has_client_certificate,
+                "registry.tls",
+                NO_CERTIFICATE,
+            ),
+            (
+                self.gateway.tls && !has_client_certificate,
+                "gateway.tls",
                 NO_CERTIFICATE,
             ),
             (
@@ -337,6 +353,8 @@ impl Config {
             ("kafka.listen", Some(&self.kafka.listen)),
             ("cluster.listen", cluster),
             ("admin.listen", self.admin.listen.as_ref()),
+            ("registry.listen", self.registry.listen.address()),
+            ("gateway.listen", self.gateway.listen.address()),
         ];
         let all = all.into_iter().chain(
             self.kafka
