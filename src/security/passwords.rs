@@ -2,6 +2,7 @@
 //! other users.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::reloaded::Reloaded;
@@ -25,7 +26,7 @@ pub(super) struct Passwords {
     pub(super) admin: Option<Reloaded<Vec<(ScramHash, Credential)>>>,
     failures: Buckets,
     /// Held while a password is hashed, so that authentication uses at most one core.
-    hashing: tokio::sync::Mutex<()>,
+    hashing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Passwords {
@@ -88,9 +89,9 @@ impl Passwords {
         let bucket = self.bucket(address, user);
         // Check the rate limit again after taking the lock. Otherwise all attempts that queued for
         // the lock together would bypass the limit.
-        let _turn = loop {
+        let turn = loop {
             self.await_attempt(bucket).await;
-            let turn = self.hashing.lock().await;
+            let turn = Arc::clone(&self.hashing).lock_owned().await;
             if self.failures.debt(bucket, Instant::now()).is_zero() {
                 break turn;
             }
@@ -101,7 +102,9 @@ impl Passwords {
                 .iter()
                 .any(|(hash, known)| scram::verify_password(*hash, known, &password))
         };
-        let fits = tokio::task::spawn_blocking(fits).await.unwrap_or(false);
+        // The lock moves with the work, which goes on if the client disconnects.
+        let hashed = tokio::task::spawn_blocking(move || (fits(), turn)).await;
+        let fits = hashed.as_ref().is_ok_and(|(fits, _)| *fits);
         self.failures
             .take(bucket, if fits { 0.0 } else { 1.0 }, Instant::now());
         fits
