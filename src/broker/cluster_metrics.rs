@@ -37,6 +37,17 @@ impl ClusterMetricsCollector {
                 controller.partition_count(),
             )
         });
+        let (schemas, http) = (
+            self.controller.read(|it| Arc::clone(it.schemas())),
+            &self.metrics.http,
+        );
+        for (gauge, count) in [
+            (&http.schema_subjects, schemas.subject_count()),
+            (&http.schema_versions, schemas.version_count()),
+            (&http.schema_bytes, schemas.size_bytes()),
+        ] {
+            gauge.set(count.try_into().unwrap_or(i64::MAX));
+        }
         let reachable = self.reachable();
         let version = || PartitionsVersion::of(node, &self.controller, &self.replicas);
         let scanned = self.partitions.get(version, self.scan()).await;

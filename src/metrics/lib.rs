@@ -11,6 +11,7 @@ mod cluster;
 mod compaction;
 mod deprecated_names;
 mod groups;
+mod http;
 pub mod otlp;
 mod queues;
 pub mod report;
@@ -27,6 +28,7 @@ use std::time::Duration;
 pub use cluster::{ClusterStats, ReplicationLag};
 pub use compaction::{CompactionMetrics, CompactionStats};
 pub use groups::{GroupPosition, GroupStats};
+pub use http::{HttpMetrics, PortMetrics};
 use ottla_base::ids::TopicId;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder, NoLabelSet, text};
@@ -168,6 +170,8 @@ pub struct Metrics {
     partitions_compared: Counter,
     /// The log compaction metrics.
     pub compaction: CompactionMetrics,
+    /// The metrics of the schema registry and the gateway.
+    pub http: HttpMetrics,
     groups: Arc<groups::GroupCollector>,
     topics: Arc<topics::TopicCollector>,
     cluster: Arc<cluster::ClusterCollector>,
@@ -315,6 +319,7 @@ impl Metrics {
             partitions_offline,
             partitions_compared,
             compaction: CompactionMetrics::register(&mut registry),
+            http: HttpMetrics::register(&mut registry),
             groups: collector(&mut registry),
             topics: collector(&mut registry),
             cluster: collector(&mut registry),

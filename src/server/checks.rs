@@ -26,7 +26,7 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
             (Create, Cluster),
             (Describe, Cluster),
         ],
-        Api::OffsetCommit | Api::ShareFetch | Api::ShareAcknowledge => {
+        Api::OffsetCommit | Api::ShareFetch | Api::ShareAcknowledge | Api::OttlaAcknowledge => {
             &[(Read, Group), (Read, Topic)]
         }
         Api::ShareGroupHeartbeat | Api::AlterShareGroupOffsets => {
@@ -81,6 +81,13 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::DescribeClientQuotas | Api::ListConfigResources => &[(DescribeConfigs, Cluster)],
         Api::OttlaDescribeBroker | Api::OttlaDescribeGroupLag => &[(DescribeConfigs, Cluster)],
         Api::OttlaDescribeCompaction => &[(DescribeConfigs, Topic)],
+        Api::OttlaSchemaRegistry => &[
+            (Read, Topic),
+            (Write, Topic),
+            (Delete, Topic),
+            (AlterConfigs, Topic),
+            (AlterConfigs, Cluster),
+        ],
         Api::OttlaCompactTopic => &[(AlterConfigs, Topic)],
         Api::OttlaDeclareBrokerLost => &[(AlterConfigs, Cluster), (Alter, Cluster)],
         Api::AlterClientQuotas => &[(AlterConfigs, Cluster)],

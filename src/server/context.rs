@@ -30,6 +30,7 @@ use crate::listener::OpenListener;
 use crate::log_limiter::LogLimiter;
 use crate::memory::RequestMemory;
 use crate::scan_cache::ScanCache;
+use crate::schemas::Schemas;
 use crate::throttle::Throttle;
 
 /// Limits on client connections and requests.
@@ -124,6 +125,8 @@ pub struct Context {
     pub queues: Arc<Queues>,
     /// The bounds on group configs.
     pub group_bounds: Bounds,
+    /// The parsed schemas and the registry's API.
+    pub schemas: Schemas,
     /// Defaults for new topics.
     pub topics: TopicDefaults,
     /// Tracks whether the seed brokers have joined. Topic creation with the default replication

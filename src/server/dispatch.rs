@@ -21,7 +21,7 @@ use crate::handlers::share::{self, offsets};
 use crate::handlers::{
     admin, alter_user_scram_credentials as alter_users,
     describe_user_scram_credentials as describe_users, join_group, list_config_resources,
-    sync_group,
+    schema_registry, sync_group,
 };
 use crate::memory::MemoryPermit;
 use crate::reply::{ConnectionError, ReplySlot};
@@ -226,6 +226,8 @@ async fn handle(
         ApiKey::AlterShareGroupOffsets => run_handler(call, body, offsets::alter).await,
         ApiKey::DeleteShareGroupOffsets => run_handler(call, body, offsets::delete).await,
         ApiKey::OttlaDescribeQueues => run_handler(call, body, share::queues::handle).await,
+        ApiKey::OttlaAcknowledge => run_handler(call, body, share::acknowledge::for_session).await,
+        ApiKey::OttlaSchemaRegistry => run_handler(call, body, schema_registry::handle).await,
         ApiKey::OttlaDescribeBroker => run_handler(call, body, admin::describe_broker).await,
         ApiKey::OttlaDescribeGroupLag => run_handler(call, body, admin::describe_group_lag).await,
         ApiKey::OttlaDescribeCompaction => {

@@ -56,6 +56,7 @@ impl BrokerComponents {
             transaction_rules: config.into(),
             queues: Arc::clone(&self.partitions.queues),
             group_bounds: group_bounds(config),
+            schemas: server::schemas::Schemas::default(),
             topics: server::TopicDefaults {
                 auto_create: config.topics.auto_create,
                 partitions: config.topics.partitions,

@@ -17,10 +17,12 @@ use ottla_replica::{AppendWaitResult, PendingAppend, SubmitError};
 use ottla_state::access::{Operation, Quota};
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::names::is_internal;
+use tokio::sync::OnceCell;
 use tokio::time::{Duration, Instant};
 
 use super::batch_sampler::BatchSampler;
-use super::produce_check::{ValidatedBatch, check, failed};
+use super::produce_check::{ValidatedBatch, check, failed, unpacked_max};
+use super::produce_schema;
 use super::produce_transaction::{TransactionVerification, not_admitted};
 use crate::brokers::BrokerEndpoint;
 use crate::call::Call;
@@ -102,6 +104,7 @@ pub async fn handle(
         None => TransactionVerification::default(),
     };
 
+    let caught_up = OnceCell::new();
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for (topic, found) in request
         .topic_data
@@ -126,7 +129,18 @@ pub async fn handle(
                         ErrorCode::INVALID_TOPIC_EXCEPTION,
                     )))
                 }
-                -1..=1 => submit(call, found, partition, acks, samples, &admissions).await,
+                -1..=1 => {
+                    submit(
+                        call,
+                        found,
+                        partition,
+                        acks,
+                        samples,
+                        &admissions,
+                        &caught_up,
+                    )
+                    .await
+                }
                 _ => ProduceOutcome::Known(Box::new(failed(
                     partition.index,
                     ErrorCode::INVALID_REQUIRED_ACKS,
@@ -273,6 +287,7 @@ async fn submit(
     acks: i16,
     samples: &BatchSampler,
     admissions: &TransactionVerification,
+    caught_up: &OnceCell<bool>,
 ) -> ProduceOutcome {
     let index = data.index;
     let known = |response| ProduceOutcome::Known(Box::new(response));
@@ -313,15 +328,34 @@ async fn submit(
     {
         tokio::task::yield_now().await;
     }
+    let checked = match checked {
+        Ok(checked) => checked,
+        Err(refused) => return known(refused.response(index)),
+    };
+    if let Some(rules) = &config.schemas {
+        let limit = unpacked_max(&config);
+        // Box the future so that other topics do not pay for its size.
+        let validation = Box::pin(produce_schema::validate(
+            &call.context,
+            topic,
+            rules,
+            &checked,
+            limit,
+            caught_up,
+        ));
+        if let Err(refused) = validation.await {
+            if refused.is_retriable() {
+                replica.expect_retry(&checked.header);
+            }
+            return known(refused.response(index));
+        }
+    }
     let ValidatedBatch {
         batch,
         header,
         append_time,
         ..
-    } = match checked {
-        Ok(checked) => checked,
-        Err(refused) => return known(refused.response(index)),
-    };
+    } = checked;
 
     let admission = match admissions.of(id, &header) {
         Ok(admission) => admission,

@@ -55,12 +55,25 @@ pub(super) struct BatchRejection {
 }
 
 impl BatchRejection {
-    fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+    pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
             message: message.into(),
             records: Vec::new(),
         }
+    }
+
+    /// Creates an `INVALID_RECORD` error that lists the invalid records.
+    pub(super) fn of_records(message: String, records: Vec<(i32, Text)>) -> Self {
+        Self {
+            records,
+            ..Self::new(ErrorCode::INVALID_RECORD, message)
+        }
+    }
+
+    /// Returns whether the producer will send the batch again.
+    pub(super) fn is_retriable(&self) -> bool {
+        self.code.is_retriable()
     }
 
     /// Converts the error into the partition's response.
@@ -127,11 +140,7 @@ pub(super) fn check(
         return Err(BatchRejection::new(ErrorCode::INVALID_TIMESTAMP, message));
     }
 
-    let max_packed = usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX);
-    let max_unpacked = max_packed
-        .saturating_mul(UNPACKED_FACTOR)
-        .clamp(UNPACKED_BYTES, UNPACKED_BYTES_MAX);
-    let max_unpacked = max_unpacked.max(max_packed);
+    let max_unpacked = unpacked_max(config);
     let mut looked = RecordChecks::new(config, &sent, now);
     if codec != Compression::None && !looked.is_needed(config, &sent) && !samples.take(codec) {
         return Ok(ValidatedBatch {
@@ -199,6 +208,15 @@ pub(super) fn check(
         append_time,
         unpacked_bytes,
     })
+}
+
+/// Returns the maximum decompressed size of a batch.
+pub(super) fn unpacked_max(config: &TopicConfig) -> usize {
+    let max_packed = usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX);
+    max_packed
+        .saturating_mul(UNPACKED_FACTOR)
+        .clamp(UNPACKED_BYTES, UNPACKED_BYTES_MAX)
+        .max(max_packed)
 }
 
 fn check_size(config: &TopicConfig, size: usize) -> Result<(), BatchRejection> {
