@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
 
-use crate::site::ConsoleContext;
+use crate::site::Site;
 
 /// Headers that indicate a proxy. A proxy may connect from this machine on behalf of remote users.
 const PROXY_HEADERS: [&str; 6] = [
@@ -21,9 +21,9 @@ const PROXY_HEADERS: [&str; 6] = [
     "x-real-ip",
 ];
 
-/// The access level that the console grants to a user. The brokers' ACLs apply in addition.
+/// The access level that the console or the gateway grants to a user. The brokers' ACLs apply in addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Access {
+pub enum Access {
     /// The user can only sign in.
     None,
     /// The user can view names, states and metrics.
@@ -45,9 +45,12 @@ fn host_of(authority: &str) -> Option<String> {
     Some(parsed.host().trim_matches(['[', ']']).to_ascii_lowercase())
 }
 
-/// Checks that the request is addressed to this console, and returns the access level for an
-/// anonymous user.
-pub(super) fn admit(site: &ConsoleContext, headers: &HeaderMap) -> Result<Access, String> {
+/// Checks that the request is addressed to this port. Returns whether it comes from this machine,
+/// without a proxy.
+///
+/// # Errors
+/// Returns a message for the client.
+pub fn check_host(site: &Site, headers: &HeaderMap) -> Result<bool, String> {
     let host = text(headers, header::HOST.as_str())
         .and_then(host_of)
         .ok_or("The request has no valid Host header.")?;
@@ -55,37 +58,64 @@ pub(super) fn admit(site: &ConsoleContext, headers: &HeaderMap) -> Result<Access
     let is_own = site.own_hosts.contains(&host) || site.named_hosts.contains(&host);
     if address.is_none() && host != "localhost" && !is_own {
         return Err(format!(
-            "This console is not served under the name {host}. To allow this name, add it to \
+            "This port is not served under the name {host}. To allow this name, add it to \
              admin.hosts."
         ));
     }
 
+    Ok(site.is_local
+        && (host == "localhost" || address.is_some_and(|address| address.is_loopback()))
+        && !PROXY_HEADERS.iter().any(|name| headers.contains_key(*name)))
+}
+
+/// Checks that the request is addressed to this console, and returns the access level for an
+/// anonymous user.
+///
+/// # Errors
+/// Returns a message for the client.
+pub fn admit(site: &Site, headers: &HeaderMap) -> Result<Access, String> {
+    let is_direct = check_host(site, headers)?;
     // Other sites may link here. Any other cross-site request could leak information through its
     // response time.
     if is_cross_site(headers) && text(headers, "sec-fetch-dest") != Some("document") {
         return Err("This console does not accept cross-site requests.".to_owned());
     }
 
-    let is_direct = (host == "localhost" || address.is_some_and(|address| address.is_loopback()))
-        && !PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
-    Ok(match &site.open {
+    Ok(anonymous_access(site, is_direct))
+}
+
+/// Returns the access level for an anonymous user, given the result of [`check_host`].
+#[must_use]
+pub fn anonymous_access(site: &Site, is_direct: bool) -> Access {
+    match &site.open {
         None => Access::None,
         Some(_) if site.has_token => Access::None,
-        Some(_) if site.is_local && is_direct => Access::Full,
+        Some(_) if is_direct => Access::Full,
         // In a secured cluster, a loopback-only listener may have permissions that remote anonymous
         // users must not get.
         Some(open) if !open.is_public && site.knows_users => Access::None,
         Some(_) => Access::Look,
-    })
+    }
 }
 
 fn is_cross_site(headers: &HeaderMap) -> bool {
     text(headers, "sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none"))
 }
 
-/// Returns whether a form was submitted from one of this console's pages, according to the
-/// browser's headers.
-pub(super) fn is_own_origin(site: &ConsoleContext, headers: &HeaderMap) -> bool {
+/// Like [`is_own_origin`], for ports without a CSRF token: the origin must equal `Host`, since
+/// another port of the same host is another site's.
+#[must_use]
+pub fn is_same_origin(headers: &HeaderMap) -> bool {
+    is_origin_among(&[], headers)
+}
+
+/// Returns whether a request comes from one of this port's own pages or from no page at all,
+/// according to the browser's headers.
+pub fn is_own_origin(site: &Site, headers: &HeaderMap) -> bool {
+    is_origin_among(&site.named_hosts, headers)
+}
+
+fn is_origin_among(named_hosts: &[String], headers: &HeaderMap) -> bool {
     let is_own = |origin: &str| {
         let Some((_, authority)) = origin.split_once("://") else {
             return false;
@@ -93,7 +123,7 @@ pub(super) fn is_own_origin(site: &ConsoleContext, headers: &HeaderMap) -> bool 
         // A proxy may have rewritten `Host`, so the names in `admin.hosts` are accepted too.
         text(headers, header::HOST.as_str())
             .is_some_and(|host| host.eq_ignore_ascii_case(authority))
-            || host_of(authority).is_some_and(|name| site.named_hosts.contains(&name))
+            || host_of(authority).is_some_and(|name| named_hosts.contains(&name))
     };
     !is_cross_site(headers) && text(headers, header::ORIGIN.as_str()).is_none_or(is_own)
 }
@@ -103,10 +133,10 @@ mod tests {
     use ottla_client::LocalRoute;
 
     use super::*;
-    use crate::site::ConsoleListener;
+    use crate::site::SiteListener;
 
-    fn entrance(is_public: bool) -> Option<ConsoleListener> {
-        Some(ConsoleListener {
+    fn entrance(is_public: bool) -> Option<SiteListener> {
+        Some(SiteListener {
             shortcut: LocalRoute {
                 advertised: String::new(),
                 bound: String::new(),
@@ -117,12 +147,12 @@ mod tests {
         })
     }
 
-    fn local() -> ConsoleContext {
-        ConsoleContext {
+    fn local() -> Site {
+        Site {
             is_local: true,
             open: entrance(false),
             named_hosts: vec!["kafka.example".to_owned()],
-            ..ConsoleContext::default()
+            ..Site::default()
         }
     }
 
@@ -134,12 +164,12 @@ mod tests {
 
     #[test]
     fn only_a_direct_loopback_request_gets_full_access_without_authentication() {
-        let access = |site: &ConsoleContext, host: &str| admit(site, &headers(&[("host", host)]));
+        let access = |site: &Site, host: &str| admit(site, &headers(&[("host", host)]));
         for host in ["localhost:9644", "LOCALHOST", "127.0.0.1:1", "[::1]:9644"] {
             assert_eq!(access(&local(), host), Ok(Access::Full), "{host}");
             assert_eq!(
                 access(
-                    &ConsoleContext {
+                    &Site {
                         is_local: false,
                         ..local()
                     },
@@ -150,7 +180,7 @@ mod tests {
             );
             assert_eq!(
                 access(
-                    &ConsoleContext {
+                    &Site {
                         has_token: true,
                         ..local()
                     },
@@ -161,7 +191,7 @@ mod tests {
             );
             assert_eq!(
                 access(
-                    &ConsoleContext {
+                    &Site {
                         open: None,
                         ..local()
                     },
@@ -196,7 +226,7 @@ mod tests {
     #[test]
     fn a_secured_cluster_denies_anonymous_remote_access_via_a_loopback_listener() {
         let (site, host) = (
-            ConsoleContext {
+            Site {
                 is_local: false,
                 knows_users: true,
                 ..local()
@@ -206,7 +236,7 @@ mod tests {
         assert_eq!(admit(&site, &host), Ok(Access::None));
         assert_eq!(
             admit(
-                &ConsoleContext {
+                &Site {
                     open: entrance(true),
                     ..site
                 },

@@ -1,5 +1,4 @@
-//! The console's view of its broker: the broker's host names, and the listeners that the console
-//! connects to.
+//! An HTTP port's view of its broker: the broker's host names, and the listeners to connect to.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -10,43 +9,51 @@ use ottla_command::connect::Failure;
 use ottla_config::{CertificateFiles, ClientCertificates, Config, Mechanism};
 use ottla_security::tls::local_config;
 
+/// An HTTP port and the broker behind it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ConsoleContext {
-    pub(super) cluster: String,
-    pub(super) broker: i32,
-    pub(super) port: u16,
-    pub(super) has_tls: bool,
-    /// Whether the admin port listens only on loopback.
-    pub(super) is_local: bool,
+pub struct Site {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The broker's id.
+    pub broker: i32,
+    /// The port number.
+    pub port: u16,
+    /// Whether the port uses HTTPS.
+    pub has_tls: bool,
+    /// Whether the port listens only on loopback.
+    pub is_local: bool,
     /// Whether `admin.token` is set, which means that anonymous users get no access.
-    pub(super) has_token: bool,
+    pub has_token: bool,
     /// The hosts that the broker advertises, in lower case.
-    pub(super) own_hosts: Vec<String>,
+    pub own_hosts: Vec<String>,
     /// The additional host names from `admin.hosts`.
-    pub(super) named_hosts: Vec<String>,
+    pub named_hosts: Vec<String>,
     /// A listener that requires no authentication.
-    pub(super) open: Option<ConsoleListener>,
+    pub open: Option<SiteListener>,
     /// A listener with SASL.
-    pub(super) closed: Option<ConsoleListener>,
+    pub closed: Option<SiteListener>,
     /// Whether any listener authenticates its clients, by SASL or by certificate.
-    pub(super) knows_users: bool,
-    pub(super) mechanisms: Vec<Mechanism>,
-    pub(super) config: Config,
+    pub knows_users: bool,
+    /// The SASL mechanisms that the broker offers.
+    pub mechanisms: Vec<Mechanism>,
+    /// The broker's configuration.
+    pub config: Config,
 }
 
 /// A listener of this broker.
 #[derive(Clone, Debug)]
-pub(super) struct ConsoleListener {
-    pub(super) shortcut: LocalRoute,
-    pub(super) has_tls: bool,
-    pub(super) is_public: bool,
-    pub(super) certificate: CertificateFiles,
+pub struct SiteListener {
+    pub(crate) shortcut: LocalRoute,
+    pub(crate) has_tls: bool,
+    /// Whether other hosts can connect to it.
+    pub is_public: bool,
+    pub(crate) certificate: CertificateFiles,
 }
 
-impl ConsoleContext {
-    /// Returns `None` if the console is disabled or the broker has no admin port.
-    pub(super) fn of(broker: &Broker, config: &Config) -> Option<Self> {
-        let address = broker.admin_address().filter(|_| config.admin.console)?;
+impl Site {
+    /// Describes one of the broker's HTTP ports.
+    #[must_use]
+    pub fn new(broker: &Broker, config: &Config, port: u16, is_local: bool, has_tls: bool) -> Self {
         let listeners = || {
             broker
                 .context()
@@ -54,7 +61,7 @@ impl ConsoleContext {
                 .iter()
                 .zip(broker.kafka_addresses())
         };
-        // Skip listeners that require a client certificate. The console never presents the broker's
+        // Skip listeners that require a client certificate. A site never presents the broker's
         // certificate, which would give its users a broker's permissions.
         let entrance = |has_sasl: bool| {
             let usable = listeners()
@@ -67,7 +74,7 @@ impl ConsoleContext {
                 bound: reachable(*bound).to_string(),
             };
             let is_public = !bound.ip().to_canonical().is_loopback();
-            Some(ConsoleListener {
+            Some(SiteListener {
                 shortcut,
                 has_tls: it.config.protocol.has_tls(),
                 is_public,
@@ -78,15 +85,17 @@ impl ConsoleContext {
         let advertised = listeners().map(|(it, _)| &it.advertised);
         let own = advertised
             .chain(&config.cluster.advertise)
-            .chain(&config.admin.listen);
+            .chain(&config.admin.listen)
+            .chain(config.registry.listen.address())
+            .chain(config.gateway.listen.address());
         let is_offered =
             |it: &&Mechanism| **it != Mechanism::OauthBearer || config.oauth.jwks.is_some();
-        Some(Self {
+        Self {
             cluster: config.cluster.name.clone(),
             broker: config.broker.id.0,
-            port: address.port(),
-            has_tls: config.admin.tls,
-            is_local: broker.is_admin_local(),
+            port,
+            has_tls,
+            is_local,
             has_token: config.admin.token.is_some(),
             own_hosts: own
                 .map(|address| address.host.to_ascii_lowercase())
@@ -103,13 +112,13 @@ impl ConsoleContext {
                 .copied()
                 .collect(),
             config: config.clone(),
-        })
+        }
     }
 
     /// Returns the mechanisms to try for a password. All enabled SCRAM mechanisms are tried,
     /// because a user may have credentials for only one. PLAIN sends the password itself, so it is
     /// used only if SCRAM is disabled.
-    pub(super) fn password_mechanisms(&self) -> Vec<Mechanism> {
+    pub fn password_mechanisms(&self) -> Vec<Mechanism> {
         let offered = |some: &[Mechanism]| {
             some.iter()
                 .filter(|it| self.mechanisms.contains(it))
@@ -125,7 +134,7 @@ impl ConsoleContext {
     }
 
     /// Connects to the broker as a signed-in user, or anonymously if `login` is `None`.
-    pub(super) async fn connect(
+    pub async fn connect(
         &self,
         login: Option<&Login>,
         timeout: Duration,
