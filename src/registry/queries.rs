@@ -1,0 +1,289 @@
+//! The requests that read subjects and schemas.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify};
+use ottla_state::schemas::{Guid, Name, SchemaStore, StoredSchema, Version};
+use serde_json::json;
+
+use crate::error::{ApiError, ApiResult, SCHEMA_NOT_FOUND, TOO_LARGE};
+use crate::request::{Outcome, Request, VersionId, is_context, reply};
+use crate::wire::{Metadata, SchemaResponse};
+
+/// The maximum size of the schemas in one list.
+const LIST_BYTES_MAX: usize = 64 << 20;
+
+/// Returns the readable subjects that match the `subjectPrefix` parameter. Without it, or with the
+/// wildcard context `:*:`, all contexts are listed.
+fn matching_subjects<'a>(request: &Request<'a>) -> Vec<&'a Name> {
+    let given = request.target.get("subjectPrefix");
+    let given = given.unwrap_or(if request.context == DEFAULT_CONTEXT {
+        ":*:"
+    } else {
+        ""
+    });
+    let prefixes: BTreeSet<String> = match given.strip_prefix(":*:") {
+        Some(prefix) => request
+            .store
+            .contexts()
+            .map(|it| qualify(it, prefix))
+            .collect(),
+        None => BTreeSet::from([qualify(request.context, given)]),
+    };
+    let mut subjects = Vec::new();
+    for prefix in &prefixes {
+        let named = request
+            .store
+            .subjects(prefix)
+            .filter(|it| context_of(it) == context_of(prefix));
+        subjects.extend(named.filter(|it| request.caller.sees(it)));
+    }
+    subjects.sort_unstable();
+    subjects
+}
+
+pub(crate) fn subjects(request: &Request<'_>) -> ApiResult<Outcome> {
+    let is_selected = |it: &&Name| request.selects(request.live_versions(it).next_back().is_none());
+    reply(
+        &request.page(
+            matching_subjects(request)
+                .into_iter()
+                .filter(is_selected)
+                .map(|it| &**it),
+        )?,
+    )
+}
+
+pub(crate) fn contexts(request: &Request<'_>) -> ApiResult<Outcome> {
+    let is_visible = |context: &&str| {
+        request
+            .store
+            .subjects(&qualify(context, ""))
+            .any(|it| request.caller.sees(it))
+    };
+    let named = request.store.contexts().map(|it| &**it).filter(is_visible);
+    let all: BTreeSet<&str> = named.chain([DEFAULT_CONTEXT]).collect();
+    reply(&request.page(all.into_iter())?)
+}
+
+pub(crate) fn schemas(request: &Request<'_>) -> ApiResult<Outcome> {
+    let only_latest = request.target.flag("latestOnly");
+    let versions = matching_subjects(request).into_iter().flat_map(|subject| {
+        let mut versions = request
+            .store
+            .versions(subject)
+            .filter(|it| request.selects(it.is_deleted));
+        let latest = versions.next_back();
+        let earlier = versions.take(if only_latest { 0 } else { usize::MAX });
+        earlier.chain(latest).map(move |version| (subject, version))
+    });
+    let page = request.page(versions)?;
+    if page
+        .iter()
+        .map(|it| it.0.len() + it.1.schema.size_bytes())
+        .sum::<usize>()
+        > LIST_BYTES_MAX
+    {
+        let why = format!(
+            "The schemas have more than {LIST_BYTES_MAX} bytes. Use offset and limit, or subjectPrefix."
+        );
+        return Err(ApiError::new(TOO_LARGE, why));
+    }
+    let described = page
+        .into_iter()
+        .map(|(subject, version)| request.describe_version(subject, version));
+    reply(&described.collect::<ApiResult<Vec<_>>>()?)
+}
+
+pub(crate) fn versions(request: &Request<'_>, subject: &str) -> ApiResult<Outcome> {
+    request.caller.check_read(subject)?;
+    let with_deleted = request.selects(true);
+    request.version(subject, VersionId::Latest, with_deleted)?;
+    let selected = request
+        .store
+        .versions(subject)
+        .filter(|it| request.selects(it.is_deleted));
+    reply(&request.page(selected.map(|it| it.number))?)
+}
+
+/// Returns a version, or only its text if `is_bare` is set.
+pub(crate) fn version(
+    request: &Request<'_>,
+    subject: &str,
+    id: VersionId,
+    is_bare: bool,
+) -> ApiResult<Outcome> {
+    match id {
+        VersionId::Latest => request.caller.check_read(subject)?,
+        VersionId::Number(number) => {
+            request
+                .caller
+                .check_read_version(request.store, subject, number)?
+        }
+    }
+    let version = request.version(subject, id, request.target.flag("deleted"))?;
+    respond(request.describe_version(subject, version)?, is_bare)
+}
+
+fn respond(response: SchemaResponse<'_>, is_bare: bool) -> ApiResult<Outcome> {
+    if is_bare {
+        Ok(Outcome::Reply(response.schema.into_owned()))
+    } else {
+        reply(&response)
+    }
+}
+
+pub(crate) fn referenced_by(
+    request: &Request<'_>,
+    subject: &str,
+    id: VersionId,
+) -> ApiResult<Outcome> {
+    request.caller.check_read(subject)?;
+    let version = request.version(subject, id, id != VersionId::Latest)?;
+    let live = request
+        .store
+        .referrers(subject, version.number)
+        .filter(|it| !it.1.is_deleted);
+    let ids: BTreeSet<i32> = live.map(|it| it.1.id).collect();
+    reply(&request.page(ids.into_iter())?)
+}
+
+/// Returns the newest version whose metadata has all of the properties in the query.
+pub(crate) fn with_metadata(request: &Request<'_>, subject: &str) -> ApiResult<Outcome> {
+    request.caller.check_read(subject)?;
+    let has_all = |version: &&Version| {
+        let metadata = version
+            .schema
+            .metadata
+            .as_deref()
+            .and_then(|it| serde_json::from_str::<Metadata>(it).ok());
+        let properties = metadata.and_then(|it| it.properties).unwrap_or_default();
+        let mut wanted = request.target.all("key").zip(request.target.all("value"));
+        request.selects(version.is_deleted)
+            && wanted.all(|(key, value)| properties.get(key).is_some_and(|it| it == value))
+    };
+    request.version(subject, VersionId::Latest, request.selects(true))?;
+    let found = request.store.versions(subject).rfind(has_all);
+    let found = found.ok_or_else(|| ApiError::new(SCHEMA_NOT_FOUND, "Schema not found"))?;
+    reply(&request.describe_version(subject, found)?)
+}
+
+fn no_schema(name: &str) -> ApiError {
+    ApiError::new(SCHEMA_NOT_FOUND, format!("Schema {name} not found"))
+}
+
+fn is_readable(request: &Request<'_>, context: &str, id: i32) -> bool {
+    request
+        .caller
+        .reaches(request.store, request.store.uses(context, id).cloned())
+}
+
+/// Returns the context in which the subject `hint` has an id. A subject of the default context is
+/// also looked for in the others.
+pub(crate) fn context_with_id(store: &SchemaStore, hint: &str, id: i32) -> Option<String> {
+    let others = store
+        .contexts()
+        .filter(|_| context_of(hint) == DEFAULT_CONTEXT)
+        .map(|it| qualify(it, hint));
+    let found = std::iter::once(hint.to_owned())
+        .chain(others)
+        .find(|it| store.has_id(it, id));
+    found.map(|it| context_of(&it).to_owned())
+}
+
+/// Finds a schema by id. The `subject` parameter only selects the context.
+fn find_id<'a>(
+    request: &Request<'a>,
+    text: &str,
+) -> ApiResult<(String, i32, &'a Arc<StoredSchema>)> {
+    let id: i32 = text.parse().map_err(|_| no_schema(text))?;
+    let hint = qualify(
+        request.context,
+        request.target.get("subject").unwrap_or_default(),
+    );
+    let context = Some(&hint)
+        .filter(|it| !is_context(it))
+        .and_then(|it| context_with_id(request.store, it, id));
+    let context = context.unwrap_or_else(|| context_of(&hint).to_owned());
+    let schema = request
+        .store
+        .schema(&context, id)
+        .ok_or_else(|| no_schema(text))?;
+    if !is_readable(request, &context, id) {
+        return Err(request.caller.deny_schema(text));
+    }
+    Ok((context, id, schema))
+}
+
+pub(crate) fn by_id(request: &Request<'_>, id: &str, is_bare: bool) -> ApiResult<Outcome> {
+    let (context, _, schema) = find_id(request, id)?;
+    let max_id = request
+        .target
+        .flag("fetchMaxId")
+        .then(|| request.store.last_id(&context));
+    respond(
+        SchemaResponse {
+            max_id,
+            ..request.describe(&context, schema)?
+        },
+        is_bare,
+    )
+}
+
+/// Lists the versions that have an id, or only their subjects.
+pub(crate) fn uses_of_id(
+    request: &Request<'_>,
+    id: &str,
+    with_versions: bool,
+) -> ApiResult<Outcome> {
+    let (context, id, _) = find_id(request, id)?;
+    let is_selected = |(subject, number): &&(Name, i32)| {
+        let version = request.store.version(subject, *number);
+        version.is_some_and(|it| request.selects(it.is_deleted)) && request.caller.sees(subject)
+    };
+    let uses = request.store.uses(&context, id).filter(is_selected);
+    if with_versions {
+        return reply(&request.page(uses.map(|it| json!({ "subject": &*it.0, "version": it.1 })))?);
+    }
+    let subjects: BTreeSet<&str> = uses.map(|it| &*it.0).collect();
+    reply(&request.page(subjects.into_iter())?)
+}
+
+/// Returns the schema with a GUID, or its ids.
+pub(crate) fn by_guid(request: &Request<'_>, text: &str, lists_ids: bool) -> ApiResult<Outcome> {
+    let guid = Guid::parse(text).ok_or_else(|| no_schema(text))?;
+    request
+        .store
+        .ids_of(guid)
+        .next()
+        .ok_or_else(|| no_schema(text))?;
+    let mut readable = request
+        .store
+        .ids_of(guid)
+        .filter(|(context, id)| is_readable(request, context, *id))
+        .peekable();
+    let (context, id) = *readable
+        .peek()
+        .ok_or_else(|| request.caller.deny_schema(text))?;
+    if lists_ids {
+        return reply(
+            &request
+                .page(readable.map(|(context, id)| json!({ "context": &**context, "id": id })))?,
+        );
+    }
+    let schema = request
+        .store
+        .schema(context, id)
+        .ok_or_else(|| no_schema(text))?;
+    let mut response = request.describe(context, schema)?;
+    // The client cannot know the schema's context, so the references must name it.
+    for subject in response
+        .references
+        .iter_mut()
+        .filter_map(|it| it.subject.as_mut())
+    {
+        *subject = qualify(context, subject);
+    }
+    reply(&response)
+}

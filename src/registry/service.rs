@@ -1,0 +1,381 @@
+//! Runs requests on a current snapshot of the store, and commits their changes.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_controller::handle::ChangeError;
+use ottla_net::BoxFuture;
+use ottla_server::Context;
+use ottla_server::schemas::{RegistryApi, RegistryRequest, WorkQueue};
+use ottla_state::metadata::{ClusterMetadata, Record};
+use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify};
+use ottla_state::schemas::{REGISTRY_BYTES_MAX, SchemaChange, SchemaStore, StoredSchema};
+use ottla_web::target::Target;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use crate::access::Caller;
+use crate::error::{
+    ApiError, ApiResult, BAD_REQUEST, INTERNAL, NOT_PERMITTED, TIMED_OUT, TOO_LARGE, UNAVAILABLE,
+};
+use crate::request::{Memo, Outcome, Request, is_context};
+use crate::wire::to_json;
+use crate::{queries, registration, routes};
+
+/// The maximum size of a request body. It fits a schema of the maximum size with its escapes.
+pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
+const TARGET_BYTES_MAX: usize = 16 << 10;
+/// The size up to which a schema is returned without leaving the worker thread.
+const INLINE_BYTES_MAX: usize = 32 << 10;
+/// The time limit of a request, including its wait for other requests.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long a lookup that can be answered locally waits for the controller.
+const HINT_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) struct Registry {
+    /// The context owns the registry.
+    context: Weak<Context>,
+    default_level: &'static str,
+    /// Runs the requests that bring a schema.
+    checks: WorkQueue,
+    /// Runs the other requests, so that they never wait for a comparison.
+    queries: WorkQueue,
+    /// Held from the decision on a change to its commit. Otherwise concurrent changes to one
+    /// subject would each be decided once for every other one.
+    commits: Mutex<()>,
+}
+
+/// A request with everything that its attempts share.
+struct Job {
+    caller: Caller,
+    target: Target,
+    context: String,
+    default_level: &'static str,
+}
+
+impl Job {
+    fn snapshot(&self) -> Arc<SchemaStore> {
+        self.caller
+            .context
+            .controller
+            .read(|it| Arc::clone(it.schemas()))
+    }
+
+    /// Returns whether a lookup by id needs no parsing, no search and no large copy, so that it can
+    /// run on one of the broker's worker threads.
+    fn is_cheap_lookup(&self, store: &SchemaStore, id: &str) -> bool {
+        let hint = qualify(
+            &self.context,
+            self.target.get("subject").unwrap_or_default(),
+        );
+        let Ok(id) = id.parse() else { return false };
+        let context = context_of(&hint);
+        if !is_context(&hint) && !store.has_id(&hint, id) {
+            return false;
+        }
+        let is_plain = |it: &Arc<StoredSchema>| {
+            it.size_bytes() <= INLINE_BYTES_MAX
+                && (it.schema_type != "PROTOBUF" || self.target.get("format").is_none())
+        };
+        store.schema(context, id).is_some_and(is_plain)
+            && store
+                .uses(context, id)
+                .take(8)
+                .any(|it| self.caller.sees(&it.0))
+    }
+
+    /// Returns whether a lookup names a subject that does not have the id in any context.
+    fn has_unmatched_hint(&self, store: &SchemaStore, id: &str) -> bool {
+        let hint = qualify(
+            &self.context,
+            self.target.get("subject").unwrap_or_default(),
+        );
+        !is_context(&hint)
+            && id
+                .parse()
+                .is_ok_and(|id| queries::context_with_id(store, &hint, id).is_none())
+    }
+
+    fn request<'a>(&'a self, store: &'a SchemaStore) -> Request<'a> {
+        Request {
+            caller: &self.caller,
+            store,
+            target: &self.target,
+            context: &self.context,
+            default_level: self.default_level,
+        }
+    }
+
+    fn attempt(&self, store: &SchemaStore, memo: &mut Memo) -> ApiResult<Outcome> {
+        routes::handle(
+            &self.request(store),
+            memo,
+            &self.caller.request.method,
+            &self.target.path(),
+        )
+    }
+
+    /// Returns the response to a registration that has been committed.
+    fn confirm(&self, change: &SchemaChange) -> ApiResult<String> {
+        let store = self.snapshot();
+        if let SchemaChange::Registered {
+            subject,
+            version,
+            schema,
+            ..
+        } = change
+            && let Some(stored) = store
+                .version(subject, *version)
+                .filter(|it| it.schema.is_same(schema))
+            && let Outcome::Reply(body) =
+                registration::registered(&self.request(&store), subject, stored)?
+        {
+            return Ok(body);
+        }
+        Err(ApiError::new(
+            TIMED_OUT,
+            "The version was deleted while it was being registered. Try again.",
+        ))
+    }
+}
+
+/// The result of an attempt, the snapshot that it was made on, and the memo for the next one.
+type Attempt = (ApiResult<Outcome>, Arc<SchemaStore>, Memo);
+
+/// Returns the work of an attempt, which takes its snapshot when it runs.
+fn attempt(job: &Arc<Job>, mut memo: Memo) -> impl FnOnce() -> Attempt + Send + use<> {
+    let job = Arc::clone(job);
+    move || {
+        let store = job.snapshot();
+        (job.attempt(&store, &mut memo), store, memo)
+    }
+}
+
+fn failed() -> ApiError {
+    ApiError::new(
+        INTERNAL,
+        "The request failed unexpectedly. See the broker's log.",
+    )
+}
+
+fn unavailable() -> ApiError {
+    ApiError::new(
+        UNAVAILABLE,
+        "The broker cannot reach the controller. Try again, or try another broker.",
+    )
+}
+
+impl RegistryApi for Registry {
+    fn handle(&self, request: RegistryRequest) -> BoxFuture<'_, (u16, Bytes)> {
+        Box::pin(async {
+            let late = |_| {
+                Err(ApiError::new(
+                    TIMED_OUT,
+                    "The request timed out. A change may still take effect.",
+                ))
+            };
+            match timeout(REQUEST_TIMEOUT, self.run(request))
+                .await
+                .unwrap_or_else(late)
+            {
+                Ok(body) => (200, body.into()),
+                Err(error) => (error.status(), to_json(&error).into()),
+            }
+        })
+    }
+}
+
+impl Registry {
+    pub(crate) fn new(context: &Arc<Context>, default_level: &'static str) -> Self {
+        Self {
+            context: Arc::downgrade(context),
+            default_level,
+            checks: WorkQueue::default(),
+            queries: WorkQueue::default(),
+            commits: Mutex::default(),
+        }
+    }
+
+    fn job(&self, request: RegistryRequest) -> ApiResult<Job> {
+        if request.body.len() > BODY_BYTES_MAX
+            || request.target.len() > TARGET_BYTES_MAX
+            || request.method.len() > 32
+        {
+            let why = format!(
+                "A request may have a URL of {TARGET_BYTES_MAX} bytes and a body of {BODY_BYTES_MAX} bytes."
+            );
+            return Err(ApiError::new(413, why));
+        }
+        let mut target = Target::parse(&request.target)
+            .ok_or_else(|| ApiError::new(BAD_REQUEST, "The path is not UTF-8."))?;
+        let mut context = DEFAULT_CONTEXT.to_owned();
+        if let ["contexts", name, _, ..] = target.path()[..] {
+            context += name.trim_matches(':').trim_start_matches('.');
+            target.segments.drain(..2);
+        }
+        if context.contains(':') {
+            return Err(ApiError::new(
+                BAD_REQUEST,
+                "A context's name cannot contain a colon.",
+            ));
+        }
+        Ok(Job {
+            caller: Caller {
+                context: self.context.upgrade().ok_or_else(unavailable)?,
+                request,
+            },
+            target,
+            context,
+            default_level: self.default_level,
+        })
+    }
+
+    async fn run(&self, request: RegistryRequest) -> ApiResult<String> {
+        let job = Arc::new(self.job(request)?);
+        if let Some(body) = self.look_up_locally(&job).await {
+            return Ok(body);
+        }
+        let controller = &job.caller.context.controller;
+        if !controller.catch_up_soon().await {
+            return Err(unavailable());
+        }
+        controller
+            .read(ClusterMetadata::check_schemas_enabled)
+            .map_err(|why| ApiError::new(NOT_PERMITTED, why))?;
+
+        let queue = if job.caller.request.method == "POST" {
+            &self.checks
+        } else {
+            &self.queries
+        };
+        let (mut turn, mut memo) = (None, Memo::default());
+        loop {
+            // With the turn, only one attempt runs at a time, and the memo makes it cheap.
+            let attempted = match turn {
+                None => queue.run(attempt(&job, memo)).await,
+                Some(_) => tokio::task::spawn_blocking(attempt(&job, memo)).await.ok(),
+            };
+            let (outcome, store, kept) = attempted.ok_or_else(failed)?;
+            memo = kept;
+            let (change, response) = match outcome? {
+                Outcome::Reply(body) => return Ok(body),
+                Outcome::Change(change, response) => (change, response),
+            };
+            if turn.is_none() {
+                turn = Some(self.commits.lock().await);
+            }
+            if !commit(&job, &store, &change).await? {
+                continue;
+            }
+            drop(turn);
+            if let SchemaChange::Deleted {
+                is_permanent: true, ..
+            } = change
+            {
+                // The deletion is committed even if a broker is slow to apply it.
+                controller.await_everywhere().await.ok();
+            }
+            return match response {
+                Some(body) => Ok(body),
+                None => tokio::task::spawn_blocking(move || job.confirm(&change))
+                    .await
+                    .map_err(|_| failed())?,
+            };
+        }
+    }
+
+    /// Answers a lookup by id or GUID from this broker's copy, if it has the schema.
+    async fn look_up_locally(&self, job: &Arc<Job>) -> Option<String> {
+        let (["schemas", "ids" | "guids", id] | ["schemas", "ids", id, "schema"]) =
+            job.target.path()[..]
+        else {
+            return None;
+        };
+        if job.caller.request.method != "GET" || job.target.flag("fetchMaxId") {
+            return None;
+        }
+        let store = job.snapshot();
+        // The subject may have this id in a context that this broker does not know yet.
+        if job.has_unmatched_hint(&store, id) {
+            timeout(HINT_TIMEOUT, job.caller.context.controller.catch_up())
+                .await
+                .ok();
+        }
+        let outcome = match job.is_cheap_lookup(&store, id) {
+            true => job.attempt(&store, &mut Memo::default()),
+            false => self.queries.run(attempt(job, Memo::default())).await?.0,
+        };
+        match outcome {
+            Ok(Outcome::Reply(body)) => Some(body),
+            _ => None,
+        }
+    }
+}
+
+/// Commits a change that was decided on `store`. Returns `false` if it must be decided again.
+async fn commit(job: &Job, store: &SchemaStore, change: &SchemaChange) -> ApiResult<bool> {
+    if !store.has_space_for(change) {
+        let why = format!(
+            "The registry has reached its limit of {REGISTRY_BYTES_MAX} bytes. Permanently delete unused subjects."
+        );
+        return Err(ApiError::new(TOO_LARGE, why));
+    }
+    let detail = match change {
+        SchemaChange::Registered {
+            subject, version, ..
+        } => format!("registered version {version} of subject {subject:?}"),
+        SchemaChange::Deleted {
+            subject,
+            versions,
+            is_permanent,
+        } => {
+            let how = if *is_permanent {
+                "permanently deleted"
+            } else {
+                "soft-deleted"
+            };
+            format!("{how} subject {subject:?}, versions {versions:?}")
+        }
+        SchemaChange::Configured(scope, config) => format!(
+            "registry config of {scope:?}: {}",
+            config.as_deref().unwrap_or("removed")
+        ),
+        SchemaChange::ModeSet(scope, mode) => format!(
+            "registry mode of {scope:?}: {}",
+            mode.map_or("removed", |it| it.name())
+        ),
+        SchemaChange::DefaultPortsEnabled => String::new(),
+    };
+    let update = store.guarded(change.clone());
+    let decide = |it: &ClusterMetadata| match it.schemas().accepts(&update) {
+        true => Ok((vec![Record::Schema(update.clone())], ())),
+        false => Err(()),
+    };
+    let mut audit = PendingAudit {
+        caller: &job.caller,
+        detail: Some(format!("{detail} (outcome unknown)")),
+    };
+    match job.caller.context.controller.change(decide).await {
+        Err(ChangeError::Unavailable(_)) => Err(unavailable()),
+        outcome => {
+            audit.detail = outcome.is_ok().then_some(detail);
+            Ok(outcome.is_ok())
+        }
+    }
+}
+
+/// Audits a change when it is dropped, because a canceled request's change may still be committed.
+struct PendingAudit<'a> {
+    caller: &'a Caller,
+    detail: Option<String>,
+}
+
+impl Drop for PendingAudit<'_> {
+    fn drop(&mut self) {
+        self.detail
+            .iter()
+            .for_each(|detail| self.caller.audit_change(detail));
+    }
+}
