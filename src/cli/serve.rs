@@ -1,9 +1,11 @@
 //! `ottla serve`: runs a broker until it receives a stop signal.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures::future::OptionFuture;
 use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
 use ottla_broker::{Broker, Env, watchdog};
@@ -11,8 +13,10 @@ use ottla_command::exit::Exit;
 use ottla_command::value;
 use ottla_config::{Config, Flag, kafka_hint};
 use ottla_console as console;
+use ottla_gateway::Gateway;
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
+use ottla_web::port::OpenPort;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -169,11 +173,22 @@ async fn serve(mut config: Config) -> Exit {
     if let Err(error) = console::start(&broker, &config) {
         tracing::warn!(%error, "could not start the console");
     }
+    let (registry, gateway) = match open_http_ports(&broker, &config).await {
+        Ok(ports) => ports,
+        Err(error) => {
+            tracing::error!(%error, "could not start the broker");
+            return stop_broker(broker, Exit::Failed).await;
+        }
+    };
     #[cfg(feature = "jemalloc")]
     let _giving_back = tokio::task::JoinSet::from_iter([crate::allocator::release_idle_memory(
         Arc::clone(&broker.context().metrics),
     )]);
-    announce(&broker, started);
+    let ports = [
+        ("registry", registry.as_ref().map(|it| it.address)),
+        ("gateway", gateway.as_ref().map(Gateway::address)),
+    ];
+    announce(&broker, ports, started);
     let exit = tokio::select! {
         biased;
         () = &mut stop => {
@@ -185,6 +200,22 @@ async fn serve(mut config: Config) -> Exit {
             Exit::Failed
         }
     };
+    tokio::join!(
+        OptionFuture::from(registry.map(OpenPort::close)),
+        OptionFuture::from(gateway.map(Gateway::close))
+    );
+    stop_broker(broker, exit).await
+}
+
+async fn open_http_ports(
+    broker: &Broker,
+    config: &Config,
+) -> std::io::Result<(Option<OpenPort>, Option<Gateway>)> {
+    let registry = ottla_registry::start(broker, config).await?;
+    Ok((registry, Gateway::start(broker, config).await?))
+}
+
+async fn stop_broker(broker: Broker, exit: Exit) -> Exit {
     match broker.stop().await {
         Ok(()) => exit,
         Err(error) => {
@@ -218,7 +249,7 @@ fn system_env(disk: Arc<MmapDisk>) -> Env {
 
 /// Prints the ready line, which signals that clients can connect. It is the broker's only output on
 /// stdout.
-fn announce(broker: &Broker, started: Instant) {
+fn announce(broker: &Broker, ports: [(&str, Option<SocketAddr>); 2], started: Instant) {
     let admin = broker
         .admin_address()
         .map(|address| format!(" admin={address}"))
@@ -232,8 +263,12 @@ fn announce(broker: &Broker, started: Instant) {
     let others: String = others
         .map(|(name, address)| format!(" kafka.{name}={address}"))
         .collect();
+    let ports: String = ports
+        .iter()
+        .filter_map(|(name, address)| Some(format!(" {name}={}", (*address)?)))
+        .collect();
     println!(
-        "ottla {} ready kafka={kafka}{others}{cluster}{admin} in_ms={}",
+        "ottla {} ready kafka={kafka}{others}{cluster}{admin}{ports} in_ms={}",
         env!("CARGO_PKG_VERSION"),
         started.elapsed().as_millis()
     );

@@ -183,6 +183,13 @@ impl Client {
         Ok(opened.limited_to(self.version_limits))
     }
 
+    /// Returns a future that opens a dedicated connection, without borrowing this client.
+    pub fn connect_to(&self, address: &str) -> BoxFuture<'static, Result<Connection, ClientError>> {
+        let (endpoint, shortcut, timeout) =
+            (self.endpoint(address), self.shortcut.clone(), self.timeout);
+        Box::pin(async move { Connection::open_via(&endpoint, shortcut.as_ref(), timeout).await })
+    }
+
     /// Sends a request to any broker and returns the response.
     ///
     /// # Errors

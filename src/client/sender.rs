@@ -70,6 +70,7 @@ pub struct Sender {
     transactor: Option<TransactionManager>,
     sequences: BTreeMap<i32, i32>,
     written: BTreeMap<i32, AckedRecords>,
+    has_retried: bool,
 }
 
 impl Sender {
@@ -86,6 +87,7 @@ impl Sender {
             transactor: None,
             sequences,
             written,
+            has_retried: false,
         }
     }
 
@@ -191,6 +193,12 @@ impl Sender {
         &self.written
     }
 
+    /// Returns whether the last send had a retriable error. If that send failed, a batch that was
+    /// not acknowledged may then have been appended.
+    pub const fn had_retriable_error(&self) -> bool {
+        self.has_retried
+    }
+
     /// Returns the number of acknowledged records across all partitions.
     pub fn records(&self) -> i64 {
         self.written.values().map(|written| written.records).sum()
@@ -211,6 +219,7 @@ impl Sender {
                     )
                     .await?;
             }
+            self.has_retried = false;
             let mut left = BTreeMap::new();
             for (partition, Batch(builder)) in batches {
                 let records = builder.count();
@@ -286,6 +295,7 @@ impl Sender {
 
         let (mut passing, lasting): (Vec<_>, Vec<_>) =
             errors.into_iter().partition(ClientError::is_retriable);
+        self.has_retried |= !passing.is_empty();
         lasting.into_iter().next().map_or(Ok(passing.pop()), Err)
     }
 

@@ -3,7 +3,7 @@
 //! It fetches from one broker at a time, so it never holds records that it has not returned. It has
 //! no background task: the caller must poll or call [`ShareConsumer::keep_alive`] regularly.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_base::ids::TopicId;
@@ -15,7 +15,7 @@ use ottla_protocol::messages::share_fetch::{
     AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData,
 };
 use ottla_protocol::messages::{
-    ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+    OttlaAcknowledgeRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
 use ottla_protocol::record::{Record, read_records};
 use ottla_protocol::value::Text;
@@ -32,6 +32,8 @@ const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// The first ShareFetch version with an exact record limit.
 const RECORD_LIMIT_FROM: i16 = 2;
 const GAP: i8 = 0;
+/// How often a consumer that is not a member looks for new partitions.
+const METADATA_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What a member does with a record, with its wire value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +74,7 @@ pub struct ShareConsumer {
     topic_id: TopicId,
     member: Text,
     epoch: i32,
+    is_member: bool,
     coordinator: Option<i32>,
     next_heartbeat: Instant,
     assigned: Vec<i32>,
@@ -79,6 +82,8 @@ pub struct ShareConsumer {
     leaders: Option<BTreeMap<i32, Vec<i32>>>,
     /// The next epoch of the share session on each broker.
     sessions: BTreeMap<i32, i32>,
+    /// The brokers that have returned records.
+    fetched_from: BTreeSet<i32>,
     /// The number of fetches so far, which selects the next broker.
     fetches: usize,
     lock_duration: Duration,
@@ -104,17 +109,67 @@ impl ShareConsumer {
             topic: topic.into(),
             member: member.into(),
             epoch: 0,
+            is_member: true,
             coordinator: None,
             next_heartbeat: Instant::now(),
             assigned: Vec::new(),
             leaders: None,
             sessions: BTreeMap::new(),
+            fetched_from: BTreeSet::new(),
             fetches: 0,
             lock_duration: Duration::ZERO,
             locked_at: None,
         };
         consumer.heartbeat(0).await?;
         Ok(consumer)
+    }
+
+    /// Leaves the group, and from now on fetches from all partitions. Brokers do not enforce
+    /// assignments, and a consumer that polls rarely must not take partitions from other members.
+    ///
+    /// # Errors
+    /// Fails if the coordinator is unreachable.
+    pub async fn detach(&mut self) -> Result<(), ClientError> {
+        self.heartbeat(-1).await?;
+        (self.is_member, self.leaders) = (false, None);
+        Ok(())
+    }
+
+    /// Returns whether the member holds records, which others may have acknowledged or renewed.
+    /// Only Ottla supports this.
+    pub async fn holds_records(&mut self) -> bool {
+        let request = OttlaAcknowledgeRequest {
+            group_id: self.group.clone(),
+            member_id: self.member.clone(),
+            ..Default::default()
+        };
+        let mut holds = false;
+        // Every broker is asked, which also keeps the connections from being closed as idle.
+        for broker in self.fetched_from.clone() {
+            holds |= self
+                .client
+                .call_broker(broker, &request)
+                .await
+                .is_ok_and(|it| it.holds_records);
+        }
+        holds
+    }
+
+    /// Returns the member ID.
+    #[must_use]
+    pub fn member_id(&self) -> &str {
+        &self.member
+    }
+
+    /// Returns the time for which the records of the last poll are locked.
+    #[must_use]
+    pub const fn lock_duration(&self) -> Duration {
+        self.lock_duration
+    }
+
+    /// Returns the consumer's client, for other requests.
+    pub const fn client(&mut self) -> &mut Client {
+        &mut self.client
     }
 
     async fn heartbeat(&mut self, epoch: i32) -> Result<(), ClientError> {
@@ -176,6 +231,10 @@ impl ShareConsumer {
         if Instant::now() < self.next_heartbeat {
             return Ok(());
         }
+        if !self.is_member {
+            (self.leaders, self.next_heartbeat) = (None, Instant::now() + METADATA_INTERVAL);
+            return Ok(());
+        }
         match self.heartbeat(self.epoch).await {
             Err(error) if !error.is_retriable() => Err(error),
             _ => Ok(()),
@@ -205,6 +264,13 @@ impl ShareConsumer {
             Some(known) => known.clone().into_iter().collect(),
             None => {
                 let topic = self.client.topic(&self.topic, false).await?;
+                if !self.is_member {
+                    self.assigned = topic
+                        .partitions
+                        .iter()
+                        .map(|it| it.partition_index)
+                        .collect();
+                }
                 let leaders = crate::leaders::group_by_leader(&topic, &self.assigned)?;
                 // New sessions replace the old ones, and the member keeps its locks.
                 self.sessions.clear();
@@ -227,6 +293,7 @@ impl ShareConsumer {
             };
             let records = self.fetch(*broker, partitions, records_max, wait).await?;
             if !records.is_empty() {
+                self.fetched_from.insert(*broker);
                 return Ok(records);
             }
         }

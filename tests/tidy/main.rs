@@ -25,7 +25,7 @@ const LONG_FILES: &[(&str, usize)] = &[];
 const LONG_FUNCTIONS: &[(&str, &str, usize)] = &[];
 
 /// Crates without a runtime, a clock, randomness or threads.
-const PURE: &[&str] = &["protocol", "log", "state"];
+const PURE: &[&str] = &["protocol", "log", "schema", "state"];
 /// Words that a pure crate must not use, and what to do instead. `crates.rs` checks its
 /// dependencies.
 const IMPURE_WORDS: &[(&str, &str)] = &[
@@ -73,6 +73,10 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
     (
         "broker/registration.rs",
         "the port for other brokers is kept, and aborted with it",
+    ),
+    (
+        "gateway/queues.rs",
+        "one receive, which ends with its wait or soon after its client has disconnected",
     ),
     (
         "raft/cluster_kit.rs",

@@ -1,0 +1,156 @@
+//! An authenticated request, as the handlers see it.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use ottla_base::clock::Clock;
+use ottla_client::{Client, Connection};
+use ottla_state::metadata::names::check_name;
+use ottla_web::auth::Authorization;
+use ottla_web::body::{BodyLimits, Reservation};
+use ottla_web::target::Target;
+use serde::Deserialize;
+use tokio::sync::watch;
+
+use crate::error::{ApiError, ApiResult};
+use crate::pool::{Lease, Pool, Pooled};
+
+/// The maximum value of the `wait_ms` parameter.
+const WAIT_MS_MAX: i64 = 60_000;
+/// The maximum length of a group id.
+const GROUP_BYTES_MAX: usize = 249;
+
+pub(crate) struct Request {
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) limits: Arc<BodyLimits>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) caller: Option<Authorization>,
+    pub(crate) target: Target,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+    /// Becomes true when the broker stops.
+    pub(crate) stopping: watch::Receiver<bool>,
+}
+
+/// A client for requests that need no state of their own.
+pub(crate) struct Session {
+    pub(crate) client: Client,
+    /// Idle connections for fetches, by broker id. A fetch that waits needs its own connection.
+    pub(crate) fetchers: BTreeMap<i32, Connection>,
+}
+
+impl Pooled for Session {}
+
+/// Counts a response against the memory budget until it has been sent.
+pub(crate) fn reserved(limits: &BodyLimits, body: String) -> ApiResult<Bytes> {
+    let mut reservation = Reservation::default();
+    limits.reserve(&mut reservation, body.len())?;
+    Ok(reservation.attach(body.into()))
+}
+
+pub(crate) fn json_response(body: impl Into<Bytes>) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], body.into()).into_response()
+}
+
+pub(crate) fn reply(value: &serde_json::Value) -> ApiResult<Response> {
+    Ok(json_response(value.to_string()))
+}
+
+pub(crate) fn check_topic(name: &str) -> ApiResult<&str> {
+    check_name(name).map_err(|why| ApiError::bad_request(why.to_string()))?;
+    Ok(name)
+}
+
+pub(crate) fn check_group(name: &str) -> ApiResult<&str> {
+    match name.len() <= GROUP_BYTES_MAX {
+        true => Ok(name),
+        false => Err(ApiError::bad_request(format!(
+            "A group id may have at most {GROUP_BYTES_MAX} bytes."
+        ))),
+    }
+}
+
+impl Request {
+    pub(crate) async fn session(&self) -> ApiResult<Lease<Session>> {
+        let open = |client| async {
+            Ok(Session {
+                client,
+                fetchers: BTreeMap::new(),
+            })
+        };
+        self.pool.lease(self.caller.as_ref(), "", open).await
+    }
+
+    /// Rejects unknown query parameters, because a misspelled one would be ignored silently.
+    pub(crate) fn accept_parameters(&self, known: &[&str]) -> ApiResult<()> {
+        let Some(name) = self.target.names().find(|it| !known.contains(it)) else {
+            return Ok(());
+        };
+        let known = if known.is_empty() {
+            "none".to_owned()
+        } else {
+            known.join(", ")
+        };
+        Err(ApiError::bad_request(format!(
+            "Unknown parameter {name:?}. This request accepts: {known}."
+        )))
+    }
+
+    pub(crate) fn number<T: TryFrom<i64>>(
+        &self,
+        name: &str,
+        range: RangeInclusive<i64>,
+    ) -> ApiResult<Option<T>> {
+        let parse = |text: &str| {
+            let number = text
+                .parse()
+                .ok()
+                .filter(|it| range.contains(it))
+                .and_then(|it| T::try_from(it).ok());
+            let (least, most) = (range.start(), range.end());
+            number.ok_or_else(|| {
+                ApiError::bad_request(format!(
+                    "The parameter {name} must be an integer from {least} to {most}."
+                ))
+            })
+        };
+        self.target.get(name).map(parse).transpose()
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> ApiResult<bool> {
+        match self
+            .target
+            .get(name)
+            .map(str::to_ascii_lowercase)
+            .as_deref()
+        {
+            None | Some("false") => Ok(false),
+            Some("true" | "") => Ok(true),
+            Some(_) => Err(ApiError::bad_request(format!(
+                "The parameter {name} must be true or false."
+            ))),
+        }
+    }
+
+    pub(crate) fn partition(&self) -> ApiResult<Option<i32>> {
+        self.number("partition", 0..=i32::MAX.into())
+    }
+
+    /// Returns how long the request may wait for records.
+    pub(crate) fn wait(&self) -> ApiResult<Duration> {
+        Ok(Duration::from_millis(
+            self.number("wait_ms", 0..=WAIT_MS_MAX)?.unwrap_or(0),
+        ))
+    }
+
+    pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self, code: u32) -> ApiResult<T> {
+        serde_json::from_slice(&self.body).map_err(|error| {
+            ApiError::new(code, format!("The request body is not valid: {error}."))
+        })
+    }
+}
