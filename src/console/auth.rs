@@ -14,13 +14,13 @@ use crate::layout;
 use crate::login_limits::{DisconnectSignal, LoginLimits};
 use crate::page_request::PageRequest;
 use crate::sessions::Sessions;
-use crate::site::ConsoleContext;
+use ottla_web::site::Site;
 
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Returns the name of the session cookie. It includes the port, because cookies are not scoped by
 /// port and each broker on a machine has its own console.
-pub(super) fn cookie_name(site: &ConsoleContext) -> String {
+pub(super) fn cookie_name(site: &Site) -> String {
     format!("ottla-{}", site.port)
 }
 

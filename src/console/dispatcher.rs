@@ -17,12 +17,12 @@ use ottla_http::admin::{PeerAddress, SMALL_BODY_BYTES, announced_bytes};
 use tokio::time::{Instant, timeout};
 
 use crate::auth::LoginHandler;
-use crate::guard::Access;
 use crate::page_request::{PageRequest, PageResponse, PageResult, link};
 use crate::routes::Route;
 use crate::sessions::{Session, Sessions, secret};
-use crate::site::ConsoleContext;
-use crate::{auth, guard, layout, routes};
+use crate::{auth, layout, routes};
+use ottla_web::guard::{self, Access};
+use ottla_web::site::Site;
 
 /// The broker request timeouts for read-only pages and for changes.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,7 +51,7 @@ const HEADERS: [(&str, &str); 6] = [
 ];
 
 pub(super) struct Dispatcher {
-    site: Rc<ConsoleContext>,
+    site: Rc<Site>,
     sessions: Sessions,
     /// The shared session of anonymous users on this machine. It is separate from `remote`, the
     /// session of all other anonymous users, so that they cannot learn its CSRF token.
@@ -64,7 +64,7 @@ pub(super) struct Dispatcher {
 }
 
 impl Dispatcher {
-    pub(super) fn new(site: ConsoleContext) -> Self {
+    pub(super) fn new(site: Site) -> Self {
         let (sessions, sign_in) = (Sessions::default(), LoginHandler::default());
         let (local, remote) = (Session::new(None), Session::new(None));
         Self {

@@ -4,15 +4,16 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
-use crate::guard::Access;
 use crate::page_request::PageRequest;
+use ottla_web::guard::Access;
 
 /// The navigation sections. Each has a name, a main page, and the path prefixes of its other pages.
-const SECTIONS: [(&str, &str, &[&str]); 10] = [
+const SECTIONS: [(&str, &str, &[&str]); 11] = [
     ("Overview", "/", &["/broker"]),
     ("Topics", "/topics", &["/topic", "/message", "/produce"]),
     ("Groups", "/groups", &["/group"]),
     ("Queues", "/queues", &["/queue"]),
+    ("Schemas", "/schemas", &["/subject"]),
     ("Partitions", "/partitions", &[]),
     ("Transactions", "/transactions", &[]),
     ("Users", "/users", &[]),

@@ -6,8 +6,8 @@
 
 mod auth;
 mod chart;
+mod decoding;
 mod dispatcher;
-mod guard;
 mod lag;
 mod layout;
 mod login_limits;
@@ -18,7 +18,6 @@ mod routes;
 mod scan;
 mod sessions;
 mod show;
-mod site;
 
 use std::io;
 use std::rc::Rc;
@@ -29,7 +28,7 @@ use dispatcher::Dispatcher;
 use ottla_broker::Broker;
 use ottla_config::Config;
 use ottla_http::admin::{SMALL_BODY_BYTES, announced_bytes};
-use site::ConsoleContext;
+use ottla_web::site::Site;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, LocalSet};
 
@@ -42,13 +41,18 @@ const REQUESTS_MAX: usize = 16;
 /// Starts the console if the broker has an admin port and the console is enabled. The thread exits
 /// when the admin port closes.
 pub fn start(broker: &Broker, config: &Config) -> io::Result<()> {
-    let Some(site) = ConsoleContext::of(broker, config) else {
+    let Some(address) = broker.admin_address().filter(|_| config.admin.console) else {
         return Ok(());
     };
+    let site = Site::new(
+        broker,
+        config,
+        address.port(),
+        broker.is_admin_local(),
+        config.admin.tls,
+    );
     let scheme = if site.has_tls { "https" } else { "http" };
-    let url = broker
-        .admin_address()
-        .map(|address| format!("{scheme}://{address}/"));
+    let url = format!("{scheme}://{address}/");
 
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -63,10 +67,7 @@ pub fn start(broker: &Broker, config: &Config) -> io::Result<()> {
     Ok(())
 }
 
-async fn serve(
-    site: ConsoleContext,
-    mut requests: mpsc::Receiver<(Request, oneshot::Sender<Response>)>,
-) {
+async fn serve(site: Site, mut requests: mpsc::Receiver<(Request, oneshot::Sender<Response>)>) {
     let (dispatcher, mut tasks) = (Rc::new(Dispatcher::new(site)), JoinSet::new());
     let mut logins = JoinSet::new();
     let mut sweeps = tokio::time::interval(sessions::CLIENT_TTL);

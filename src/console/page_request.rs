@@ -7,15 +7,15 @@ use bytes::Bytes;
 use maud::{Markup, html};
 use ottla_command::connect::Failure;
 
-use crate::guard::Access;
 use crate::sessions::Session;
-use crate::site::ConsoleContext;
+use ottla_web::guard::Access;
+use ottla_web::site::Site;
 
 /// The number of list rows per page.
 const ROWS: usize = 50;
 
 pub(super) struct PageRequest {
-    pub(super) site: Rc<ConsoleContext>,
+    pub(super) site: Rc<Site>,
     pub(super) session: Rc<Session>,
     pub(super) access: Access,
     /// Whether the browser uses TLS, either to this port or to a proxy in front of it.

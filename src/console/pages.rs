@@ -13,6 +13,8 @@ pub(super) mod queues;
 pub(super) mod quotas;
 pub(super) mod reset;
 pub(super) mod slow;
+pub(super) mod subject;
+pub(super) mod subjects;
 mod tabs;
 pub(super) mod topic;
 pub(super) mod topics;

@@ -4,7 +4,9 @@
 use std::fmt::Write;
 
 use maud::{Markup, html};
+use ottla_schema::framing::SchemaRef;
 
+use crate::decoding::Decoding;
 use crate::show::count;
 
 pub(super) const VIEWS: [&str; 4] = ["auto", "json", "text", "hex"];
@@ -17,6 +19,7 @@ const DEPTH_MAX: usize = 16;
 pub(super) struct RecordData {
     front: Vec<u8>,
     pub(super) len: usize,
+    decoding: Option<Box<Decoding<Self>>>,
 }
 
 impl RecordData {
@@ -25,6 +28,27 @@ impl RecordData {
         Self {
             front: bytes[..bytes.len().min(max)].to_vec(),
             len: bytes.len(),
+            decoding: None,
+        }
+    }
+
+    /// Adds the outcome of decoding the bytes, with at most `max` bytes of its JSON.
+    pub(super) fn with_decoding(self, decoding: Option<Decoding<String>>, max: usize) -> Self {
+        let truncated = |it: Decoding<String>| Decoding {
+            schema: it.schema,
+            json: it.json.map(|json| Self::new(json.as_bytes(), max)),
+        };
+        Self {
+            decoding: decoding.map(truncated).map(Box::new),
+            ..self
+        }
+    }
+
+    /// Returns the schema id that the bytes name, if they were decoded.
+    pub(super) fn schema_id(&self) -> Option<i32> {
+        match self.decoding.as_ref()?.schema {
+            SchemaRef::Id(id) => Some(id),
+            SchemaRef::Guid(_) => None,
         }
     }
 
@@ -71,11 +95,32 @@ impl RecordData {
     }
 }
 
+/// Returns whether a view shows the stored bytes even if they have a schema.
+pub(super) fn is_raw(view: &str) -> bool {
+    matches!(view, "text" | "hex")
+}
+
 /// Renders a key or value. Null and empty are shown differently.
 pub(super) fn show(stored: Option<&RecordData>, view: &str) -> Markup {
     let Some(stored) = stored else {
         return html! { span.tag { "null" } };
     };
+    let Some(decoding) = stored.decoding.as_ref().filter(|_| !is_raw(view)) else {
+        return show_bytes(stored, view);
+    };
+    html! {
+        @match &decoding.json {
+            Ok(json) => {
+                span.tag { "decoded" }
+                // A JSON string may hold control characters, for which `auto` would choose hex.
+                (show_bytes(json, if json.text().is_some() { view } else { "text" }))
+            }
+            Err(why) => { (show_bytes(stored, view)) div.undecoded { "Not decoded: " (why) } }
+        }
+    }
+}
+
+fn show_bytes(stored: &RecordData, view: &str) -> Markup {
     let (text, shown_as) = stored.in_view(view);
     html! {
         @if stored.len == 0 { span.tag { "empty" } } @else {
@@ -194,6 +239,22 @@ mod tests {
         let all: Vec<u8> = (0..=255).collect();
         assert_eq!(from_hex(&shown(&all, 256, "auto")), Ok(all));
         assert!(from_hex("abc").is_err() && from_hex("0x").is_err());
+    }
+
+    #[test]
+    fn decoded_json_replaces_the_bytes_except_in_the_raw_views() {
+        let shown = |json: Result<&str, &str>, view| {
+            let decoding = Decoding {
+                schema: SchemaRef::Id(1),
+                json: json.map(str::to_owned).map_err(str::to_owned),
+            };
+            let data = RecordData::new(b"\0\0\0\0\x01", 99).with_decoding(Some(decoding), 99);
+            show(Some(&data), view).into_string()
+        };
+        assert!(shown(Ok("[\"<b>\"]"), "auto").ends_with(">[&quot;&lt;b&gt;&quot;]</div>"));
+        assert!(shown(Ok("[1]"), "hex").ends_with(">00 00 00 00 01</div>"));
+        let failed = shown(Err("field <b>"), "json");
+        assert!(failed.contains("00 01") && failed.contains("Not decoded: field &lt;b&gt;"));
     }
 
     #[test]

@@ -3,13 +3,13 @@
 use futures::future::LocalBoxFuture;
 use ottla_client::Client;
 
-use crate::guard::Access;
-use crate::guard::Access::{Full, Look};
 use crate::page_request::{PageRequest, PageResult};
 use crate::pages::{
     acls, configs, group, groups, message, messages, overview, partitions, produce, queues, quotas,
-    reset, slow, topic, topics, transactions, users,
+    reset, slow, subject, subjects, topic, topics, transactions, users,
 };
+use ottla_web::guard::Access;
+use ottla_web::guard::Access::{Full, Look};
 
 pub(super) struct Route {
     path: &'static str,
@@ -47,6 +47,12 @@ static PAGES: &[Route] = &[
     route!("/message", message::show),
     route!("/message/value", message::download),
     route!("/produce", produce::show),
+    // A schema says what records contain, so it is as private as they are.
+    route!("/schemas", subjects::list),
+    route!("/topic/subjects", subjects::of_topic),
+    route!("/subject", subject::show),
+    route!("/subject/schema", subject::download),
+    route!("/subject/diff", subject::compare),
     route!("/group/reset", reset::show),
     route!("/users", users::show),
     route!("/acls", acls::show),

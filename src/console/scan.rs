@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_admin::serdes::Part;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{Batches, Client, ClientError, fetch_request, group_by_leader};
 use ottla_command::connect::Failure;
@@ -16,6 +17,7 @@ use ottla_protocol::value::Records;
 use regex::bytes::{Regex, RegexBuilder};
 use tokio::time::Instant;
 
+use crate::decoding::{Decoding, RecordDecoder};
 use crate::lag::name_of;
 use crate::record_data::RecordData;
 
@@ -31,7 +33,15 @@ const HEADER_BYTES_MAX: usize = 1 << 10;
 /// Offset ranges by partition.
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
 
-/// A record filter on the key and on contained text.
+/// The decodings of a record's key and value.
+#[derive(Default)]
+struct Decodings {
+    key: Option<Decoding<String>>,
+    value: Option<Decoding<String>>,
+}
+
+/// A record filter on the key and on contained text. Both match the stored bytes or the decoded
+/// JSON.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
     key: Option<Vec<u8>>,
@@ -60,7 +70,19 @@ impl Filter {
         self.key.is_some() || self.text.is_some()
     }
 
-    fn matches(&self, record: &Record) -> bool {
+    fn matches(&self, record: &Record, decodings: &Decodings) -> bool {
+        let [key_json, value_json] = [&decodings.key, &decodings.value]
+            .map(|it| it.as_ref().and_then(|it| it.json.as_deref().ok()));
+        let has_key = |key: &[u8]| {
+            // A decoded string matches with or without its quotes.
+            let unquoted = |json| serde_json::from_str::<String>(json).ok();
+            record.key.as_deref() == Some(key)
+                || key_json.is_some_and(|it| it.as_bytes() == key)
+                || key_json
+                    .and_then(unquoted)
+                    .is_some_and(|it| it.as_bytes() == key)
+        };
+
         let headers = record
             .headers
             .iter()
@@ -68,10 +90,10 @@ impl Filter {
         let mut parts = [record.key.as_ref(), record.value.as_ref()]
             .into_iter()
             .chain(headers)
-            .flatten();
-        self.key
-            .as_deref()
-            .is_none_or(|key| record.key.as_deref() == Some(key))
+            .flatten()
+            .map(|bytes| &bytes[..])
+            .chain(key_json.into_iter().chain(value_json).map(str::as_bytes));
+        self.key.as_deref().is_none_or(has_key)
             && self
                 .text
                 .as_ref()
@@ -100,6 +122,8 @@ pub(super) struct ScanOptions {
     pub(super) filter: Filter,
     /// Whether to keep the last records of the ranges instead of the first.
     pub(super) keeps_last: bool,
+    /// Whether to decode the keys and values that name a schema.
+    pub(super) decodes: bool,
     /// The maximum number of bytes to keep of each key and value.
     pub(super) bytes_max: usize,
     /// The time and byte limits after which the scan stops fetching.
@@ -107,9 +131,9 @@ pub(super) struct ScanOptions {
 }
 
 /// The state and results of a scan.
-#[derive(Debug)]
 pub(super) struct Scan {
     wanted: ScanOptions,
+    decoder: RecordDecoder,
     /// The ranges that remain to be read. A range is cut short once none of its remaining records
     /// can appear on the page.
     left: Ranges,
@@ -133,6 +157,7 @@ impl Scan {
             .collect();
         Self {
             wanted,
+            decoder: RecordDecoder::default(),
             left,
             latest: BTreeMap::new(),
             bytes: 0,
@@ -178,7 +203,7 @@ impl Scan {
                     .into_iter()
                     .flat_map(|topic| topic.partitions)
                 {
-                    self.scan_partition(name_of(topic), data, began + time)
+                    self.scan_partition(client, name_of(topic), data, began + time)
                         .await?;
                 }
             }
@@ -208,6 +233,7 @@ impl Scan {
 
     async fn scan_partition(
         &mut self,
+        client: &mut Client,
         topic: &str,
         data: PartitionData,
         until: Instant,
@@ -237,16 +263,37 @@ impl Scan {
                 for record in read_records(&batch, BATCH_BYTES_MAX)
                     .map_err(|error| damaged(error.to_string()))?
                 {
-                    self.scan_record(
-                        partition,
-                        &record.map_err(|error| damaged(error.to_string()))?,
-                    );
+                    let record = record.map_err(|error| damaged(error.to_string()))?;
+                    if !self.left[&partition].contains(&record.offset) {
+                        continue;
+                    }
+                    let decodings = self.decode(client, topic, &record).await;
+                    let has_schema = decodings.key.is_some() || decodings.value.is_some();
+                    self.scan_record(partition, &record, decodings);
+                    // A small record may decode to a huge one, so even one batch can take too long.
+                    if has_schema && Instant::now() > until {
+                        self.advance(partition, record.offset + 1);
+                        return Ok(());
+                    }
                 }
             }
             self.advance(partition, header.next_offset());
             tokio::task::coop::consume_budget().await;
         }
         Ok(())
+    }
+
+    async fn decode(&mut self, client: &mut Client, topic: &str, record: &Record) -> Decodings {
+        if !self.wanted.decodes {
+            return Decodings::default();
+        }
+        Decodings {
+            key: self.decoder.decode(client, topic, record, Part::Key).await,
+            value: self
+                .decoder
+                .decode(client, topic, record, Part::Value)
+                .await,
+        }
     }
 
     fn advance(&mut self, partition: i32, to: i64) {
@@ -259,12 +306,12 @@ impl Scan {
         }
     }
 
-    fn scan_record(&mut self, partition: i32, record: &Record) {
+    fn scan_record(&mut self, partition: i32, record: &Record, decodings: Decodings) {
         if !self.left[&partition].contains(&record.offset) {
             return;
         }
         self.seen += 1;
-        if !self.wanted.filter.matches(record) {
+        if !self.wanted.filter.matches(record, &decodings) {
             return;
         }
 
@@ -276,13 +323,14 @@ impl Scan {
         let stored = |bytes: &Option<bytes::Bytes>, max| {
             bytes.as_ref().map(|bytes| RecordData::new(bytes, max))
         };
+        let max = self.wanted.bytes_max;
         let headers = record.headers.iter().take(HEADERS_MAX);
         self.messages.push(Message {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: stored(&record.key, self.wanted.bytes_max),
-            value: stored(&record.value, self.wanted.bytes_max),
+            key: stored(&record.key, max).map(|it| it.with_decoding(decodings.key, max)),
+            value: stored(&record.value, max).map(|it| it.with_decoding(decodings.value, max)),
             headers: headers
                 .map(|it| {
                     (
@@ -332,6 +380,7 @@ mod tests {
         let wanted = ScanOptions {
             filter: Filter::new("", "").unwrap(),
             keeps_last,
+            decodes: false,
             bytes_max: 9,
             budget: (Duration::MAX, 0),
         };
@@ -349,6 +398,7 @@ mod tests {
                             value: None,
                             headers: Vec::new(),
                         },
+                        Decodings::default(),
                     );
                 }
                 let to = scan.left[&partition].start.max((batch + 1) * 30);

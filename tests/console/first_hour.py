@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import messages
+import schemas
 from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import ConfigResource
 from dev_cluster import PATIENCE, Dev, flush, next_record
@@ -206,7 +207,7 @@ def pages_work_without_scripts(visitor: Visitor, dev: Dev) -> None:
         plain.press("Produce", {"Value format": "text", "Value": "no script"})
         expect("the latest value", plain.rows("Messages")[0][4], "no script")
         expect("the record", dev.record("payments", 0, 2).value(), b"no script")
-        for section in ("Groups", "Partitions", "Transactions", "Users", "ACLs", "Quotas", "Slow requests"):
+        for section in ("Groups", "Schemas", "Partitions", "Transactions", "Users", "ACLs", "Quotas", "Slow requests"):
             plain.follow(section)
             see(plain.page.get_by_role("heading", level=1)).to_have_text(section)
 
@@ -237,6 +238,7 @@ STEPS = [
     messages.stored_markup_stays_text,
     messages.records_are_found_and_paged,
     messages.a_topic_is_followed_also_in_a_flood,
+    schemas.schemas_are_shown_and_decode_records,
     configs_are_explained_set_and_unset,
     an_open_transaction_is_listed_and_hidden,
     a_replica_moves,

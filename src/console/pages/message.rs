@@ -7,10 +7,11 @@ use ottla_client::Client;
 use ottla_command::connect::Failure;
 use ottla_protocol::error_code::ErrorCode;
 
+use super::subjects::id_link;
 use super::tabs::{requested_topic, tabs};
 use crate::page_request::{PageRequest, PageResponse, PageResult, link, page};
 use crate::record_data;
-use crate::record_data::VIEWS;
+use crate::record_data::{RecordData, VIEWS};
 use crate::scan::{Filter, Message, Scan, ScanOptions};
 use crate::show::time;
 
@@ -22,6 +23,7 @@ async fn fetch_record(
     visit: &PageRequest,
     client: &mut Client,
     bytes_max: usize,
+    decodes: bool,
 ) -> Result<(String, Message), Failure> {
     let (name, topic) = requested_topic(visit, client).await?;
     let (partition, offset): (i32, i64) = (
@@ -31,6 +33,7 @@ async fn fetch_record(
     let wanted = ScanOptions {
         filter: Filter::default(),
         keeps_last: false,
+        decodes,
         bytes_max,
         budget: (Duration::from_secs(2), usize::MAX),
     };
@@ -53,11 +56,16 @@ async fn fetch_record(
 }
 
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let (name, it) = fetch_record(visit, client, SHOWN_BYTES_MAX).await?;
     let view = VIEWS
         .into_iter()
         .find(|view| *view == visit.field("view"))
         .unwrap_or("json");
+    let decodes = !record_data::is_raw(view);
+    let (name, it) = fetch_record(visit, client, SHOWN_BYTES_MAX, decodes).await?;
+    let schema = |data: Option<&RecordData>, part: &str| {
+        let id = data.and_then(RecordData::schema_id);
+        html! { @if let Some(id) = id { p.quiet { "The " (part) " names " (id_link(id, &format!("{name}-{part}"))) "." } } }
+    };
     let (partition, offset) = (it.partition.to_string(), it.offset.to_string());
     let body = html! {
         (tabs(visit, &name))
@@ -66,8 +74,10 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
             @for other in &VIEWS[1..] { a href=(visit.with(&[("view", other)])) aria-current=[(*other == view).then_some("true")] { (other) } }
         }
         h2 { "Key" }
+        (schema(it.key.as_ref(), "key"))
         (record_data::show(it.key.as_ref(), view))
         h2 { "Value" }
+        (schema(it.value.as_ref(), "value"))
         (record_data::show(it.value.as_ref(), view))
         @if it.value.is_some() {
             p { a href=(link("/message/value", &[("topic", &name), ("partition", &partition), ("offset", &offset)])) { "Download the value" } }
@@ -79,7 +89,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
 }
 
 pub(crate) async fn download(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let (name, it) = fetch_record(visit, client, usize::MAX).await?;
+    let (name, it) = fetch_record(visit, client, usize::MAX, false).await?;
     let value = it
         .value
         .ok_or_else(|| Failure::NotFound("The value of this record is null.".to_owned()))?;

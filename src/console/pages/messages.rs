@@ -94,6 +94,7 @@ async fn render_results(
     let wanted = ScanOptions {
         filter,
         keeps_last,
+        decodes: is_filtered || !record_data::is_raw(visit.field("view")),
         bytes_max: SHOWN_BYTES_MAX,
         budget,
     };

@@ -10,11 +10,11 @@ use ottla_state::groups::share::SHARE;
 use tokio::time::{Duration, Instant};
 
 use super::group::check_creates_nothing;
-use crate::guard::Access;
 use crate::lag::ClusterQuery;
 use crate::page_request::{PageRequest, PageResult, done, link, page};
 use crate::show;
 use crate::show::{count, count_if_known, counted, queue_link, span, table, topic_link};
+use ottla_web::guard::Access;
 
 /// How long one redrive from the console sends letters.
 const REDRIVE_TIME: Duration = Duration::from_secs(10);

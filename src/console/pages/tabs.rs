@@ -9,10 +9,11 @@ use ottla_protocol::messages::metadata::MetadataResponseTopic;
 
 use crate::page_request::{PageRequest, link};
 
-const TABS: [(&str, &str); 4] = [
+const TABS: [(&str, &str); 5] = [
     ("/topic", "Summary"),
     ("/messages", "Messages"),
     ("/produce", "Produce"),
+    ("/topic/subjects", "Subjects"),
     ("/topic/configs", "Configs"),
 ];
 

@@ -1,0 +1,71 @@
+//! Decodes the keys and values of one scan with the registry's schemas.
+
+use std::collections::BTreeSet;
+
+use ottla_admin::registry::Registry;
+use ottla_admin::serdes::{Decoded, Part, SchemaCache};
+use ottla_protocol::record::Record;
+use ottla_schema::framing::{Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
+
+/// The maximum number of schemas that one scan looks up. In binary data that is not from a
+/// serializer, every record may seem to name another one.
+const SCHEMAS_MAX: usize = 200;
+
+/// The outcome of decoding a key or value that names a schema.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Decoding<T> {
+    pub(super) schema: SchemaRef,
+    /// The JSON, or the reason why there is none.
+    pub(super) json: Result<T, String>,
+}
+
+/// Lives for one request, so that a revoked ACL or a deleted schema takes effect on the next page.
+#[derive(Default)]
+pub(super) struct RecordDecoder {
+    cache: SchemaCache,
+    requested: BTreeSet<SchemaRef>,
+    /// The error of a registry that is unavailable. It is not asked again, because every attempt
+    /// may take the whole timeout.
+    outage: Option<String>,
+}
+
+impl RecordDecoder {
+    /// Returns `None` if the key or value names no schema.
+    pub(super) async fn decode(
+        &mut self,
+        registry: &mut dyn Registry,
+        topic: &str,
+        record: &Record,
+        part: Part,
+    ) -> Option<Decoding<String>> {
+        let schema = named_schema(record, part)?;
+        let json = if let Some(why) = &self.outage {
+            Err(why.clone())
+        } else if self.requested.len() >= SCHEMAS_MAX && !self.requested.contains(&schema) {
+            Err(format!(
+                "The scanned records name more than {SCHEMAS_MAX} schemas. Open the message."
+            ))
+        } else {
+            self.requested.insert(schema);
+            match self.cache.decode(registry, topic, record, part).await {
+                Ok(Decoded::Plain) => return None,
+                Ok(Decoded::Json(json)) => Ok(json),
+                Ok(Decoded::UnknownSchema(why) | Decoded::Invalid(why)) => Err(why),
+                Err(error) => Err(self.outage.insert(error.to_string()).clone()),
+            }
+        };
+
+        // Every small 64-bit integer starts like the id 0.
+        (json.is_ok() || schema != SchemaRef::Id(0)).then_some(Decoding { schema, json })
+    }
+}
+
+fn named_schema(record: &Record, part: Part) -> Option<SchemaRef> {
+    let (name, data) = match part {
+        Part::Key => (KEY_HEADER, &record.key),
+        Part::Value => (VALUE_HEADER, &record.value),
+    };
+    let header = record.headers.iter().rfind(|it| it.key == name);
+    let header = header.and_then(|it| it.value.as_deref());
+    Some(Framed::parse(header, data.as_deref()?)?.schema)
+}
