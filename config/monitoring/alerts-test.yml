@@ -440,6 +440,38 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", group="full"}', value: 1}
 
+  - name: "OttlaRegistryNearlyFull: fires above 80% of the limit, which brokers do not add up to"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_registry_size_bytes{job="ottla", instance="a"}', values: 108000000x20}
+      - {series: 'ottla_registry_size_bytes{job="ottla-other", instance="a"}', values: 107000000x20}
+      - {series: 'ottla_registry_size_bytes{job="ottla-other", instance="b"}', values: 107000000x20}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaRegistryNearlyFull", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+
+  - name: "OttlaSchemaValidationRejects: fires while rejections continue, but not for one burst"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_registry_rejected_batches_total{job="ottla", instance="a"}', values: 0+1x20 20x20}
+      - {series: 'ottla_registry_rejected_batches_total{job="ottla-other", instance="a"}', values: 0x2 500x38}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaSchemaValidationRejects", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: []
+
   - name: "OttlaCertificateExpires: fires 13 days before expiry, but not 15, or without a certificate"
     interval: 1m
     input_series:

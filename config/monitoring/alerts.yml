@@ -263,6 +263,27 @@ groups:
           description: In one partition, 100,000 records are delayed or are waiting for an earlier record with the same key. Later records are not delivered, even to idle workers.
           action: Run `ottla queue describe`. Fix the failing or slow key, or move records that are scheduled far ahead to a topic of their own.
 
+  - name: ottla-schemas
+    rules:
+      - alert: OttlaRegistryNearlyFull
+        # The limit is 128 MiB. Every broker has the whole registry.
+        expr: max by (job) (ottla_registry_size_bytes) / (128 * 1024 * 1024) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The schema registry of {{ $labels.job }} is {{ $value | humanizePercentage }} full"
+          description: At its limit of 128 MiB, the registry rejects new schemas. Soft-deleted versions count toward the limit.
+          action: Look for a client that keeps registering new versions. Soft-delete unused subjects, and then delete them permanently.
+
+      - alert: OttlaSchemaValidationRejects
+        expr: sum by (job) (rate(ottla_registry_rejected_batches_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Schema validation keeps rejecting produced batches in {{ $labels.job }}"
+          description: A producer sends records that name no schema of the topic's subject, or that do not decode. Its batches are not written.
+          action: Find the producer that gets INVALID_RECORD. The error message names the record and the reason. Fix its serializer, or register its schema.
+
   - name: ottla-security
     rules:
       - alert: OttlaCertificateExpires
