@@ -38,6 +38,12 @@ class Cluster:
         broker.log_file = self.home / f"log-{number}"
         return broker
 
+    def fix_http_ports(self) -> None:
+        """Keeps each registry 200 and each gateway 300 above its Kafka port, from the next start on."""
+        for broker in self.brokers.values():
+            registry, gateway = (f"127.0.0.1:{broker.port + above}" for above in (200, 300))
+            broker.configure(registry_listen=registry, gateway_listen=gateway)
+
     def seeds(self) -> str:
         return ",".join(f"127.0.0.1:{self.port + 100 + number}" for number in (1, 2, 3))
 

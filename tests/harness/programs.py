@@ -136,6 +136,17 @@ def java_client(version: str) -> str:
     return f"{build}/classes:{(build / 'classpath').read_text().strip()}"
 
 
+def maven_project(project: Path) -> str:
+    """Compiles a Maven project, and returns its class path."""
+    build = CACHE / f"{project.name}-{digest(project)}"
+    with locked(project.name):
+        if not (build / "classpath").exists():
+            goals = ["compile", "dependency:build-classpath", f"-Dmdep.outputFile={build}/classpath.new"]
+            loud("mvn", "-q", "-B", "-f", str(project / "pom.xml"), f"-Dottla.build={build}", *goals)
+            (build / "classpath.new").rename(build / "classpath")
+    return f"{build}/classes:{(build / 'classpath').read_text().strip()}"
+
+
 @functools.cache
 def connect() -> str:
     """The class path of Kafka Connect with its file connectors."""
@@ -153,7 +164,11 @@ def connect() -> str:
 @functools.cache
 def go_clients() -> Path:
     """The directory of the Go programs, `franz` and `sarama`."""
-    project = TESTS / "clients" / "go"
+    return go_programs(TESTS / "clients" / "go")
+
+
+def go_programs(project: Path) -> Path:
+    """Builds a Go module, and returns the directory of its programs."""
     build = CACHE / f"go-{digest(project)}"
     with locked("go"):
         if not build.exists():
@@ -177,8 +192,11 @@ def librdkafka_old() -> str:
 
 @functools.cache
 def node_client(script: str) -> list[str]:
+    return node_program(TESTS / "clients" / "node", script)
+
+
+def node_program(project: Path, script: str) -> list[str]:
     """The command of a Node program, beside the packages that it needs."""
-    project = TESTS / "clients" / "node"
     build = CACHE / f"node-{digest(project)}"
     tools = venv(*TOOLCHAINS) / "bin"
     with locked("node"):
