@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import functools
 import re
+import signal
 import threading
 import time
 from collections.abc import Callable, Iterable
@@ -77,7 +78,9 @@ class Testbed:
 
     def heal(self) -> None:
         """Starts the brokers that are down, and waits until every registry responds."""
-        if stopped := [number for number, broker in self.brokers.items() if broker.exit_code(0) is not None]:
+        codes = {number: broker.exit_code(0) for number, broker in self.brokers.items()}
+        expect("exit codes of brokers that crashed", set(codes.values()) - {None, 0, -signal.SIGKILL}, set())
+        if stopped := [number for number, code in codes.items() if code is not None]:
             self.cluster.start(*stopped)
         for number in self.brokers:
             with self.registry(number) as registry:
