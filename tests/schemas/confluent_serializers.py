@@ -27,9 +27,10 @@ def write(client: SchemaRegistryClient, request: dict[str, Any]) -> list[dict[st
     kind, reference, orders = request["type"], request["reference"], request["orders"]
     config = {"schema.id.serializer": header_schema_id_serializer} if request["in_header"] else {}
     if kind == "PROTOBUF":
-        # It registers the descriptor and its imports by itself.
+        # It registers the descriptor and its imports by itself. As with Confluent's registry, only the normalized text
+        # of a descriptor has `map<>`, which the clients that compile the text need.
         order = order_class(request)
-        serialize = ProtobufSerializer(order, client, config)
+        serialize = ProtobufSerializer(order, client, config | {"normalize.schemas": True})
         orders = [json_format.ParseDict(it, order()) for it in orders]
     else:
         customer = client.register_schema_full_response(reference["subject"], Schema(reference["schema"], kind))

@@ -21,9 +21,10 @@ async function serializerFor(request, config) {
   const { type: schemaType, schema, reference, topic } = request
   const client = connect(request)
   if (schemaType === 'PROTOBUF') {
-    // It registers the descriptor and its imports by itself.
+    // It registers the descriptor and its imports by itself. As with Confluent's registry, only the normalized text
+    // of a descriptor has `map<>`, which the clients that compile the text need.
     const registry = createMutableRegistry(orderType(request))
-    return new sr.ProtobufSerializer(client, VALUE, { ...config, autoRegisterSchemas: true, registry })
+    return new sr.ProtobufSerializer(client, VALUE, { ...config, autoRegisterSchemas: true, normalizeSchemas: true, registry })
   }
   const customer = { schemaType, schema: reference.schema }
   await client.register(reference.subject, customer)
