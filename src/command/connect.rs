@@ -129,12 +129,18 @@ pub enum Failure {
     /// The group does not exist.
     #[error("group {} does not exist", shown(.0))]
     NoGroup(String),
-    /// The user, ACL or quota does not exist.
+    /// The user, ACL, quota or schema does not exist.
     #[error("{0}")]
     NotFound(String),
     /// The arguments conflict with each other or with the resource that they apply to.
     #[error("{0}")]
     Usage(String),
+    /// The schema registry rejected a request, or a check failed.
+    #[error("{0}")]
+    Rejected(String),
+    /// The schema registry is unreachable, or cannot respond at the moment.
+    #[error("{0}")]
+    Unavailable(String),
     /// The cluster is not healthy; the details have been printed.
     #[error("the cluster is not healthy")]
     Unhealthy,
@@ -174,10 +180,12 @@ impl Failure {
             Self::Client(error) if error.code() == Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {
                 Exit::NotFound
             }
+            Self::Unavailable(_) => Exit::Unreachable,
             Self::Usage(_) => Exit::Usage,
             Self::Client(_)
             | Self::Io { .. }
             | Self::Data { .. }
+            | Self::Rejected(_)
             | Self::Unhealthy
             | Self::Interrupted
             | Self::Stopped
@@ -305,7 +313,8 @@ fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
     text
 }
 
-fn brokers(text: &str) -> Result<Brokers, String> {
+/// Parses a list of broker addresses.
+pub fn brokers(text: &str) -> Result<Brokers, String> {
     let all = lenient::list(text).into_iter().map(|part| {
         let (scheme, rest) = part.split_once("://").unwrap_or_default();
         let protocol = Protocol::WORDS

@@ -13,7 +13,7 @@ pub enum Exit {
     Usage = 2,
     /// 3: no broker was reachable, or none responded in time.
     Unreachable = 3,
-    /// 4: the topic, partition, group, transactional id, user, ACL or quota does not exist.
+    /// 4: the topic, partition, group, transactional id, user, ACL, quota or schema is missing.
     NotFound = 4,
     /// 70: the broker hit a bug or hung, and terminated itself (`EX_SOFTWARE`). Restart the broker.
     Broken = 70,

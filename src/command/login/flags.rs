@@ -51,6 +51,9 @@ pub struct Login {
     /// and the profile.
     #[arg(long, value_name = "PROTOCOL", value_parser = value::word(Protocol::WORDS), help_heading = HEADING)]
     security_protocol: Option<Protocol>,
+    /// Whether the password and the profile in the environment are meant for another cluster.
+    #[arg(skip)]
+    ignores_environment: bool,
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -60,11 +63,28 @@ fn variable(name: &str) -> Option<String> {
 }
 
 impl Login {
+    /// Returns the login for a command's second cluster, which must not be sent the first one's
+    /// credentials.
+    #[must_use]
+    pub fn for_other_cluster(profile: Option<PathBuf>) -> Self {
+        Self {
+            profile,
+            ignores_environment: true,
+            ..Self::default()
+        }
+    }
+
+    fn own_variable(&self, name: &str) -> Option<String> {
+        variable(name).filter(|_| !self.ignores_environment)
+    }
+
     /// Reads the profile, or returns an empty profile if none is specified.
     pub fn profile(&self) -> Result<Profile, String> {
         let home = variable("HOME").map(PathBuf::from);
-        let named =
-            || variable(PROFILE).map(|path| normalize_path(Path::new(&path), home.as_deref()));
+        let named = || {
+            self.own_variable(PROFILE)
+                .map(|path| normalize_path(Path::new(&path), home.as_deref()))
+        };
         self.profile
             .clone()
             .or_else(named)
@@ -93,7 +113,7 @@ impl Login {
         let (has_tls, has_sasl) = self.layers(profile, scheme);
         let tls = has_tls.then(|| self.tls(profile)).transpose()?;
         let login = has_sasl
-            .then(|| self.sasl(profile, variable(PASSWORD)))
+            .then(|| self.sasl(profile, self.own_variable(PASSWORD)))
             .transpose()?;
 
         let is_meant =
