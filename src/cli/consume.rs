@@ -1,6 +1,7 @@
 //! `ottla consume`: fetches partitions by offset, validates the batches and prints the records.
 
 mod args;
+mod decoder;
 mod member;
 mod output;
 mod queue;
@@ -9,6 +10,7 @@ mod template;
 
 pub use args::Args;
 use args::TopicSelection;
+use decoder::Decoder;
 use member::Member;
 use ottla_command::connect;
 use ottla_command::connect::Failure;
@@ -32,6 +34,7 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         return Ok(());
     }
 
+    let decoder = Decoder::new(args)?;
     let mut client = args.connect.client().await?;
     client.set_reads_committed(args.read_committed);
     let topic = client.topic(name, false).await?;
@@ -50,14 +53,14 @@ async fn consume(args: &Args) -> Result<(), Failure> {
             let why = "partitions cannot be specified with --queue: the group assigns them";
             return Err(Failure::Usage(why.to_owned()));
         }
-        return queue::run(args, client, group, out).await;
+        return queue::run(args, client, group, decoder, out).await;
     }
     let Some(group) = &args.group else {
         let offsets = args
             .offset
             .resolve(&mut client, &topic, &partitions)
             .await?;
-        return Reader::new(args, client, topic, out)
+        return Reader::new(args, client, topic, decoder, out)
             .begin_at(offsets)
             .run()
             .await;
@@ -70,7 +73,7 @@ async fn consume(args: &Args) -> Result<(), Failure> {
 
     let mut stop = StopSignals::new()?;
     let member = Member::new(group, name, partitions);
-    let mut reader = Reader::new(args, client, topic, out).for_member(member);
+    let mut reader = Reader::new(args, client, topic, decoder, out).for_member(member);
     let outcome = tokio::select! {
         biased;
         () = stop.requested() => Ok(()),

@@ -19,6 +19,7 @@ pub mod dev;
 pub mod doctor;
 pub mod group;
 mod host;
+mod http_registry;
 mod input_file;
 pub mod logging;
 pub mod man;
@@ -29,6 +30,7 @@ pub mod queue;
 pub mod quota;
 mod record_json;
 pub mod repair;
+pub mod schema;
 pub mod serve;
 mod stop;
 pub mod support;
@@ -58,11 +60,12 @@ enum Command {
     Topic(topic::Args),
     Group(group::Args),
     Queue(queue::Args),
+    Schema(schema::Args),
     Txn(txn::Args),
     User(user::Args),
     Acl(acl::Args),
     Quota(quota::Args),
-    Produce(produce::Args),
+    Produce(Box<produce::Args>),
     Consume(consume::Args),
     Bench(ottla_bench::Args),
     Config(config::Args),
@@ -140,6 +143,7 @@ pub fn run_with_version(
         Command::Topic(args) => topic::run(&args),
         Command::Group(args) => group::run(&args),
         Command::Queue(args) => queue::run(&args),
+        Command::Schema(args) => schema::run(&args),
         Command::Txn(args) => txn::run(&args),
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),

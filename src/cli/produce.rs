@@ -4,6 +4,7 @@ mod batcher;
 mod command;
 mod csv_rows;
 mod csv_table;
+mod encoding;
 mod input;
 mod json_key;
 mod json_values;

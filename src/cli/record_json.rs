@@ -2,7 +2,8 @@
 //! `produce --json` and `topic import` read it.
 //!
 //! Keys and values that are valid UTF-8 go in `key` and `value`. Other bytes are base64-encoded in
-//! `key_base64` and `value_base64`.
+//! `key_base64` and `value_base64`. `key_decoded` and `value_decoded` show what a schema makes of
+//! those bytes, and are ignored on input.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -11,8 +12,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ottla_protocol::record::{Header, Record};
+use serde::de::IgnoredAny;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::RawValue;
 
 /// The topic, partition and leader epoch of a fetched record.
 #[derive(Clone, Copy, Debug)]
@@ -22,11 +25,19 @@ pub(super) struct RecordOrigin<'a> {
     pub(super) leader_epoch: i32,
 }
 
+/// A record's key and value as JSON, if they were decoded with a schema.
+#[derive(Debug, Default)]
+pub(super) struct DecodedParts {
+    pub(super) key: Option<String>,
+    pub(super) value: Option<String>,
+}
+
 /// Prints a record as one line of JSON.
 pub(super) fn print(
     out: &mut impl Write,
     place: RecordOrigin<'_>,
     record: &Record,
+    decoded: &DecodedParts,
 ) -> io::Result<()> {
     let mut json = serde_json::Serializer::new(&mut *out);
     let mut object = json.serialize_map(None)?;
@@ -35,12 +46,14 @@ pub(super) fn print(
         &record.headers.iter().map(PrintedHeader).collect::<Vec<_>>(),
     )?;
     put(&mut object, "key", record.key.as_ref())?;
+    put_decoded(&mut object, "key_decoded", decoded.key.as_deref())?;
     object.serialize_entry("leader_epoch", &place.leader_epoch)?;
     object.serialize_entry("offset", &record.offset)?;
     object.serialize_entry("partition", &place.partition)?;
     object.serialize_entry("timestamp", &record.timestamp)?;
     object.serialize_entry("topic", place.topic)?;
     put(&mut object, "value", record.value.as_ref())?;
+    put_decoded(&mut object, "value_decoded", decoded.value.as_deref())?;
     object.end()?;
     out.write_all(b"\n")
 }
@@ -69,6 +82,17 @@ fn put<M: SerializeMap>(object: &mut M, name: &str, bytes: Option<&Bytes>) -> Re
     {
         Ok(text) => object.serialize_entry(name, &text),
         Err(bytes) => object.serialize_entry(&format!("{name}_base64"), &STANDARD.encode(bytes)),
+    }
+}
+
+fn put_decoded<M: SerializeMap>(
+    object: &mut M,
+    name: &str,
+    json: Option<&str>,
+) -> Result<(), M::Error> {
+    match json.and_then(|json| serde_json::from_str::<&RawValue>(json).ok()) {
+        Some(json) => object.serialize_entry(name, json),
+        None => Ok(()),
     }
 }
 
@@ -102,6 +126,10 @@ struct RecordFields {
     offset: Option<i64>,
     #[serde(rename = "leader_epoch")]
     _leader_epoch: Option<i32>,
+    #[serde(rename = "key_decoded")]
+    _key_decoded: Option<IgnoredAny>,
+    #[serde(rename = "value_decoded")]
+    _value_decoded: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]

@@ -2,7 +2,7 @@
 
 mod add_partitions;
 pub(crate) mod alter;
-mod archive;
+pub(crate) mod archive;
 mod compact;
 mod compaction;
 mod create;
@@ -12,7 +12,7 @@ mod export;
 mod import;
 mod list;
 mod retry;
-mod scan;
+pub(crate) mod scan;
 mod trim;
 
 use clap::Subcommand;

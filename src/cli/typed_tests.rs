@@ -23,6 +23,8 @@ const VALUES: &[&str] = &[
     "request_percentage",
     "utf-8",
     "tab",
+    "readonly",
+    "http://127.0.0.1:3",
 ];
 const LISTS: &[&str] = &[
     "3,4",

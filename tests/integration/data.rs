@@ -7,5 +7,7 @@
 mod archives;
 mod json;
 mod kit;
+mod schema_imports;
+mod schemas;
 mod tables;
 mod topics;

@@ -4,10 +4,16 @@ use ottla_command::connect::Connect;
 use ottla_command::position::Position;
 use ottla_command::value;
 use ottla_config::lenient;
+use reqwest::Url;
 
 use super::template::Template;
+use crate::http_registry::{self, RegistryLogin};
 
 /// Consume records from a topic.
+///
+/// A key or value that names an Avro, Protobuf or JSON schema in the registry is decoded to JSON.
+/// %k and %v then print that JSON, and %K and %V its length. `--format json` keeps the original
+/// bytes, and adds the fields `key_decoded` and `value_decoded`.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Positions (--offset):\n  start, end              the first record, or after the last record\n  47                      that offset\n  \
@@ -19,7 +25,7 @@ Format:\n  json                    one JSON object per line\n  \
 %k{hex} %v{base64}      bytes as text        \\n \\r \\t \\0 \\\\ \\xHH\n\n\
 Examples:\n  ottla consume orders\n  ottla consume orders:0,1 --offset -10 --exit-at-end\n  \
 ottla consume orders --offset @1700000000000 --num 100 --format '%t %p %o %k %v\\n'\n  \
-ottla consume orders --format json | jq .value\n  ottla consume orders --group billing --exit-at-end\n\n\
+ottla consume orders --format json | jq .value\n  ottla consume orders --schema-registry http://registry:8081\n  ottla consume orders --group billing --exit-at-end\n\n\
 Exit codes: 0 success, 1 rejected or corrupt data, 2 invalid arguments, 3 no broker responded, 4 no such topic or partition."
 )]
 pub struct Args {
@@ -59,8 +65,16 @@ pub struct Args {
     /// The output format for each record: a template, or `json`.
     #[arg(short, long, default_value = r"%v\n")]
     pub(super) format: Template,
+    /// Do not decode keys and values with their schemas.
+    #[arg(long)]
+    pub(super) no_decode: bool,
+    /// Decode with the registry at this URL instead of the cluster's.
+    #[arg(long = "schema-registry", value_name = "URL", value_parser = http_registry::url, conflicts_with = "no_decode")]
+    pub(super) registry_url: Option<Url>,
     #[command(flatten)]
     pub(super) connect: Connect,
+    #[command(flatten)]
+    pub(super) registry_login: RegistryLogin,
 }
 
 /// A topic and the partitions to consume. An empty list means all partitions.

@@ -7,6 +7,7 @@ use ottla_command::connect::Failure;
 use tokio::time::timeout;
 
 use super::args::Args;
+use super::decoder::Decoder;
 use super::output::Output;
 use super::template::RecordContext;
 use crate::stop::StopSignals;
@@ -19,11 +20,12 @@ pub(super) async fn run(
     args: &Args,
     client: Client,
     group: &str,
+    mut decoder: Decoder,
     mut out: Output,
 ) -> Result<(), Failure> {
     let (mut stop, member) = (StopSignals::new()?, uuid::Uuid::new_v4().to_string());
     let mut consumer = ShareConsumer::join(client, group, &args.topic.topic, member).await?;
-    let outcome = consume(args, &mut consumer, &mut out, &mut stop).await;
+    let outcome = consume(args, &mut consumer, &mut decoder, &mut out, &mut stop).await;
     out.stop();
     let left = consumer.leave().await;
     outcome.and(left.map_err(Failure::from))
@@ -32,6 +34,7 @@ pub(super) async fn run(
 async fn consume(
     args: &Args,
     consumer: &mut ShareConsumer,
+    decoder: &mut Decoder,
     out: &mut Output,
     stop: &mut StopSignals,
 ) -> Result<(), Failure> {
@@ -52,12 +55,16 @@ async fn consume(
             ..
         } in &records
         {
+            let decoded = decoder
+                .decode(consumer.client(), *partition, record)
+                .await?;
             // ShareFetch does not report the partition's offsets.
             let context = RecordContext {
                 topic: &args.topic.topic,
                 partition: *partition,
                 batch,
                 record,
+                decoded: &decoded,
                 log_start: -1,
                 last_stable: -1,
                 high_watermark: -1,

@@ -20,6 +20,7 @@ use ottla_protocol::value::Records;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::args::Args;
+use super::decoder::Decoder;
 use super::member::{HEARTBEAT, Member};
 use super::output::{CHUNK_BYTES, Output};
 use super::template::RecordContext;
@@ -48,6 +49,7 @@ pub(super) struct Reader<'a> {
     name: String,
     cursors: BTreeMap<i32, Cursor>,
     left: u64,
+    decoder: Decoder,
     out: Output,
     member: Option<Member>,
 }
@@ -58,6 +60,7 @@ impl<'a> Reader<'a> {
         args: &'a Args,
         client: Client,
         topic: MetadataResponseTopic,
+        decoder: Decoder,
         out: Output,
     ) -> Self {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
@@ -69,6 +72,7 @@ impl<'a> Reader<'a> {
             name,
             cursors: BTreeMap::new(),
             left,
+            decoder,
             out,
             member: None,
         }
@@ -403,11 +407,16 @@ impl<'a> Reader<'a> {
             if record.offset < wanted || self.left == 0 {
                 continue;
             }
+            let decoded = self
+                .decoder
+                .decode(&mut self.client, index, &record)
+                .await?;
             let printed = RecordContext {
                 topic: &self.name,
                 partition: index,
                 batch: header,
                 record: &record,
+                decoded: &decoded,
                 log_start: data.log_start_offset,
                 last_stable: data.last_stable_offset,
                 high_watermark: data.high_watermark,

@@ -5,14 +5,14 @@ use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use ottla_admin::serdes::Part;
 use ottla_command::escape::escape;
 use ottla_config::lenient;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::record::Record;
 
 use crate::record_json;
-use crate::record_json::RecordOrigin;
+use crate::record_json::{DecodedParts, RecordOrigin};
 
 /// A record to print, with its batch and partition metadata.
 pub(super) struct RecordContext<'a> {
@@ -20,10 +20,23 @@ pub(super) struct RecordContext<'a> {
     pub(super) partition: i32,
     pub(super) batch: &'a BatchHeader,
     pub(super) record: &'a Record,
+    pub(super) decoded: &'a DecodedParts,
     /// The partition's log start offset at the time of the fetch.
     pub(super) log_start: i64,
     pub(super) last_stable: i64,
     pub(super) high_watermark: i64,
+}
+
+impl RecordContext<'_> {
+    /// Returns the key or value that is printed in this encoding.
+    fn bytes(&self, part: Part, encoding: Encoding) -> Option<&[u8]> {
+        let (decoded, original) = match part {
+            Part::Key => (&self.decoded.key, &self.record.key),
+            Part::Value => (&self.decoded.value, &self.record.value),
+        };
+        let decoded = decoded.as_deref().filter(|_| encoding == Encoding::Raw);
+        decoded.map(str::as_bytes).or(original.as_deref())
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,6 +130,15 @@ fn encoding(rest: &mut std::str::Chars<'_>) -> Result<Encoding, String> {
 }
 
 impl Template {
+    /// Returns whether the output would show the decoded form of a key or value.
+    pub(super) fn shows_decoded(&self, part: Part) -> bool {
+        match (self, part) {
+            (Self::Json, _) => true,
+            (Self::Pieces(pieces), Part::Key) => pieces.contains(&Piece::Key(Encoding::Raw)),
+            (Self::Pieces(pieces), Part::Value) => pieces.contains(&Piece::Value(Encoding::Raw)),
+        }
+    }
+
     pub(super) fn print(
         &self,
         out: &mut impl Write,
@@ -129,6 +151,7 @@ impl Template {
                     partition,
                     batch,
                     record,
+                    decoded,
                     ..
                 } = *printed;
                 record_json::print(
@@ -139,6 +162,7 @@ impl Template {
                         leader_epoch: batch.leader_epoch,
                     },
                     record,
+                    decoded,
                 )
             }
             Self::Pieces(pieces) => pieces
@@ -149,20 +173,21 @@ impl Template {
 }
 
 fn print_piece(out: &mut impl Write, piece: &Piece, printed: &RecordContext<'_>) -> io::Result<()> {
-    let record = printed.record;
     match piece {
         Piece::Text(text) => out.write_all(text),
-        Piece::Key(encoding) => print_bytes(out, record.key.as_ref(), *encoding),
-        Piece::Value(encoding) => print_bytes(out, record.value.as_ref(), *encoding),
+        Piece::Key(encoding) => print_bytes(out, printed.bytes(Part::Key, *encoding), *encoding),
+        Piece::Value(encoding) => {
+            print_bytes(out, printed.bytes(Part::Value, *encoding), *encoding)
+        }
         Piece::Field(letter) => print_field(out, *letter, printed),
     }
 }
 
 fn print_field(out: &mut impl Write, letter: char, printed: &RecordContext<'_>) -> io::Result<()> {
     let (record, batch) = (printed.record, printed.batch);
-    let length = |bytes: &Option<Bytes>| {
-        bytes
-            .as_ref()
+    let length = |part| {
+        printed
+            .bytes(part, Encoding::Raw)
             .map_or(-1, |b| i64::try_from(b.len()).unwrap_or(i64::MAX))
     };
     let number = match letter {
@@ -173,8 +198,8 @@ fn print_field(out: &mut impl Write, letter: char, printed: &RecordContext<'_>) 
         'e' => i64::from(batch.leader_epoch),
         'd' => record.timestamp,
         'H' => i64::try_from(record.headers.len()).unwrap_or(i64::MAX),
-        'K' => length(&record.key),
-        'V' => length(&record.value),
+        'K' => length(Part::Key),
+        'V' => length(Part::Value),
         'a' => i64::from(batch.attributes),
         'x' => batch.producer_id,
         'y' => i64::from(batch.producer_epoch),
@@ -198,8 +223,8 @@ fn print_headers(out: &mut impl Write, record: &Record) -> io::Result<()> {
     Ok(())
 }
 
-fn print_bytes(out: &mut impl Write, bytes: Option<&Bytes>, encoding: Encoding) -> io::Result<()> {
-    let bytes = bytes.map(Bytes::as_ref).unwrap_or_default();
+fn print_bytes(out: &mut impl Write, bytes: Option<&[u8]>, encoding: Encoding) -> io::Result<()> {
+    let bytes = bytes.unwrap_or_default();
     match encoding {
         Encoding::Raw => out.write_all(bytes),
         Encoding::Hex => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}")),
@@ -231,6 +256,7 @@ mod tests {
             partition: 3,
             batch: records.header(),
             record: &record,
+            decoded: &DecodedParts::default(),
             log_start: 1,
             last_stable: 2,
             high_watermark: 4,

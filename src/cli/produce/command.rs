@@ -21,9 +21,11 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::batcher::Batcher;
+use super::encoding::{Encoders, SchemaArgs};
 use super::input::{self, Input};
 use super::lines::Lines;
 use super::shape::InputFormat;
+use super::structured::input_error;
 use super::text::LineNormalizer;
 use super::times::TimestampWarnings;
 use crate::progress::Progress;
@@ -46,10 +48,12 @@ const LINGER: Duration = Duration::from_millis(5);
                   orders --exit-at-end --format json | ottla produce orders-copy --json \
                   --keep-partitions\n  ottla produce customers --json-values --key-field id < \
                   customers.json\n  ottla produce customers --csv --key-field id --encoding \
-                  windows-1252 < customers.csv\n\nRecords without a key are distributed \
+                  windows-1252 < customers.csv\n  ottla produce orders --schema orders-value \
+                  < orders.jsonl\n  ottla produce orders --csv --schema orders-value --key-field id \
+                  --key-schema orders-key < orders.csv\n\nRecords without a key are distributed \
                   round-robin, one batch per partition. Keyed records are partitioned like in the \
                   Java client.\nExit codes: 0 all acknowledged, 1 rejected or malformed input, 2 \
-                  invalid arguments, 3 no broker responded, 4 no such topic or partition."
+                  invalid arguments, 3 no broker responded, 4 no such topic, partition or schema."
 )]
 // In this command --key sets the record key, so remove it as an alias of --tls-key.
 #[command(mut_arg("tls_key", |argument| argument.alias(None)))]
@@ -104,6 +108,8 @@ pub struct Args {
     connect: Connect,
     #[command(flatten)]
     shape: InputFormat,
+    #[command(flatten)]
+    schemas: SchemaArgs,
 }
 
 /// Runs `ottla produce`.
@@ -124,9 +130,19 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     }
 
     let input = Input::new()?;
-    let mut client = args.connect.client().await?;
+    let client = args.connect.client().await?;
+    let (mut client, encoders) = Box::pin(args.schemas.encoders(
+        client,
+        &args.shape,
+        args.connect.timeout,
+    ))
+    .await?;
+    let key = args.key.clone().map(|key| encoders.encode_key(key.into()));
+    let key = key
+        .transpose()
+        .map_err(|why| Failure::Usage(format!("--key: {why}")))?;
     let highest = if args.shape.is_structured() {
-        input.check(&args.shape)?
+        input.check(&args.shape, &encoders)?
     } else {
         None
     };
@@ -164,7 +180,9 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     let mut load = RecordLoader {
         args,
         keys,
-        key: args.key.clone().map(Bytes::from),
+        key,
+        encoders,
+        lines: 0,
         headers: args.header.iter().map(header).collect(),
         times,
         partitioner,
@@ -234,6 +252,9 @@ struct RecordLoader<'a> {
     keys: Option<KeySplitter>,
     /// The key that `--key` sets for every record.
     key: Option<Bytes>,
+    encoders: Encoders,
+    /// The number of plain lines read so far.
+    lines: u64,
     headers: Vec<Header>,
     times: TimestampWarnings,
     partitioner: Partitioner,
@@ -306,7 +327,11 @@ impl RecordLoader<'_> {
     }
 
     async fn read_records(&mut self) -> Result<(), Failure> {
-        let mut input = input::records(self.args.shape.clone(), self.progress.clone());
+        let mut input = input::records(
+            self.args.shape.clone(),
+            self.encoders.clone(),
+            self.progress.clone(),
+        );
         while let Some(read) = self.receive(&mut input).await? {
             let checked = read.and_then(|(line, given)| {
                 given.partition.map_or(Ok(()), |partition| {
@@ -378,18 +403,29 @@ impl RecordLoader<'_> {
     }
 
     async fn add_line(&mut self, line: &Bytes) -> Result<(), Failure> {
+        self.lines += 1;
+        // As in other JSON input, a blank line is not a value.
+        if self.encoders.encodes_values() && !self.args.tombstone && line.trim_ascii().is_empty() {
+            return Ok(());
+        }
         let (key, value) = self
             .keys
             .as_mut()
             .map_or((None, &line[..]), |keys| keys.split(line));
         let value = Some(value).filter(|value| !(self.args.tombstone && value.is_empty()));
         let [key, value] = [key, value].map(|part| part.map(|part| line.slice_ref(part)));
-        self.add(ParsedRecord {
+        let record = ParsedRecord {
             key,
             value,
             ..ParsedRecord::default()
-        })
-        .await
+        };
+        match self.encoders.encode(record) {
+            Ok(record) => self.add(record).await,
+            Err(problem) => {
+                let failure = input_error(format!("line {}: {problem}", self.lines));
+                Box::pin(self.flush_and_fail(failure)).await
+            }
+        }
     }
 
     async fn add(&mut self, given: ParsedRecord) -> Result<(), Failure> {

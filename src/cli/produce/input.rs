@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use super::encoding::Encoders;
 use super::shape::InputFormat;
 use super::structured;
 use crate::input_file::{InputFile, stdin};
@@ -47,7 +48,11 @@ impl Input {
 
     /// Validates the whole input before any record is written, and returns the highest partition
     /// that a record specifies. Does nothing for a pipe, which cannot be read twice.
-    pub(super) fn check(&self, shape: &InputFormat) -> Result<Option<i32>, Failure> {
+    pub(super) fn check(
+        &self,
+        shape: &InputFormat,
+        encoders: &Encoders,
+    ) -> Result<Option<i32>, Failure> {
         let Some(file) = &self.file else {
             return Ok(None);
         };
@@ -55,7 +60,7 @@ impl Input {
         let input = self
             .progress("checking")
             .reading(file.rewound().map_err(unreadable)?);
-        structured::read(input, shape, |_, record| {
+        structured::read(input, shape, encoders, |_, record| {
             highest = highest.max(record.partition);
             Ok(())
         })?;
@@ -97,6 +102,7 @@ pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
 /// number.
 pub(super) fn records(
     shape: InputFormat,
+    encoders: Encoders,
     progress: Progress,
 ) -> mpsc::Receiver<Result<(u64, ParsedRecord), Failure>> {
     let (sender, receiver) = mpsc::channel(RECORDS_WAITING);
@@ -110,7 +116,12 @@ pub(super) fn records(
                 .blocking_send(Ok((line, record)))
                 .map_err(|_| Failure::Stopped)
         };
-        match structured::read(progress.reading(io::stdin().lock()), &shape, send) {
+        match structured::read(
+            progress.reading(io::stdin().lock()),
+            &shape,
+            &encoders,
+            send,
+        ) {
             Ok(notes) => notes.iter().for_each(|note| progress.note(note)),
             // The receiver is closed if the command has already failed for another reason.
             Err(failure) => drop(sender.blocking_send(Err(failure))),
@@ -132,16 +143,21 @@ fn bytes_of(record: &ParsedRecord) -> usize {
 /// without a key.
 pub(super) fn preview(shape: &InputFormat, key: Option<&str>) -> Result<(), Failure> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let notes = structured::read(io::stdin().lock(), shape, |_, record| {
-        let [own, value] =
-            [&record.key, &record.value].map(|bytes| bytes.as_deref().map(String::from_utf8_lossy));
-        writeln!(
-            out,
-            "{}",
-            json!({"key": own.as_deref().or(key), "value": value})
-        )
-        .map_err(Failure::stdout)
-    });
+    let notes = structured::read(
+        io::stdin().lock(),
+        shape,
+        &Encoders::default(),
+        |_, record| {
+            let [own, value] = [&record.key, &record.value]
+                .map(|bytes| bytes.as_deref().map(String::from_utf8_lossy));
+            writeln!(
+                out,
+                "{}",
+                json!({"key": own.as_deref().or(key), "value": value})
+            )
+            .map_err(Failure::stdout)
+        },
+    );
     out.flush().map_err(Failure::stdout)?;
     notes?.iter().for_each(|note| eprintln!("ottla: {note}"));
     Ok(())

@@ -5,6 +5,7 @@ use std::io::Read;
 use ottla_command::connect::Failure;
 
 use super::csv_table::Table;
+use super::encoding::Encoders;
 use super::json_key;
 use super::json_values::{JsonValues, compact};
 use super::shape::InputFormat;
@@ -22,6 +23,7 @@ const OWN_JSON: &str = "--json expects the output of `ottla consume --format jso
 pub(super) fn read(
     input: impl Read,
     shape: &InputFormat,
+    encoders: &Encoders,
     mut take: impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
     let text = DecodingReader::new(input, shape.encoding, ENCODING);
@@ -32,9 +34,9 @@ pub(super) fn read(
         take(line, record)
     };
     let mut notes = if shape.csv {
-        csv(text, shape, &mut count)?
+        csv(text, shape, encoders, &mut count)?
     } else {
-        json(text, shape, &mut count)?
+        json(text, shape, encoders, &mut count)?
     };
 
     if records == 0 {
@@ -48,7 +50,7 @@ pub(super) fn read(
     Ok(notes)
 }
 
-fn input_error(problem: String) -> Failure {
+pub(super) fn input_error(problem: String) -> Failure {
     Failure::Data {
         what: "standard input".to_owned(),
         problem,
@@ -58,12 +60,16 @@ fn input_error(problem: String) -> Failure {
 fn csv(
     text: DecodingReader<impl Read>,
     shape: &InputFormat,
+    encoders: &Encoders,
     take: &mut impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
     let Some(mut table) = Table::open(text, shape).map_err(input_error)? else {
         return Ok(Vec::new());
     };
     while let Some((line, record)) = table.next().map_err(input_error)? {
+        let record = encoders
+            .encode(record)
+            .map_err(|problem| input_error(format!("line {line}: {problem}")))?;
         take(line, record)?;
     }
     Ok(table.take_notes())
@@ -72,6 +78,7 @@ fn csv(
 fn json(
     text: DecodingReader<impl Read>,
     shape: &InputFormat,
+    encoders: &Encoders,
     take: &mut impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
     let mut values = JsonValues::new(text);
@@ -91,12 +98,15 @@ fn json(
             }
         };
         let record = record
+            .and_then(|record| encoders.encode(record))
             .map_err(|problem| input_error(format!("line {line}{}: {problem}", element())))?;
-        note = if number == 1 && shape.json_values && !values.is_array() {
-            wrapped_array_hint(&record)
-        } else {
-            None
-        };
+        note =
+            if number == 1 && shape.json_values && !encoders.encodes_values() && !values.is_array()
+            {
+                wrapped_array_hint(&record)
+            } else {
+                None
+            };
         take(line, record)?;
     }
     Ok(note.map(str::to_owned).into_iter().collect())

@@ -8,7 +8,8 @@ mod source;
 mod writer;
 
 pub(super) use lines::{Configs, ExportHeader, Group, GroupOffset, Topic};
-pub(super) use output::Output;
+pub(crate) use output::Output;
 pub(super) use reader::{Entry, Reader};
 pub(super) use source::Source;
+pub(crate) use source::decompressed;
 pub(super) use writer::Writer;

@@ -29,11 +29,11 @@ const PARTITION_BYTES: i32 = 1 << 20;
 const BATCH_MAX_BYTES: usize = 256 << 20;
 
 /// An offset range for each partition.
-pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
+pub(crate) type Ranges = BTreeMap<i32, Range<i64>>;
 
 /// A callback that receives each record with its partition and batch header, in offset order within
 /// a partition.
-pub(super) trait RecordSink:
+pub(crate) trait RecordSink:
     FnMut(i32, &BatchHeader, Record) -> Result<(), Failure>
 {
 }
@@ -42,7 +42,7 @@ impl<F: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure>> RecordSink for 
 
 /// Returns the current offset range of each partition. The range ends at the last stable offset if
 /// `is_stable` is set, and at the high watermark otherwise.
-pub(super) async fn ranges(
+pub(crate) async fn ranges(
     client: &mut Client,
     name: &str,
     is_stable: bool,
@@ -68,7 +68,7 @@ pub(super) async fn ranges(
 }
 
 /// Returns the total number of offsets in the ranges.
-pub(super) fn offsets(ranges: &Ranges) -> u64 {
+pub(crate) fn offsets(ranges: &Ranges) -> u64 {
     ranges
         .values()
         .map(|range| distance(range.start, range.end))
@@ -79,7 +79,7 @@ fn distance(from: i64, to: i64) -> u64 {
     u64::try_from(to.saturating_sub(from)).unwrap_or(0)
 }
 
-pub(super) struct Scan<'a> {
+pub(crate) struct Scan<'a> {
     name: String,
     topic: MetadataResponseTopic,
     progress: &'a Progress,
@@ -92,7 +92,7 @@ pub(super) struct Scan<'a> {
 
 impl<'a> Scan<'a> {
     /// Creates a scan of `topic` that advances `progress` by one for each offset.
-    pub(super) fn new(topic: MetadataResponseTopic, progress: &'a Progress) -> Self {
+    pub(crate) fn new(topic: MetadataResponseTopic, progress: &'a Progress) -> Self {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
         let (left, begun) = (Ranges::new(), BTreeSet::new());
         Self {
@@ -107,7 +107,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Reads the given offset ranges. Returns whether compaction has removed any offsets in them.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &mut self,
         client: &mut Client,
         of: Ranges,

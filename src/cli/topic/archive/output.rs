@@ -46,7 +46,7 @@ impl Drop for PartialFile {
     }
 }
 
-pub(in crate::topic) struct Output {
+pub(crate) struct Output {
     /// The file name, or `None` for standard output.
     name: Option<String>,
     sink: BufWriter<Sink>,
@@ -55,7 +55,7 @@ pub(in crate::topic) struct Output {
 
 impl Output {
     /// Opens standard output or a file, which is compressed if its name ends in `.gz` or `.zst`.
-    pub(in crate::topic) fn open(path: Option<&Path>) -> Result<Self, Failure> {
+    pub(crate) fn open(path: Option<&Path>) -> Result<Self, Failure> {
         let name = path.map(|path| path.display().to_string());
         let (sink, partial) = open(path).map_err(|error| failure(name.as_deref(), error))?;
         Ok(Self {
@@ -70,13 +70,13 @@ impl Output {
         self.partial.is_some()
     }
 
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.sink
             .write_all(bytes)
             .map_err(|error| failure(self.name.as_deref(), error))
     }
 
-    pub(super) fn finish(self) -> Result<(), Failure> {
+    pub(crate) fn finish(self) -> Result<(), Failure> {
         let Self {
             name,
             sink,

@@ -17,6 +17,17 @@ use crate::progress::Progress;
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 
+/// Decompresses the input if it is in the gzip or zstd format.
+pub(crate) fn decompressed(input: impl Read + 'static) -> io::Result<Box<dyn Read>> {
+    let mut input = BufReader::new(input);
+    let first = input.fill_buf()?;
+    Ok(match (first.starts_with(GZIP), first.starts_with(ZSTD)) {
+        (true, _) => Box::new(MultiGzDecoder::new(input)),
+        (_, true) => Box::new(zstd::Decoder::with_buffer(input)?),
+        _ => Box::new(input),
+    })
+}
+
 pub(in crate::topic) struct Source {
     name: String,
     file: InputFile,
@@ -46,15 +57,7 @@ impl Source {
     /// Returns a reader positioned at the start of the file. The caller must have dropped any
     /// previous reader.
     pub(in crate::topic) fn read(&self, progress: &Progress) -> Result<Reader, Failure> {
-        let unpacked = || -> io::Result<Box<dyn Read>> {
-            let mut input = BufReader::new(progress.reading(self.file.rewound()?));
-            let first = input.fill_buf()?;
-            Ok(match (first.starts_with(GZIP), first.starts_with(ZSTD)) {
-                (true, _) => Box::new(MultiGzDecoder::new(input)),
-                (_, true) => Box::new(zstd::Decoder::with_buffer(input)?),
-                _ => Box::new(input),
-            })
-        };
+        let unpacked = || decompressed(progress.reading(self.file.rewound()?));
         let input = unpacked().map_err(|error| Failure::Data {
             what: self.name.clone(),
             problem: error.to_string(),

@@ -7,7 +7,7 @@ use ottla_protocol::record::Record;
 use super::lines::{Checksum, ExportHeader, LINE_MAX_BYTES, Line, VERSION};
 use super::output::Output;
 use crate::record_json;
-use crate::record_json::RecordOrigin;
+use crate::record_json::{DecodedParts, RecordOrigin};
 
 /// The number of records between checksums. Periodic checksums let a reader locate corruption.
 const RECORDS_PER_CHECKSUM: u64 = 1000;
@@ -60,7 +60,8 @@ impl Writer {
                 name: codec.name().to_owned(),
             })?;
         }
-        record_json::print(&mut self.line, place, record).expect("writing to a Vec cannot fail");
+        record_json::print(&mut self.line, place, record, &DecodedParts::default())
+            .expect("writing to a Vec cannot fail");
         if self.line.len() >= LINE_MAX_BYTES {
             let what = format!(
                 "offset {} in partition {} of topic {}",

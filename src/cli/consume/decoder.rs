@@ -1,0 +1,167 @@
+//! Decodes the keys and values that name a schema.
+
+use std::collections::BTreeSet;
+
+use ottla_admin::registry::Registry;
+use ottla_admin::registry_command::Retrying;
+use ottla_admin::serdes::{Decoded, Part, SchemaCache};
+use ottla_client::Client;
+use ottla_command::connect::Failure;
+use ottla_command::value::shown;
+use ottla_protocol::record::Record;
+use ottla_schema::framing::{Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
+use tokio::time::{Duration, Instant};
+
+use super::args::Args;
+use crate::http_registry::HttpRegistry;
+use crate::record_json::DecodedParts;
+
+/// Binary data can look like a different schema id in every record. After this many unknown ids,
+/// new ones are looked up only once per [`LOOKUP_INTERVAL`].
+const MISSES_MAX: usize = 100;
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+/// How long no new id is looked up after the cluster's registry was unavailable.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(30);
+
+/// The lookups for the keys, or for the values.
+struct Lookups {
+    part: Part,
+    known: BTreeSet<SchemaRef>,
+    unknown: BTreeSet<SchemaRef>,
+    paused_until: Option<Instant>,
+    has_warned: bool,
+}
+
+pub(super) struct Decoder {
+    topic: String,
+    /// The registry of `--schema-registry`. Without it, the cluster's registry is used.
+    other: Option<Retrying<HttpRegistry>>,
+    cache: SchemaCache,
+    /// The parts that the output shows decoded.
+    parts: Vec<Lookups>,
+}
+
+fn named_schema(record: &Record, part: Part) -> Option<SchemaRef> {
+    let (name, data) = match part {
+        Part::Key => (KEY_HEADER, &record.key),
+        Part::Value => (VALUE_HEADER, &record.value),
+    };
+    let header = record.headers.iter().rfind(|it| it.key == name);
+    let framed = Framed::parse(header.and_then(|it| it.value.as_deref()), data.as_deref()?)?;
+    Some(framed.schema)
+}
+
+impl Decoder {
+    pub(super) fn new(args: &Args) -> Result<Self, Failure> {
+        let open = |url| args.registry_login.open(url, args.connect.timeout);
+        let is_wanted = |part: &Part| !args.no_decode && args.format.shows_decoded(*part);
+        let lookups = |part| Lookups {
+            part,
+            known: BTreeSet::new(),
+            unknown: BTreeSet::new(),
+            paused_until: None,
+            has_warned: false,
+        };
+        Ok(Self {
+            topic: args.topic.topic.clone(),
+            other: args.registry_url.as_ref().map(open).transpose()?,
+            cache: SchemaCache::default(),
+            parts: [Part::Key, Part::Value]
+                .into_iter()
+                .filter(is_wanted)
+                .map(lookups)
+                .collect(),
+        })
+    }
+
+    /// Returns the key and the value as JSON, as far as they can be decoded.
+    ///
+    /// # Errors
+    /// Fails only if the registry of `--schema-registry` is unavailable.
+    pub(super) async fn decode(
+        &mut self,
+        client: &mut Client,
+        partition: i32,
+        record: &Record,
+    ) -> Result<DecodedParts, Failure> {
+        let mut decoded = DecodedParts::default();
+        for at in 0..self.parts.len() {
+            let part = self.parts[at].part;
+            let Some(schema) = named_schema(record, part) else {
+                continue;
+            };
+            let json = Box::pin(self.decode_part(at, schema, client, (partition, record))).await?;
+            match part {
+                Part::Key => decoded.key = json,
+                Part::Value => decoded.value = json,
+            }
+        }
+        Ok(decoded)
+    }
+
+    async fn decode_part(
+        &mut self,
+        at: usize,
+        schema: SchemaRef,
+        client: &mut Client,
+        (partition, record): (i32, &Record),
+    ) -> Result<Option<String>, Failure> {
+        let (lookups, is_other) = (&mut self.parts[at], self.other.is_some());
+        if !lookups.known.contains(&schema)
+            && lookups.paused_until.is_some_and(|it| Instant::now() < it)
+        {
+            return Ok(None);
+        }
+        let registry: &mut dyn Registry = match &mut self.other {
+            Some(other) => other,
+            None => client,
+        };
+        let mut outcome = self
+            .cache
+            .decode(registry, &self.topic, record, lookups.part)
+            .await;
+        if outcome.is_err() && !is_other {
+            // The broker may have closed the idle connection, which the second attempt replaces.
+            outcome = self
+                .cache
+                .decode(registry, &self.topic, record, lookups.part)
+                .await;
+        }
+
+        let problem = match outcome {
+            Ok(Decoded::Plain) => None,
+            Ok(Decoded::Json(json)) => {
+                lookups.known.insert(schema);
+                return Ok(Some(json));
+            }
+            Ok(Decoded::Invalid(why)) => {
+                lookups.known.insert(schema);
+                Some(format!("it does not match its schema: {why}"))
+            }
+            Ok(Decoded::UnknownSchema(why)) => {
+                if lookups.unknown.len() < MISSES_MAX {
+                    lookups.unknown.insert(schema);
+                } else {
+                    lookups.paused_until = Some(Instant::now() + LOOKUP_INTERVAL);
+                }
+                // The cluster may have no registry, and its data no schemas.
+                is_other.then_some(why)
+            }
+            Err(error) if is_other => return Err(error.into()),
+            Err(error) => {
+                lookups.known.remove(&schema);
+                lookups.paused_until = Some(Instant::now() + OUTAGE_PAUSE);
+                Some(format!("the schema registry is unavailable: {error}"))
+            }
+        };
+        if let Some(problem) = problem.filter(|_| !std::mem::replace(&mut lookups.has_warned, true))
+        {
+            let (part, offset) = (lookups.part.name(), record.offset);
+            eprintln!(
+                "ottla: the {part} at offset {offset} of partition {partition} is not decoded (reported only once): {}",
+                shown(&problem)
+            );
+        }
+        Ok(None)
+    }
+}

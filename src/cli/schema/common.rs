@@ -1,0 +1,73 @@
+//! What the `ottla schema` commands share: the connection, value parsers and output.
+
+use ottla_admin::registry::{RegisteredSchema, RegistryError, escape};
+use ottla_admin::registry_command::Retrying;
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure};
+use ottla_command::value::{self, shown};
+use ottla_config::lenient;
+use serde_json::{Value, json};
+
+pub(super) const LATEST: &str = "latest";
+
+/// Connects to the cluster's registry.
+pub(super) async fn open(connect: &Connect) -> Result<Retrying<Client>, Failure> {
+    let inner = Box::pin(connect.client()).await?;
+    Ok(Retrying {
+        inner,
+        timeout: connect.timeout,
+    })
+}
+
+/// Parses a subject. Like a group name, it may be any text.
+pub(crate) fn subject(text: &str) -> Result<String, String> {
+    value::group(text)
+}
+
+/// Parses a version number or `latest`.
+pub(crate) fn version(text: &str) -> Result<String, String> {
+    if lenient::unquoted(text).eq_ignore_ascii_case(LATEST) {
+        return Ok(LATEST.to_owned());
+    }
+    let number = value::number(1, i32::MAX)(text);
+    number
+        .map(|it| it.to_string())
+        .map_err(|_| "expected a version number from 1, or latest".to_owned())
+}
+
+/// Returns the path of a scope's `config` or `mode`. The default context's scope is empty.
+pub(super) fn settings_path(kind: &str, scope: &str) -> String {
+    match scope {
+        "" => format!("/{kind}"),
+        _ => format!("/{kind}/{}", escape(scope)),
+    }
+}
+
+/// Turns a response with status 404 into `None`.
+pub(super) fn if_found<T>(outcome: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
+    match outcome {
+        Err(RegistryError::Api { status: 404, .. }) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Describes a version without its text, for JSON output.
+pub(super) fn summary(schema: &RegisteredSchema) -> Value {
+    json!({"subject": schema.subject, "version": schema.version, "id": schema.id, "guid": schema.guid,
+           "type": schema.schema_type(), "deleted": schema.deleted})
+}
+
+/// Escapes the control characters of a schema's text, except for line endings and tabs.
+pub(super) fn printable(text: &str) -> String {
+    let line = |line: &str| line.split('\t').map(shown).collect::<Vec<_>>().join("\t") + "\n";
+    text.lines().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn escape_sequences_in_a_schema_become_text() {
+        let text = "a\tb\r\n// \x1b[2J\rc\u{9b}";
+        assert_eq!(super::printable(text), "a\tb\n// \\u{1b}[2J\\rc\\u{9b}\n");
+    }
+}
