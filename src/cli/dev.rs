@@ -6,6 +6,7 @@
 mod brokers;
 mod command;
 mod error;
+mod http_ports;
 mod plan;
 
 pub use command::{Args, run};

@@ -45,7 +45,8 @@ enum BrokerOutput {
 
 struct Broker {
     pid: u32,
-    is_ready: bool,
+    /// The line that the broker printed when it was ready.
+    ready_line: Option<String>,
     /// The child process, or `None` once it has exited.
     process: Option<Child>,
 }
@@ -102,7 +103,7 @@ impl Brokers {
             let (stdout, stderr) = (process.stdout.take(), process.stderr.take());
             brokers.all.push(Broker {
                 pid: process.id(),
-                is_ready: false,
+                ready_line: None,
                 process: Some(process),
             });
             let (stdout, stderr) = stdout.zip(stderr).expect("stdout and stderr are piped");
@@ -132,7 +133,13 @@ impl Brokers {
     }
 
     pub(super) fn are_ready(&self) -> bool {
-        self.all.iter().all(|broker| broker.is_ready)
+        self.all.iter().all(|broker| broker.ready_line.is_some())
+    }
+
+    pub(super) fn ready_lines(&self) -> impl Iterator<Item = &str> + Clone {
+        self.all
+            .iter()
+            .filter_map(|broker| broker.ready_line.as_deref())
     }
 
     /// Waits for the next event. At least one broker must be running. This method is cancel safe.
@@ -145,7 +152,7 @@ impl Brokers {
         let broker = &mut self.all[usize::from(id) - 1];
         match heard {
             BrokerOutput::Said(line) if line.starts_with(READY) => {
-                broker.is_ready = true;
+                broker.ready_line = Some(line);
                 Event::Ready
             }
             BrokerOutput::Said(line) | BrokerOutput::Logged(line) => {

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::brokers::{Brokers, Event};
 use super::error::{DevError, print_stderr};
+use super::http_ports::{self, HttpPorts};
 use super::plan::{self, BROKERS_MAX, Plan};
 
 /// How long brokers may take to stop before they are killed.
@@ -21,8 +22,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// Starts each broker as a separate process, waits until all are ready, prints how to connect, and
 /// shows their logs. Broker 1 uses the ports 9092 (Kafka), 9192 (inter-broker) and 9644 (metrics
-/// and probes); each further broker uses the next higher ports. Environment variables such as
-/// OTTLA_LOG_LEVEL=warn configure all brokers.
+/// and probes); each further broker uses the next higher ports. Broker 1 also uses 8081 (schema
+/// registry) and 8082 (HTTP gateway) if they are free, and the other brokers use any free ports for
+/// these. Environment variables such as OTTLA_LOG_LEVEL=warn configure all brokers.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla dev\n  ottla dev -n 1\n  ottla dev --secure\n  ottla dev -n \
@@ -36,7 +38,7 @@ pub struct Args {
     #[arg(short, long, value_name = "BROKERS", default_value_t = 3, value_parser = value::number(1, BROKERS_MAX))]
     number: u16,
     /// The Kafka port of broker 1. Its inter-broker port is 100 higher, and its metrics port is 552
-    /// higher.
+    /// higher. The ports of its registry and its gateway are 1011 and 1010 lower.
     #[arg(long, value_name = "PORT", default_value_t = 9092, value_parser = value::number(1, u16::MAX))]
     port: u16,
     /// The directory for broker data, with one subdirectory per broker. Defaults to a temporary
@@ -74,6 +76,7 @@ pub(super) async fn dev(args: &Args) -> Result<(), DevError> {
     let mut stop = Stop::listen().map_err(DevError::io("listen for signals"))?;
     let mut plan = Plan::new(args.number, args.port)?;
     plan.check_ports()?;
+    plan.http = HttpPorts::choose(args.port);
     let data = plan::DataRoot::open(args.data_dir.as_deref(), args.number)?;
     plan.configure_security(&data, args.secure)?;
 
@@ -118,6 +121,7 @@ async fn supervise(plan: &Plan, brokers: &mut Brokers, stop: &mut Stop) -> Resul
             // Ignore errors: the cluster is usable even if stdout is closed.
             let _ = print_text(&plan.welcome(
                 |broker| brokers.pid(broker),
+                &http_ports::urls(brokers.ready_lines()),
                 brokers.data(),
                 started.elapsed(),
             ));

@@ -10,6 +10,7 @@ use std::{fs, io};
 use ottla_command::value::shell_quote;
 
 use super::error::{DevError, print_stderr};
+use super::http_ports::HttpPorts;
 use crate::certificates::{CertificateDirectory, DAYS, LOCAL_HOSTS};
 
 /// The largest number of brokers whose port ranges do not overlap.
@@ -23,6 +24,7 @@ const ADMIN_PORT: u16 = 552;
 pub(super) struct Plan {
     number: u16,
     port: u16,
+    pub(super) http: HttpPorts,
     /// The certificate directory, if the cluster is secured.
     secure: Option<CertificateDirectory>,
 }
@@ -38,6 +40,7 @@ impl Plan {
             Ok(_) => Ok(Self {
                 number,
                 port,
+                http: HttpPorts::default(),
                 secure: None,
             }),
             Err(_) => Err(DevError::Ports { port, number, last }),
@@ -135,6 +138,7 @@ impl Plan {
             ("OTTLA_CLUSTER_SEEDS", seeds.join(",")),
             ("OTTLA_ADMIN_LISTEN", admin),
         ];
+        all.extend(self.http.environment(broker));
         if let Some(directory) = &self.secure {
             all.extend([
                 ("OTTLA_KAFKA_PROTOCOL", "SASL_SSL".to_owned()),
@@ -173,10 +177,11 @@ impl Plan {
     }
 
     /// Returns the message that is printed when all brokers are ready. `pid` maps a broker id to
-    /// its process id.
+    /// its process id, and `urls` has the lines about the registry and the gateway.
     pub(super) fn welcome(
         &self,
         pid: impl Fn(u16) -> u32,
+        urls: &str,
         data: &DataRoot,
         after: Duration,
     ) -> String {
@@ -204,12 +209,14 @@ impl Plan {
         text += &format!("  data in {data}, {kept} on exit\n\n");
         text += &format!("  console: http://{}/", Self::address(self.ports(1)[2].0));
         text += &match &self.secure {
-            None => "\n\n".to_owned(),
+            None => "\n".to_owned(),
             Some(directory) => format!(
-                " (user admin, password in {})\n\n",
+                " (user admin, password in {})\n",
                 directory.password_file().display()
             ),
         };
+        text += urls;
+        text += "\n";
 
         text += &match &self.secure {
             None => format!(
@@ -316,6 +323,8 @@ mod tests {
                 "127.0.0.1:9192,127.0.0.1:9193,127.0.0.1:9194",
             ),
             ("OTTLA_ADMIN_LISTEN", "127.0.0.1:9645"),
+            ("OTTLA_REGISTRY_LISTEN", "127.0.0.1:0"),
+            ("OTTLA_GATEWAY_LISTEN", "127.0.0.1:0"),
         ];
         assert_eq!(
             plan.environment(2, &data),
@@ -352,6 +361,7 @@ mod tests {
         let error = Plan {
             number: 1,
             port,
+            http: HttpPorts::default(),
             secure: None,
         }
         .check_ports()

@@ -1,6 +1,6 @@
 //! Checks what unauthenticated clients on the network can do or read.
 
-use ottla_config::{Config, Listener, Mechanism, PeerTls};
+use ottla_config::{Config, HostPort, Listener, Mechanism, PeerTls};
 
 use super::cluster::Cluster;
 use super::finding::{Check, Finding, Observation, Severity};
@@ -20,10 +20,14 @@ pub(super) fn evaluate(
     let mut found = vec![
         open_ports(config, network, &public, &enforces),
         acls(config, &enforces),
-        admin(config, network),
     ];
+    let (admin, gateway) = (admin(config, network), gateway(config, network));
+    if admin.severity != Severity::Ok || gateway.is_none() {
+        found.push(admin);
+    }
+    found.extend(gateway);
     found.extend(Check::Cleartext.or_ok(
-        cleartext(config, &public),
+        [cleartext(config, &public), cleartext_http(config, network)].concat(),
         "no non-loopback listener accepts passwords without TLS",
     ));
     found
@@ -59,6 +63,21 @@ fn open_ports(
     let mut open: Vec<String> = open
         .map(|listener| format!("{} (for clients)", listener.listen))
         .collect();
+    // The registry accepts remote clients anonymously only if a Kafka listener does, or if the
+    // operator has allowed it.
+    let has_anonymous = config
+        .kafka
+        .all_listeners()
+        .iter()
+        .any(|it| !it.authenticates());
+    if !open.is_empty() || (has_anonymous && config.security.open && !is_guarded) {
+        let registry = config
+            .registry
+            .listen
+            .address()
+            .filter(|it| network.is_public(it));
+        open.extend(registry.map(|listen| format!("{listen} (the schema registry)")));
+    }
     let cluster = &config.cluster;
     if !cluster.seeds.is_empty()
         && network.is_public(&cluster.listen)
@@ -115,6 +134,55 @@ fn admin(config: &Config, network: &Network) -> Finding {
         Some(_) => Check::AdminPort.ok("the admin port requires a token"),
         None => Check::AdminPort.ok("the admin port is not reachable from other hosts"),
     }
+}
+
+/// Without `admin.token`, the gateway shows anonymous remote clients what the console shows them.
+fn gateway(config: &Config, network: &Network) -> Option<Finding> {
+    let listen = config
+        .gateway
+        .listen
+        .address()
+        .filter(|it| network.is_public(it))?;
+    let listeners = config.kafka.all_listeners();
+    let knows_users = listeners.iter().any(Listener::authenticates);
+    let is_open =
+        |it: &Listener| !it.authenticates() && (!knows_users || network.is_public(&it.listen));
+    (config.admin.token.is_none() && listeners.iter().any(is_open)).then(|| {
+        Check::AdminPort.finding(
+            downgrade_if_open(config, Severity::Warning),
+            format!("{listen} (the gateway) exposes topic names and offsets to any host that can reach it"),
+            "in [admin]: token = \"file:/etc/ottla/admin.token\", or in [gateway]: listen = \"127.0.0.1:8082\"",
+        )
+    })
+}
+
+/// HTTP clients send the password itself, whichever SASL mechanisms are enabled.
+fn cleartext_http(config: &Config, network: &Network) -> Vec<Finding> {
+    let has_sasl = config
+        .kafka
+        .all_listeners()
+        .iter()
+        .any(|it| it.protocol.has_sasl());
+    let ports = [
+        (
+            "registry",
+            config.registry.listen.address(),
+            config.registry.tls,
+        ),
+        (
+            "gateway",
+            config.gateway.listen.address(),
+            config.gateway.tls,
+        ),
+    ];
+    let warning = |(section, listen, has_tls): (&str, Option<&HostPort>, bool)| {
+        let listen = listen.filter(|it| has_sasl && !has_tls && network.is_public(it))?;
+        Some(Check::Cleartext.warning(
+            format!("{listen} (the {section}) accepts passwords or tokens without TLS"),
+            format!("in [{section}]: tls = true"),
+        ))
+    };
+    ports.into_iter().filter_map(warning).collect()
 }
 
 fn cleartext(config: &Config, public: &[Listener]) -> Vec<Finding> {

@@ -96,6 +96,13 @@ pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Dura
             .clone()
             .map(|address| ("admin.listen", address)),
     );
+    // With `auto`, a broker starts even if the port is taken, and may not open it at all.
+    for (key, http) in [
+        ("registry.listen", &config.registry.listen),
+        ("gateway.listen", &config.gateway.listen),
+    ] {
+        listen.extend(http.address().map(|address| (key, address.clone())));
+    }
 
     let is_running = process.is_some();
     let seed = |seed: &HostPort| {

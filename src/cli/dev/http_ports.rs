@@ -1,0 +1,108 @@
+//! Chooses the addresses of the schema registry and the gateway in a local cluster.
+
+use std::net::{Ipv4Addr, TcpListener};
+
+use ottla_command::connect::DEFAULT_PORT;
+
+/// The environment variables of the two addresses, each with the port that `auto` stands for.
+const PORTS: [(&str, u16); 2] = [
+    ("OTTLA_REGISTRY_LISTEN", 8081),
+    ("OTTLA_GATEWAY_LISTEN", 8082),
+];
+const ANY_PORT: &str = "127.0.0.1:0";
+
+/// The values of `registry.listen` and `gateway.listen` for broker 1.
+pub(super) struct HttpPorts([String; 2]);
+
+impl Default for HttpPorts {
+    fn default() -> Self {
+        Self([ANY_PORT; 2].map(str::to_owned))
+    }
+}
+
+impl HttpPorts {
+    /// Moves the default ports by as much as the Kafka port is moved. A port that is taken, perhaps
+    /// by the developer's own registry, is replaced by any free one.
+    pub(super) fn choose(kafka_port: u16) -> Self {
+        let is_free =
+            |port: &u16| *port >= 1024 && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
+        Self(PORTS.map(|(variable, default)| {
+            let port = kafka_port
+                .checked_sub(DEFAULT_PORT - default)
+                .filter(is_free);
+            std::env::var(variable).unwrap_or_else(|_| match port {
+                // The broker knows whether the data is from a release that had no such port.
+                Some(port) if port == default => "auto".to_owned(),
+                Some(port) => format!("127.0.0.1:{port}"),
+                None => ANY_PORT.to_owned(),
+            })
+        }))
+    }
+
+    /// Returns a broker's environment variables. The other brokers use any free ports, unless the
+    /// developer has closed the port.
+    pub(super) fn environment(&self, broker: u16) -> impl Iterator<Item = (&'static str, String)> {
+        PORTS
+            .iter()
+            .zip(&self.0)
+            .map(move |((variable, _), first)| {
+                let address = if broker == 1 || first.is_empty() {
+                    first
+                } else {
+                    ANY_PORT
+                };
+                (*variable, address.to_owned())
+            })
+    }
+}
+
+/// Returns the lines of the welcome message that have the URLs from the brokers' ready lines.
+pub(super) fn urls<'a>(ready_lines: impl Iterator<Item = &'a str> + Clone) -> String {
+    let mut text = String::new();
+    for (field, name) in [("registry", "schema registry"), ("gateway", "HTTP gateway")] {
+        let tls = std::env::var(format!("OTTLA_{}_TLS", field.to_uppercase()));
+        let scheme = if tls.is_ok_and(|it| it.eq_ignore_ascii_case("true")) {
+            "https"
+        } else {
+            "http"
+        };
+        let words = ready_lines.clone().flat_map(|line| line.split(' '));
+        let addresses = words.filter_map(|word| word.strip_prefix(field)?.strip_prefix('='));
+        let urls: Vec<_> = addresses
+            .map(|address| format!("{scheme}://{address}"))
+            .collect();
+        text += &match urls.split_first() {
+            None => continue,
+            Some((first, [])) => format!("  {name}: {first}\n"),
+            Some((first, [second, ..])) => {
+                format!("  {name}: {first} (also on the other brokers, such as {second})\n")
+            }
+        };
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_taken_port_is_replaced_and_only_broker_1_has_fixed_ports() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let chosen = HttpPorts::choose(taken.local_addr().unwrap().port() + (DEFAULT_PORT - 8081));
+        assert_eq!(chosen.0[0], ANY_PORT);
+
+        let ports = HttpPorts(["auto".to_owned(), String::new()]);
+        let of = |broker| ports.environment(broker).map(|it| it.1).collect::<Vec<_>>();
+        assert_eq!([of(1), of(2)], [["auto", ""], [ANY_PORT, ""]]);
+    }
+
+    #[test]
+    fn the_urls_are_those_of_the_ready_lines() {
+        let lines = ["ready kafka=a:1 registry=a:2 in_ms=1", "ready registry=a:3"];
+        assert_eq!(
+            urls(lines.into_iter()),
+            "  schema registry: http://a:2 (also on the other brokers, such as http://a:3)\n"
+        );
+    }
+}
