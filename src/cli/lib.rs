@@ -66,7 +66,7 @@ enum Command {
     Acl(acl::Args),
     Quota(quota::Args),
     Produce(Box<produce::Args>),
-    Consume(consume::Args),
+    Consume(Box<consume::Args>),
     Bench(ottla_bench::Args),
     Config(config::Args),
     Doctor(doctor::Args),

@@ -64,7 +64,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         changes.reverse();
     }
     for (target, body) in changes.into_iter().flatten() {
-        call::<Value>(&mut registry, "PUT", target, Some(&body)).await?;
+        // IMPORT mode needs `force` if there are schemas. It never lets a client overwrite them.
+        let target = format!("{target}?force=true");
+        call::<Value>(&mut registry, "PUT", &target, Some(&body)).await?;
     }
 
     let mut settings = Map::new();

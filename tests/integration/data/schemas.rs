@@ -207,7 +207,7 @@ fn json_and_csv_are_encoded_and_decoded_in_all_three_formats() {
         );
         broker.run(
             &format!("{produce} --csv --schema-version 1"),
-            b"item;id\r\ntea;1\r\n",
+            b"id;item\r\n1;tea\r\n",
         );
 
         let wrong = broker.attempt(&format!("{produce} --csv"), b"item;id\ntea;1\ntea;many\n");
