@@ -21,6 +21,8 @@ use crate::{compatibility, identity};
 
 /// The metadata property that holds a schema's version number, which gives that version its own id.
 const VERSION_PROPERTY: &str = "confluent:version";
+/// The number of versions that are compared with an Avro schema whose references are written out.
+const INLINED_VERSIONS_MAX: usize = 20;
 /// The maximum number of contexts. Each keeps its id counter for ever.
 const CONTEXTS_MAX: usize = 1_000;
 
@@ -241,6 +243,24 @@ impl Candidate {
             .collect()
     }
 
+    /// Returns a recent version that is this Avro schema once its references are written out, as
+    /// generated classes send it.
+    fn with_references<'a>(&self, request: &Request<'a>, subject: &str) -> Option<&'a Version> {
+        let is_bare =
+            self.references.is_empty() && self.metadata.is_none() && self.rule_set.is_none();
+        let inlined = self.parsed.inlined().filter(|_| is_bare)?;
+        let recent = request
+            .live_versions(subject)
+            .rev()
+            .take(INLINED_VERSIONS_MAX);
+        recent
+            .filter(|it| !it.schema.references.is_empty())
+            .find(|it| {
+                let parsed = request.parsed(context_of(subject), &it.schema);
+                parsed.is_ok_and(|it| it.inlined().as_ref() == Some(&inlined))
+            })
+    }
+
     /// Returns the first of the `similar` versions that has the same spelling.
     fn same<'a>(
         &self,
@@ -395,7 +415,16 @@ pub(crate) fn register(
             && wanted.is_none_or(|number| number == it.number)
             && (is_as_given || has_extras(it, metadata.as_ref(), rule_set.as_ref()))
     });
-    if let Some(known) = candidate.same(request, subject, &similar) {
+    let is_plain = id.is_none() && wanted.is_none() && !config.adds_extras();
+    let by_references = || {
+        is_plain
+            .then(|| candidate.with_references(request, subject))
+            .flatten()
+    };
+    if let Some(known) = candidate
+        .same(request, subject, &similar)
+        .or_else(by_references)
+    {
         return registered(request, subject, known);
     }
     mistake.map_or(Ok(()), Err)?;
@@ -526,7 +555,8 @@ pub(crate) fn look_up(request: &Request<'_>, memo: &mut Memo, subject: &str) -> 
     });
     let found = candidate
         .same(request, subject, &similar)
-        .or(similar.first().copied());
+        .or(similar.first().copied())
+        .or_else(|| candidate.with_references(request, subject));
     let found = found.ok_or_else(|| ApiError::new(SCHEMA_NOT_FOUND, "Schema not found"))?;
     reply(&request.describe_version(subject, found)?)
 }

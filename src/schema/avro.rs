@@ -76,6 +76,16 @@ impl AvroSchema {
         self.normalized.as_ref().unwrap_or(&self.canonical).clone()
     }
 
+    pub(crate) fn inlined(&self) -> Option<String> {
+        printer::print(
+            &self.types,
+            self.root,
+            &Imports::default(),
+            Form::Normalized,
+        )
+        .ok()
+    }
+
     pub(crate) fn record_name(&self, _message: &[i32]) -> Option<String> {
         let root = &self.types[self.root];
         matches!(root.kind, Kind::Record(_)).then(|| root.label().to_string())

@@ -87,6 +87,16 @@ impl Schema {
         each_format!(self, it => it.normalized())
     }
 
+    /// Returns the normalized text of an Avro schema with its references written out, or `None` for
+    /// other formats.
+    #[must_use]
+    pub fn inlined(&self) -> Option<String> {
+        match &self.0 {
+            Format::Avro(it) => it.inlined(),
+            _ => None,
+        }
+    }
+
     /// Returns a Protobuf schema as a base64 `FileDescriptorProto`, or `None` for other formats.
     #[must_use]
     pub fn serialized(&self) -> Option<String> {
