@@ -36,8 +36,8 @@ const IMPURE_WORDS: &[(&str, &str)] = &[
 const IMPURE_WORDS_OUTSIDE_TESTS: &[(&str, &str)] = &[
     ("SystemTime::now", "time comes in as an argument"),
     ("Instant::now", "time comes in as an argument"),
-    ("std::thread", "only log/disk/mmap/lanes.rs has threads"),
-    ("thread::spawn", "only log/disk/mmap/lanes.rs has threads"),
+    ("std::thread", "only THREAD_PLACES have threads"),
+    ("thread::spawn", "only THREAD_PLACES have threads"),
 ];
 /// Files that may use system locks: our lock wrappers, threads that wait for work under a lock,
 /// openraft's channels, and the test disk, in which threads must not be interleaved.
@@ -51,8 +51,9 @@ const LOCK_PLACES: &[&str] = &[
 ];
 /// The only file that may use `unsafe`.
 const UNSAFE_PLACE: &str = "log/disk/mmap/map.rs";
-/// The only file of a pure crate that starts threads.
-const THREAD_PLACE: &str = "log/disk/mmap/lanes.rs";
+/// The files of pure crates that start threads: for disk jobs, and to wait for work that needs a
+/// large stack.
+const THREAD_PLACES: [&str; 2] = ["log/disk/mmap/lanes.rs", "schema/json_schema/validator.rs"];
 /// Files that may read the system clock. All others use the runtime's clock, which simulations
 /// control.
 const CLOCK_PLACES: &[&str] = &[
@@ -216,7 +217,7 @@ fn impure_words(source: &Source) -> Vec<String> {
     }
     for (word, instead) in IMPURE_WORDS_OUTSIDE_TESTS {
         for position in words(&source.shipped, word) {
-            if source.path != THREAD_PLACE {
+            if !THREAD_PLACES.contains(&source.path.as_str()) {
                 found.push(source.at(position, &format!("`{word}` in a pure crate: {instead}")));
             }
         }
@@ -247,7 +248,7 @@ fn clocks_randomness_and_threads_in_a_pure_crate_are_reported() {
         impure_words(&Source::new("log/journal.rs", test)).is_empty(),
         "tests may"
     );
-    assert!(impure_words(&Source::new(THREAD_PLACE, "use std::thread;")).is_empty());
+    assert!(impure_words(&Source::new(THREAD_PLACES[0], "use std::thread;")).is_empty());
     assert!(
         impure_words(&Source::new("log/index.rs", "let brand = operand;")).is_empty(),
         "whole words only"
