@@ -57,16 +57,16 @@ fn reported_features_depend_on_the_api_versions_request_version() {
     let turned_on = vec![
         (group.clone(), 1..=1),
         (metadata.clone(), 33..=33),
-        (level.clone(), 7..=7),
+        (level.clone(), 8..=8),
         (share.clone(), 2..=2),
         (transaction.clone(), 2..=2),
     ];
     assert_eq!(
         told(3),
         (
-            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=7)],
+            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=8)],
             turned_on.clone(),
-            8
+            9
         ),
         "old clients fail on a level of 0"
     );
@@ -76,12 +76,12 @@ fn reported_features_depend_on_the_api_versions_request_version() {
             vec![
                 (group, 0..=1),
                 (metadata, 7..=33),
-                (level, 1..=7),
+                (level, 1..=8),
                 (share, 0..=2),
                 (transaction, 0..=2)
             ],
             turned_on,
-            8
+            9
         )
     );
 }
@@ -172,6 +172,15 @@ fn every_version_of_the_share_group_apis_gets_a_response() {
     every(&mut client, |_| AlterShareGroupOffsetsRequest::default());
     every(&mut client, |_| DeleteShareGroupOffsetsRequest::default());
     every(&mut client, |_| OttlaDescribeQueuesRequest::default());
+    every(&mut client, |_| OttlaAcknowledgeRequest::default());
+}
+
+#[test]
+fn every_version_of_the_schema_registry_api_gets_a_response() {
+    let server = Server::start();
+    every(&mut server.connect(), |_| {
+        OttlaSchemaRegistryRequest::default()
+    });
 }
 
 #[test]

@@ -629,6 +629,14 @@ pub const DIFFERENCES: &[Difference] = &[
         "absent",
         "*",
     ),
+    differs("durability-config", "*[confluent.*]*", "absent", "*"),
+    differs("durability-config", "*[redpanda.*]*", "absent", "*"),
+    differs(
+        "durability-config",
+        "*[ottla.*.schema.payload.validation]*",
+        "absent",
+        "*",
+    ),
     differs(
         "broker-configs",
         "configs/DescribeConfigs of a broker: * | results[1].configs[*",

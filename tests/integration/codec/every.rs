@@ -103,6 +103,8 @@ pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
         ApiKey::OttlaCompactTopic => both::<OttlaCompactTopicRequest>(visit, version),
         ApiKey::OttlaDeclareBrokerLost => both::<OttlaDeclareBrokerLostRequest>(visit, version),
         ApiKey::OttlaDescribeQueues => both::<OttlaDescribeQueuesRequest>(visit, version),
+        ApiKey::OttlaSchemaRegistry => both::<OttlaSchemaRegistryRequest>(visit, version),
+        ApiKey::OttlaAcknowledge => both::<OttlaAcknowledgeRequest>(visit, version),
     }
 }
 

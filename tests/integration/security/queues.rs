@@ -5,9 +5,11 @@ use std::net::SocketAddr;
 
 use ottla_base::ids::TopicId;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::admin::QueuePartition;
+use ottla_protocol::messages::admin::{Delivery, QueuePartition};
 use ottla_protocol::messages::create_acls::AclCreation;
-use ottla_protocol::messages::{AlterConfigsRequest, OttlaDescribeQueuesRequest, alter_configs};
+use ottla_protocol::messages::{
+    AlterConfigsRequest, OttlaAcknowledgeRequest, OttlaDescribeQueuesRequest, alter_configs,
+};
 use ottla_state::access::Operation::{AlterConfigs, Describe, Read, Write};
 use ottla_state::access::Permission;
 use ottla_state::access::ResourceType::{Group, Topic};
@@ -277,4 +279,47 @@ fn a_member_subscribes_its_group_only_to_topics_that_it_may_read() {
         let described = queue.admin.ask(&describe_queue());
         assert_eq!(described.partitions.len(), subscriptions, "{operation}");
     }
+}
+
+#[test]
+fn acknowledging_for_another_connection_needs_read_on_the_group_and_the_topic() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut queue = Queue::create(broker.address());
+    queue.admin.produce(SOURCE, 0, 1, 10);
+    let fetch = share::fetch(WORKERS, "m", 0, &[(queue.source, 0, &[])]);
+    assert_eq!(share::acquired(&queue.admin.ask(&fetch)), [(0, 0)]);
+
+    let accept = |member: &str| OttlaAcknowledgeRequest {
+        group_id: WORKERS.into(),
+        member_id: member.into(),
+        topic_id: queue.source,
+        partition_index: 0,
+        acknowledge_type: share::ACCEPT,
+        deliveries: vec![Delivery {
+            offset: 0,
+            delivery_count: 1,
+        }],
+    };
+    let (request, unknown) = (accept("m"), accept("other"));
+    assert_eq!(
+        queue.ann.ask(&request).error_code,
+        ErrorCode::GROUP_AUTHORIZATION_FAILED
+    );
+    allow(&mut queue.admin, "ann", Read, Group, WORKERS);
+    assert_eq!(queue.ann.ask(&request).error_code, DENIED);
+    allow(&mut queue.admin, "ann", Read, Topic, SOURCE);
+    assert_eq!(
+        queue.ann.ask(&unknown).error_code,
+        ErrorCode::SHARE_SESSION_NOT_FOUND
+    );
+    assert_eq!(queue.ann.ask(&request).error_code, OK);
+    queue.await_finished();
+
+    let next = share::fetch(WORKERS, "m", 1, &[]);
+    assert_eq!(
+        queue.admin.ask(&next).error_code,
+        OK,
+        "the session's epoch is unchanged"
+    );
 }

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::client::Client;
+use super::server::copy;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_ottla");
 /// How long a test waits for a line of the log.
@@ -22,22 +23,29 @@ pub struct Process {
     launch: Launch,
     child: Child,
     address: SocketAddr,
+    /// The ready line of the latest start.
+    ready: String,
     log: Mutex<Log>,
 }
 
 impl Process {
-    /// Starts a broker on a free port, without an admin port, and with these settings, like
+    /// Starts a broker on a free port, without HTTP ports, and with these settings, like
     /// `LIMITS_CONNECTIONS`.
     pub fn start(settings: &[(&str, &str)]) -> Self {
-        Self::launch(None, settings)
+        Self::launch(None, None, settings)
+    }
+
+    /// Starts a broker on a copy of a data directory.
+    pub fn start_on_copy(data: &Path, settings: &[(&str, &str)]) -> Self {
+        Self::launch(None, Some(data), settings)
     }
 
     /// Starts a broker with a hard limit of `limit` open files.
     pub fn start_with_descriptors(limit: u32, settings: &[(&str, &str)]) -> Self {
-        Self::launch(Some(limit), settings)
+        Self::launch(Some(limit), None, settings)
     }
 
-    fn launch(descriptors: Option<u32>, settings: &[(&str, &str)]) -> Self {
+    fn launch(descriptors: Option<u32>, data: Option<&Path>, settings: &[(&str, &str)]) -> Self {
         let settings = settings
             .iter()
             .map(|(key, value)| (format!("OTTLA_{key}"), (*value).to_owned()))
@@ -47,11 +55,15 @@ impl Process {
             settings,
             data: tempfile::tempdir().unwrap(),
         };
-        let (child, address, coming) = launch.run("127.0.0.1:0");
+        if let Some(data) = data {
+            copy(data, &launch.data_dir());
+        }
+        let (child, ready, coming) = launch.run("127.0.0.1:0");
         Self {
             launch,
             child,
-            address,
+            address: address_in(&ready, "kafka").unwrap(),
+            ready,
             log: Mutex::new(Log {
                 lines: Vec::new(),
                 coming,
@@ -61,6 +73,11 @@ impl Process {
 
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns the address of a port that the ready line names, such as `registry`.
+    pub fn port(&self, name: &str) -> Option<SocketAddr> {
+        address_in(&self.ready, name)
     }
 
     pub fn connect(&self) -> Client {
@@ -78,8 +95,8 @@ impl Process {
     /// Kills the broker, and starts it again with the same settings, directory and address.
     pub fn kill_and_restart(&mut self) {
         self.kill();
-        let (child, _, coming) = self.launch.run(&self.address.to_string());
-        self.child = child;
+        let (child, ready, coming) = self.launch.run(&self.address.to_string());
+        (self.child, self.ready) = (child, ready);
         self.log().coming = coming;
     }
 
@@ -120,7 +137,7 @@ impl Process {
     }
 
     /// Kills the broker if it still runs, and reads its log to the end.
-    fn kill(&mut self) {
+    pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
         let log = &mut *self.log();
@@ -165,8 +182,8 @@ impl Launch {
         self.data.path().join("data")
     }
 
-    /// Starts the broker and waits until it is ready. Returns its address and its log, too.
-    fn run(&self, listen: &str) -> (Child, SocketAddr, Receiver<String>) {
+    /// Starts the broker and waits until it is ready. Returns its ready line and its log, too.
+    fn run(&self, listen: &str) -> (Child, String, Receiver<String>) {
         let mut command = Command::new(BINARY);
         if let Some(limit) = self.descriptors {
             command = Command::new("sh");
@@ -185,6 +202,8 @@ impl Launch {
             .args(["--listen", listen]);
         command
             .env("OTTLA_ADMIN_LISTEN", "")
+            .env("OTTLA_REGISTRY_LISTEN", "")
+            .env("OTTLA_GATEWAY_LISTEN", "")
             .envs(self.settings.iter().cloned());
         command
             .stdin(Stdio::null())
@@ -195,19 +214,21 @@ impl Launch {
         let ready = lines(child.stdout.take().unwrap())
             .recv()
             .unwrap_or_default();
-        let Some(address) = ready
-            .split(' ')
-            .find_map(|field| field.strip_prefix("kafka="))
-        else {
+        if address_in(&ready, "kafka").is_none() {
             let _ = child.kill();
             let _ = child.wait();
             panic!(
                 "the broker is not ready: {ready}\n{}",
                 log.iter().collect::<Vec<_>>().join("\n")
             );
-        };
-        (child, address.parse().unwrap(), log)
+        }
+        (child, ready, log)
     }
+}
+
+fn address_in(ready: &str, name: &str) -> Option<SocketAddr> {
+    let mut fields = ready.split(' ').filter_map(|field| field.split_once('='));
+    Some(fields.find(|field| field.0 == name)?.1.parse().unwrap())
 }
 
 /// The lines of a stream, as they come.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
 use ottla_broker::{Broker, BrokerError, Env};
-use ottla_config::{Config, HostPort};
+use ottla_config::{Config, HostPort, HttpListen};
 use ottla_coordinator::CoordinatorFaultHook;
 use ottla_flush::FatalHook;
 use ottla_flush::flusher::Fatal;
@@ -100,7 +100,7 @@ impl Server {
             .expect("it runs until it is killed or dropped")
     }
 
-    fn broker(&self) -> &Broker {
+    pub fn broker(&self) -> &Broker {
         &self.running().1
     }
 
@@ -201,6 +201,9 @@ impl Builder {
             .enable_all()
             .build()
             .unwrap();
+        // The registry is served only on the Kafka listeners.
+        let mut without_port = self.config.clone();
+        without_port.registry.listen = HttpListen::Off;
         let broker = runtime.block_on(async {
             tokio::select! {
                 biased;
@@ -209,6 +212,9 @@ impl Builder {
                 () = ended.notified() => Err(BrokerError::Cluster("the broker has ended itself".to_owned())),
             }
         })?;
+        runtime
+            .block_on(ottla_registry::start(&broker, &without_port))
+            .unwrap();
         Ok(Server {
             running: Some((runtime, broker)),
             _data: self.data,
