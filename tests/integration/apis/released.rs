@@ -21,14 +21,15 @@ use crate::support::client::produce;
 use crate::support::server::copy;
 use crate::support::share;
 
-const RELEASED: [&str; 4] = [
+const RELEASED: [&str; 5] = [
     "data-5cbd310",
     "data-level-5",
     "data-level-6",
     "data-level-7",
+    "data-level-8",
 ];
 /// The directories that were written with `--queue`.
-const WITH_QUEUES: [&str; 1] = ["data-level-7"];
+const WITH_QUEUES: [&str; 2] = ["data-level-7", "data-level-8"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
@@ -314,7 +315,8 @@ fn data_directories_from_released_versions_are_fully_readable_when_marked_unclea
         copy(&golden(released), killed.path());
         let life = killed.path().join("life.toml");
         let clean = std::fs::read_to_string(&life).unwrap();
-        assert!(clean.contains("\"clean\""));
+        // The broker that wrote schemas was killed, so its directory is unclean already.
+        assert_eq!(clean.contains("\"clean\""), released != "data-level-8");
         std::fs::write(&life, clean.replace("\"clean\"", "\"running\"")).unwrap();
         let server = open(killed.path());
         check(&mut server.connect(), WITH_QUEUES.contains(&released));
