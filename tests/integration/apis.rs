@@ -9,7 +9,7 @@ mod group_commands;
 mod group_metrics;
 mod groups;
 mod kit;
-mod levels;
+pub mod levels;
 mod offsets;
 mod power_cut;
 mod produce_consume;

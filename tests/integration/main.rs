@@ -11,6 +11,7 @@ mod data;
 mod dev;
 mod embedded;
 mod hostile;
+mod http;
 mod man;
 mod proto;
 mod rdkafka_client;

@@ -7,13 +7,13 @@
 mod admin_api;
 mod before_login;
 mod certificates;
-mod kit;
+pub mod kit;
 mod listeners;
 mod passwords;
 mod queues;
 mod quotas;
-mod requests;
+pub mod requests;
 mod rights;
 mod secrets;
-mod site;
+pub mod site;
 mod tokens;

@@ -1,0 +1,17 @@
+//! Tests the schema registry, schema validation and the HTTP gateway through the real binary.
+
+mod bad_input;
+mod client;
+mod gateway_produce;
+mod gateway_queues;
+mod gateway_read;
+mod guards;
+mod kit;
+mod permissions;
+mod ports;
+mod registry;
+mod registry_formats;
+mod registry_settings;
+mod released;
+mod rest_proxy;
+mod validation;

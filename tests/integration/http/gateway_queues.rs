@@ -1,0 +1,126 @@
+//! Workers that receive and settle a share group's records over HTTP.
+
+use std::net::TcpListener;
+
+use ottla_protocol::messages::OttlaDescribeQueuesRequest;
+
+use super::client::Http;
+use super::kit::Broker;
+use crate::security::kit::until;
+use crate::support::client::Client;
+use crate::support::share;
+
+const RECEIVE: &str = "POST /v1/queues/workers/topics/jobs/receive";
+
+/// Creates the topic `jobs` with some records, and the group `workers` at its start.
+fn create_queue(broker: &Broker, records: i64) -> Client {
+    let mut client = broker.topic("jobs", 1, &[]);
+    client.produce("jobs", 0, records, 1);
+    share::create_group(&mut client, "workers", "jobs");
+    client
+}
+
+/// Receives one record, which must be this delivery of this offset, and returns its receipt.
+#[track_caller]
+fn receive(gateway: &Http, offset: i64, deliveries: i16) -> String {
+    let expected = format!(
+        r#"{{"lock_ms": "*", "records": [{{"offset": {offset}, "deliveries": {deliveries}, "value": "v"}}]}}"#
+    );
+    let response = gateway
+        .send(&format!("{RECEIVE}?wait_ms=60000"), "")
+        .assert(&expected);
+    response["records"][0]["receipt"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+fn await_finished(client: &mut Client) {
+    let request = OttlaDescribeQueuesRequest {
+        group_id: "workers".into(),
+    };
+    until("every record is finished", || {
+        client
+            .ask(&request)
+            .partitions
+            .pop()
+            .filter(|it| it.lag == 0)
+    });
+}
+
+#[test]
+fn a_receipt_accepts_releases_rejects_or_renews_its_record() {
+    let broker = Broker::start();
+    let (mut client, gateway) = (create_queue(&broker, 3), &broker.gateway);
+    let [first, second, third] = [0, 1, 2].map(|offset| receive(gateway, offset, 1));
+    gateway.run(&format!(
+        r#"
+        {RECEIVE} -> {{"records": []}}
+        POST /v1/queues/workers/renew {{"receipts": ["{first}", "{second}"]}} -> {{"count": 2}}
+        POST /v1/queues/others/acknowledge?receipt={first} -> error 409
+        POST /v1/queues/workers/acknowledge?receipt={second} -> {{"count": 1}}
+        POST /v1/queues/workers/acknowledge?receipt={second} -> error 409 {{"failed": ["{second}"]}}
+        POST /v1/queues/workers/renew?receipt={second} -> error 409
+        POST /v1/queues/workers/reject?receipt={first} -> {{"count": 1}}
+        POST /v1/queues/workers/release?receipt={third} -> {{"count": 1}}
+        POST /v1/queues/workers/acknowledge?receipt=nonsense -> error 400
+        POST /v1/queues/workers/acknowledge -> error 400
+        POST /v1/queues/workers/topics/none/receive -> error 40401
+        {RECEIVE}?limit=0 -> error 400
+    "#
+    ));
+
+    let again = receive(gateway, 2, 2);
+    gateway.run(&format!(
+        "POST /v1/queues/workers/acknowledge?receipt={third} -> error 409"
+    ));
+    gateway.run(&format!(
+        r#"POST /v1/queues/workers/acknowledge?receipt={again} -> {{"count": 1}}"#
+    ));
+    await_finished(&mut client);
+
+    let mut waiting = gateway.begin(&format!("{RECEIVE}?wait_ms=60000&limit=2"), "");
+    client.produce("jobs", 0, 3, 1);
+    waiting
+        .response()
+        .assert(r#"{"records": [{"offset": 3}, {"offset": 4}]}"#);
+}
+
+#[test]
+fn any_brokers_ports_continue_what_another_brokers_began() {
+    // Both ports are held until both are known, so that they differ.
+    let addresses = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let addresses = addresses.map(|it| it.local_addr().unwrap().to_string());
+    let start = |id, listen: &str| {
+        Broker::start_with(&[
+            ("BROKER_ID", id),
+            ("CLUSTER_LISTEN", listen),
+            ("CLUSTER_SEEDS", &addresses[0]),
+        ])
+    };
+    let first = start("1", &addresses[0]);
+    let mut client = create_queue(&first, 2);
+    let second = start("2", &addresses[1]);
+
+    for (offset, (one, other)) in (0..).zip([(&first, &second), (&second, &first)]) {
+        let receipt = receive(&one.gateway, offset, 1);
+        other.gateway.run(&format!(
+            r#"POST /v1/queues/workers/acknowledge?receipt={receipt} -> {{"count": 1}}"#
+        ));
+
+        let id = offset + 1;
+        one.registry.run(&format!(
+            r#"POST /subjects/s/versions {{"schema": $V1}} -> {{"id": {id}}}"#
+        ));
+        other.registry.run(&format!(
+            r#"
+            GET /schemas/ids/{id} -> {{"schema": $V1}}
+            DELETE /subjects/s -> [1]
+            DELETE /subjects/s?permanent=true -> [1]
+        "#
+        ));
+        one.registry
+            .run(&format!("GET /schemas/ids/{id} -> error 40403"));
+    }
+    await_finished(&mut client);
+}

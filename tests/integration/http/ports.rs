@@ -1,0 +1,166 @@
+//! When the two ports open, and the cluster version that the registry needs.
+
+use std::net::TcpListener;
+
+use ottla_config::{Config, HttpListen};
+use ottla_metrics::PortMetrics;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics::CreatableTopicConfig;
+use ottla_web::port::{OpenPort, PortSettings};
+use tokio::runtime::Handle;
+
+use super::kit::{Broker, PORTS};
+use crate::apis::levels::{LEVEL, update};
+use crate::security::requests::{OK, TOPIC, set_config};
+use crate::security::site::first_release;
+use crate::support::cli;
+use crate::support::client::topic;
+use crate::support::process::Process;
+use crate::support::server::Server;
+
+pub const AUTO: [(&str, &str); 2] = [("REGISTRY_LISTEN", "auto"), ("GATEWAY_LISTEN", "auto")];
+
+/// Returns whether each port listens on loopback, or `None` for one that is closed.
+fn ports(broker: &Process) -> [Option<bool>; 2] {
+    ["registry", "gateway"].map(|name| broker.port(name).map(|it| it.ip().is_loopback()))
+}
+
+#[test]
+fn the_ports_open_by_default_only_in_a_new_cluster() {
+    // With a free Kafka port, the default ports are free ports too.
+    assert_eq!(ports(&Process::start(&AUTO)), [Some(true); 2]);
+    assert_eq!(
+        ports(&Process::start(&[AUTO[0], ("GATEWAY_LISTEN", "")])),
+        [Some(true), None]
+    );
+
+    let mut upgraded = Process::start_on_copy(&first_release(), &AUTO);
+    assert_eq!(ports(&upgraded), [None; 2]);
+    assert_eq!(update(&mut upgraded.connect(), LEVEL, 8, false), OK);
+    upgraded.kill();
+    assert_eq!(
+        ports(&Process::start_on_copy(&upgraded.data_dir(), &AUTO)),
+        [None; 2]
+    );
+}
+
+#[test]
+fn a_default_port_that_is_taken_stays_closed_with_a_warning() {
+    let (holder, server) = (TcpListener::bind("127.0.0.1:0").unwrap(), Server::start());
+    let settings = PortSettings {
+        section: "registry",
+        listen: &HttpListen::Auto,
+        default_port: holder.local_addr().unwrap().port(),
+        has_tls: false,
+        metrics: PortMetrics::default(),
+    };
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt()
+        .with_writer(log.reopen().unwrap())
+        .finish();
+    let open = async {
+        let handler = |_| panic!("a closed port needs no handler");
+        OpenPort::open(
+            server.broker(),
+            &Config::default(),
+            settings,
+            &Handle::current(),
+            handler,
+        )
+        .await
+    };
+
+    let opened = tracing::subscriber::with_default(subscriber, || server.block_on(open));
+    assert!(opened.unwrap().is_none());
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    assert!(
+        log.contains("WARN") && log.contains("registry.listen"),
+        "{log}"
+    );
+}
+
+#[test]
+fn a_configured_port_that_is_taken_fails_the_start() {
+    let holder = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = holder.local_addr().unwrap();
+    for section in ["registry", "gateway"] {
+        let data = tempfile::tempdir().unwrap();
+        let arguments = [
+            "serve",
+            "--listen",
+            "127.0.0.1:0",
+            "--data-dir",
+            data.path().to_str().unwrap(),
+        ];
+        let mut command = cli::command(taken, &arguments);
+        command
+            .env_remove("OTTLA_BROKERS")
+            .env("OTTLA_ADMIN_LISTEN", "");
+        let output = command
+            .env(
+                format!("OTTLA_{}_LISTEN", section.to_uppercase()),
+                taken.to_string(),
+            )
+            .output()
+            .unwrap();
+
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            (output.status.code(), &*output.stdout),
+            (Some(1), &b""[..]),
+            "{log}"
+        );
+        assert!(
+            log.contains(&format!("{taken} ({section}.listen)")),
+            "{log}"
+        );
+    }
+}
+
+#[test]
+fn the_registry_and_schema_validation_need_cluster_version_8() {
+    let broker = Broker::of(Process::start_on_copy(&first_release(), &PORTS));
+    let mut client = broker.process.connect();
+    assert_eq!(update(&mut client, LEVEL, 7, false), OK);
+    broker.registry.run(r#"
+        POST /subjects/s/versions {"schema": $V1} -> error 42205 {"message": "~ottla cluster upgrade"}
+        GET /schemas/ids/1 -> error 42205 {"message": "~ottla cluster upgrade"}
+    "#);
+    broker
+        .gateway
+        .run(r#"POST /v1/topics/codecs/records 1 -> {"count": 1}"#);
+    let names = [
+        "confluent.value.schema.validation",
+        "redpanda.key.schema.id.validation",
+        "ottla.value.schema.payload.validation",
+    ];
+    for name in names {
+        let mut checked = topic("checked", 1);
+        checked.configs = vec![CreatableTopicConfig {
+            name: name.into(),
+            value: Some("true".into()),
+        }];
+        let response = client.ask(&CreateTopicsRequest {
+            topics: vec![checked],
+            ..Default::default()
+        });
+        let message = response.topics[0]
+            .error_message
+            .as_deref()
+            .unwrap_or_default();
+        assert!(message.contains("ottla cluster upgrade"), "{response:?}");
+        assert_eq!(
+            set_config(&mut client, TOPIC, "codecs", name, "true"),
+            ErrorCode::INVALID_CONFIG
+        );
+    }
+
+    assert_eq!(update(&mut client, LEVEL, 8, false), OK);
+    broker
+        .registry
+        .run(r#"POST /subjects/s/versions {"schema": $V1} -> {"id": 1}"#);
+    for name in names {
+        assert_eq!(set_config(&mut client, TOPIC, "codecs", name, "true"), OK);
+    }
+}
