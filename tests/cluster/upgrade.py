@@ -18,7 +18,7 @@ from harness.routes import Routes
 from harness.table import expect
 from harness.wire import EARLIEST, LATEST
 
-from . import level
+from . import level, registry
 from .records import REPLICAS, TOPIC, Rounds, Settings, clock
 
 READ, READ_PARTITIONS = "read", 4
@@ -139,6 +139,8 @@ class Upgrade(Rounds):
             level.has_no_transactions(broker)
         if not broker.binary and self.level < level.QUEUES_FROM:
             level.has_no_queues(broker)
+        if not broker.binary and self.level < registry.SCHEMAS_FROM:
+            registry.has_closed_ports(broker)
         is_mixed = any(other.binary for other in self.cluster.brokers.values())
         if not broker.binary and is_mixed and self.level < level.NEWEST:
             too_old = f"which supports cluster versions up to {self.level}: upgrade it first"
@@ -152,6 +154,8 @@ class Upgrade(Rounds):
         if self.level < level.QUEUES_FROM:
             for upgraded in self.cluster.brokers.values():
                 level.has_no_queues(upgraded)
+        if self.level < registry.SCHEMAS_FROM:
+            registry.has_no_validation(broker)
         self.back_at = time.monotonic()
         level.upgrade(broker, ottla_binary(), 0, level.RAISED, "--apply")
         level.has_formats(self.cluster, level.NEWEST, "after the cluster version is raised")
@@ -179,6 +183,8 @@ class Upgrade(Rounds):
         ready = broker.start()
         self.work()
         self.use_queue()
+        if self.level < registry.SCHEMAS_FROM:
+            registry.has_closed_ports(broker)
         return f"{'killed' if killed else 'stopped'}, rollback refused, ready in {ready:.0f} ms"
 
     def scan_under_load(self, when: str) -> None:
@@ -196,6 +202,8 @@ class Upgrade(Rounds):
 
     def other_version(self, broker: Ottla) -> None:
         broker.binary = None if broker.binary else self.settings.old
+        if self.level < registry.SCHEMAS_FROM:
+            registry.use_default_ports(broker)
 
     @staticmethod
     def version(broker: Ottla) -> str:
@@ -265,6 +273,7 @@ class Upgrade(Rounds):
         self.use_queue()
         verdict = check.judge(self.load.ledger, check.scan(self.cluster.bootstrap, TOPIC, self.partitions))
         print(f"\n{clock()} all restarted at once: {verdict}")
+        registry.has_registry(self.cluster)
         self.wrong += self.said()
         for wrong in self.wrong[:20]:
             print(f"  {wrong}")
