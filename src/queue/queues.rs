@@ -279,7 +279,7 @@ impl Queues {
     /// request's epoch is ignored.
     ///
     /// # Errors
-    /// Also fails if the member has no session, or if a record has been delivered again since.
+    /// Also fails if the member has no session, or if a record is finished or was delivered again.
     pub fn acknowledge_for(
         &self,
         request: &SessionRequest,
@@ -294,7 +294,7 @@ impl Queues {
             let count_at = |offset| it.group.delivery.delivery_count(offset);
             deliveries
                 .iter()
-                .any(|it| count_at(it.offset).is_some_and(|count| count != it.delivery_count))
+                .any(|it| count_at(it.offset) != Some(it.delivery_count))
         });
         if is_stale == Some(true) {
             return Err(ErrorCode::INVALID_RECORD_STATE.into());

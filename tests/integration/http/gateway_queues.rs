@@ -62,6 +62,7 @@ fn a_receipt_accepts_releases_rejects_or_renews_its_record() {
         POST /v1/queues/workers/acknowledge?receipt={second} -> error 409 {{"failed": ["{second}"]}}
         POST /v1/queues/workers/renew?receipt={second} -> error 409
         POST /v1/queues/workers/reject?receipt={first} -> {{"count": 1}}
+        POST /v1/queues/workers/renew?receipt={first} -> error 409
         POST /v1/queues/workers/release?receipt={third} -> {{"count": 1}}
         POST /v1/queues/workers/acknowledge?receipt=nonsense -> error 400
         POST /v1/queues/workers/acknowledge -> error 400
