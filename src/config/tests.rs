@@ -135,6 +135,14 @@ hosts = ["kafka.example.com"]
 otlp = "http://collector:4318/v1/metrics"
 otlp_seconds = 17
 otlp_authorization = "env:OTLP"
+[registry]
+listen = "127.0.0.1:8083"
+tls = true
+compatibility = "FULL_TRANSITIVE"
+[gateway]
+listen = "127.0.0.1:8084"
+tls = true
+origins = ["https://shop.example.com"]
 [tls]
 dir = "/etc/ottla/certs"
 cert = "/etc/ottla/cert.pem"

@@ -47,7 +47,7 @@ fn config_names_and_defaults_match_kafka() {
          segment.ms=604800000 unclean.leader.election.enable=false";
     let ours: Vec<_> = DEFINITIONS
         .iter()
-        .filter(|definition| !definition.name.starts_with("ottla."))
+        .filter(|it| !it.name.starts_with("ottla.") && !is_schema_config(it.name))
         .map(|definition| format!("{}={}", definition.name, definition.default))
         .collect();
     assert_eq!(ours, kafka.split_whitespace().collect::<Vec<_>>());
@@ -304,7 +304,7 @@ const NO_BROKER: BrokerValues<'static> = BrokerValues {
 
 /// Returns every config definition together with a valid, non-default value.
 fn every_config() -> impl Iterator<Item = (&'static Definition, &'static str)> {
-    const SOME: [&str; 10] = [
+    const SOME: [&str; 11] = [
         "3",
         "5",
         "2000000",
@@ -315,8 +315,13 @@ fn every_config() -> impl Iterator<Item = (&'static Definition, &'static str)> {
         "LogAppendTime",
         "page-cache",
         "0:1",
+        "RecordNameStrategy",
     ];
-    DEFINITIONS.iter().map(|definition| {
+    // Any text is a valid context name.
+    let restricted = DEFINITIONS
+        .iter()
+        .filter(|it| !it.name.ends_with(".context.name"));
+    restricted.map(|definition| {
         let takes =
             |value: &&&str| **value != definition.default && definition.check(value).is_ok();
         (
