@@ -222,13 +222,29 @@ pub(crate) fn by_id(request: &Request<'_>, id: &str, is_bare: bool) -> ApiResult
         .target
         .flag("fetchMaxId")
         .then(|| request.store.last_id(&context));
-    respond(
-        SchemaResponse {
-            max_id,
-            ..request.describe(&context, schema)?
-        },
-        is_bare,
-    )
+    let mut response = SchemaResponse {
+        max_id,
+        ..request.describe(&context, schema)?
+    };
+    let hint = qualify(
+        request.context,
+        request.target.get("subject").unwrap_or_default(),
+    );
+    if context != context_of(&hint) {
+        qualify_references(&mut response, &context);
+    }
+    respond(response, is_bare)
+}
+
+/// Names the context in each reference, for a client that cannot know the schema's context.
+fn qualify_references(response: &mut SchemaResponse<'_>, context: &str) {
+    for subject in response
+        .references
+        .iter_mut()
+        .filter_map(|it| it.subject.as_mut())
+    {
+        *subject = qualify(context, subject);
+    }
 }
 
 /// Lists the versions that have an id, or only their subjects.
@@ -277,13 +293,6 @@ pub(crate) fn by_guid(request: &Request<'_>, text: &str, lists_ids: bool) -> Api
         .schema(context, id)
         .ok_or_else(|| no_schema(text))?;
     let mut response = request.describe(context, schema)?;
-    // The client cannot know the schema's context, so the references must name it.
-    for subject in response
-        .references
-        .iter_mut()
-        .filter_map(|it| it.subject.as_mut())
-    {
-        *subject = qualify(context, subject);
-    }
+    qualify_references(&mut response, context);
     reply(&response)
 }

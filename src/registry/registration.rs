@@ -375,6 +375,8 @@ pub(crate) fn register(
         (body.schema, body.schema_type) =
             (Some(schema.text.clone()), Some(schema.schema_type.clone()));
         body.references = Some(schema.references.iter().map(Into::into).collect());
+        // An earlier attempt may have seen another latest version.
+        memo.parsed = None;
     }
     let (id, number) = (
         body.id.filter(|it| *it >= 0),

@@ -286,24 +286,33 @@ impl Registry {
         }
     }
 
-    /// Answers a lookup by id or GUID from this broker's copy, if it has the schema.
+    /// Answers the requests of consumers from this broker's copy, if it has the schema: lookups by
+    /// id or GUID, and of the versions that other schemas refer to.
     async fn look_up_locally(&self, job: &Arc<Job>) -> Option<String> {
-        let (["schemas", "ids" | "guids", id] | ["schemas", "ids", id, "schema"]) =
-            job.target.path()[..]
-        else {
-            return None;
-        };
         if job.caller.request.method != "GET" || job.target.flag("fetchMaxId") {
             return None;
         }
         let store = job.snapshot();
-        // The subject may have this id in a context that this broker does not know yet.
-        if job.has_unmatched_hint(&store, id) {
+        let (is_cheap, may_be_stale) = match job.target.path()[..] {
+            // The hinted subject may have this id in a context that this broker does not know yet.
+            ["schemas", "ids" | "guids", id] | ["schemas", "ids", id, "schema"] => (
+                job.is_cheap_lookup(&store, id),
+                job.has_unmatched_hint(&store, id),
+            ),
+            ["subjects", subject, "versions", number] => {
+                store
+                    .referrers(&qualify(&job.context, subject), number.parse().ok()?)
+                    .next()?;
+                (false, true)
+            }
+            _ => return None,
+        };
+        if may_be_stale {
             timeout(HINT_TIMEOUT, job.caller.context.controller.catch_up())
                 .await
                 .ok();
         }
-        let outcome = match job.is_cheap_lookup(&store, id) {
+        let outcome = match is_cheap {
             true => job.attempt(&store, &mut Memo::default()),
             false => self.queries.run(attempt(job, Memo::default())).await?.0,
         };

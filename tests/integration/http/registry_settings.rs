@@ -48,6 +48,7 @@ fn each_context_has_its_own_ids_and_config() {
         GET /schemas/ids/1 -> {"schema": $STRING}
         GET /schemas/ids/1?subject=:.eu:s -> {"schema": $V1}
         GET /contexts/.eu/schemas/ids/1 -> {"schema": $V1}
+        GET /schemas/ids/3?subject=order -> {"references": [{"name": "shop.User", "subject": ":.eu:s", "version": 1}]}
         GET /contexts/.us/schemas/ids/3 -> error 40403
 
         # A named context does not inherit the default context's config.
