@@ -313,7 +313,6 @@ impl Reader {
                         return Ok(());
                     }
                     if record.offset >= *position {
-                        *position = record.offset + 1;
                         let headers = record
                             .headers
                             .iter()
@@ -326,12 +325,17 @@ impl Reader {
                             .map(|it| 8 + it.len())
                             .sum::<usize>();
                         if size > RECORD_BYTES_MAX {
+                            // The records before it are returned first.
+                            if !polled.records.is_empty() {
+                                return Ok(());
+                            }
                             let why = format!(
                                 "The record at offset {} of partition {partition} is larger than the gateway's limit of {RECORD_BYTES_MAX} bytes.",
                                 record.offset
                             );
                             return Err(ApiError::new(INVALID, why));
                         }
+                        *position = record.offset + 1;
                         polled.bytes += size;
                         polled.records.push((partition, detached(record)));
                     }

@@ -11,7 +11,9 @@ const RECORDS: &str = "application/vnd.ottla.records+json";
 fn each_body_format_becomes_records() {
     let broker = Broker::start();
     broker.topic("t", 1, &[]);
-    let cases: [(&str, &str, &[u8], &[&[u8]]); 8] = [
+    /// The media type, the query, the body and the stored values.
+    type Case<'a> = (&'a str, &'a str, &'a [u8], &'a [&'a [u8]]);
+    let cases: [Case<'_>; 8] = [
         (
             "application/json",
             "",
