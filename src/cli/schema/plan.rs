@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::registry::RegisteredSchema;
 use ottla_state::schemas::names::{context_of, qualify, split};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::catalog::{
     Catalog, GLOBAL_SCOPE, PLACEHOLDER_SUBJECT, Problem, VersionKey, context_scope, key_of,
@@ -41,6 +41,36 @@ pub(super) struct Plan<'a> {
     pub(super) overridden: Vec<Problem>,
 }
 
+/// Returns the texts in a version's metadata and rules. Registries differ in which empty and default
+/// values they store, so those are left out.
+fn extras(version: &RegisteredSchema) -> BTreeSet<String> {
+    let mut pending: Vec<_> = [&version.metadata, &version.rule_set]
+        .into_iter()
+        .flatten()
+        .map(|it| (String::new(), it))
+        .collect();
+    let mut found = BTreeSet::new();
+    while let Some((path, value)) = pending.pop() {
+        match value {
+            Value::Object(members) => pending.extend(
+                members
+                    .iter()
+                    .map(|(name, it)| (format!("{path}/{name}"), it)),
+            ),
+            Value::Array(items) => pending.extend(items.iter().map(|it| (path.clone(), it))),
+            other => {
+                let text = other
+                    .as_str()
+                    .map_or_else(|| other.to_string(), str::to_owned);
+                if !["", "null", "false", "TRANSFORM", "WRITEREAD"].contains(&text.as_str()) {
+                    found.insert(format!("{path}={text}"));
+                }
+            }
+        }
+    }
+    found
+}
+
 /// Returns whether two versions have the same schema.
 fn is_same(source: &RegisteredSchema, target: &RegisteredSchema) -> bool {
     // The registry stores a serialized descriptor as text, and the latest version as a number.
@@ -49,6 +79,11 @@ fn is_same(source: &RegisteredSchema, target: &RegisteredSchema) -> bool {
     let mut references = ours.iter().zip(theirs);
     source.schema_type() == target.schema_type()
         && (source.schema == target.schema || is_descriptor)
+        && source
+            .guid
+            .iter()
+            .all(|guid| target.guid.iter().all(|it| it == guid))
+        && extras(source) == extras(target)
         && ours.len() == theirs.len()
         && references.all(|(a, b)| {
             a.name == b.name && a.subject == b.subject && [b.version, -1].contains(&a.version)
@@ -298,6 +333,23 @@ mod tests {
                 && plan.skipped[1].reason.contains("refers to")
         );
         assert_eq!(json!(plan.final_modes), json!({"": null, ":.eu:": null}));
+    }
+
+    #[test]
+    fn versions_with_other_rules_or_another_guid_are_not_the_same() {
+        let with = |rule_set, guid: &str| RegisteredSchema {
+            rule_set,
+            guid: Some(guid.to_owned()),
+            ..version("a", 1, "x")
+        };
+        let sparse = json!({ "domainRules": [{ "name": "encrypt" }] });
+        let full = json!({ "domainRules": [{ "name": "encrypt", "disabled": false }], "migrationRules": [] });
+        assert!(is_same(
+            &with(Some(sparse.clone()), "1"),
+            &with(Some(full), "1")
+        ));
+        assert!(!is_same(&with(Some(sparse), "1"), &with(None, "1")));
+        assert!(!is_same(&with(None, "1"), &with(None, "2")));
     }
 
     #[test]

@@ -88,9 +88,8 @@ impl Replay {
             }
             ("DELETE_SUBJECT" | "CLEAR_SUBJECT", Value::Null) => {}
             ("DELETE_SUBJECT", value) => {
-                let last = value["version"]
-                    .as_i64()
-                    .ok_or("the value has no version")?;
+                // Redpanda leaves out the version.
+                let last = value["version"].as_i64().unwrap_or(i64::MAX);
                 let versions = catalog
                     .versions
                     .range_mut((scope.clone(), 0)..=(scope, i32::MAX));
@@ -270,7 +269,7 @@ mod tests {
             ),
             record(
                 json!({"keytype": "DELETE_SUBJECT", "subject": "b"}),
-                json!({"version": 1}),
+                json!({"subject": "b"}),
             ),
             record(
                 json!({"keytype": "CLEAR_SUBJECT", "subject": "b"}),
