@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import http.client
 import json
+import time
 from typing import Any, Self
 
 PATIENCE_SECONDS = 90.0
+IDLE_SECONDS = 60.0
+"""The broker closes a connection that has been idle for twice this long."""
 
 
 class Unreachable(Exception):
@@ -18,6 +21,7 @@ class Rest:
 
     def __init__(self, address: str, timeout: float = PATIENCE_SECONDS) -> None:
         self.connection = http.client.HTTPConnection(address, timeout=timeout)
+        self.last_used = time.monotonic()
 
     def __enter__(self) -> Self:
         return self
@@ -27,6 +31,9 @@ class Rest:
 
     def send(self, method: str, path: str, body: object = None) -> None:
         text = None if body is None else json.dumps(body).encode()
+        if time.monotonic() > self.last_used + IDLE_SECONDS:
+            self.connection.close()
+        self.last_used = time.monotonic()
         try:
             self.connection.request(method, path, text, {"Content-Type": "application/json"})
         except OSError as error:
