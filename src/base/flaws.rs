@@ -134,6 +134,40 @@ pub enum Flaw {
     QueueReleaseFinishes,
     /// A locked record can be acquired by a second member.
     QueueLockNotExclusive,
+    /// An upload is committed before its PUT has succeeded.
+    UploadCommittedEarly,
+    /// The local start offset may pass the end of the archive.
+    LocalStartPastArchive,
+    /// An upload continues to the log end offset, past the committed entries.
+    UploadUncommitted,
+    /// An object's name depends only on its first offset.
+    ObjectNameReused,
+    /// An upload is applied even if it does not continue the archive.
+    UploadUnchecked,
+    /// The cleanup also deletes unlisted objects of later terms.
+    CleanupOfAllTerms,
+    /// Objects are deleted while the newest head still lists them.
+    DeleteBeforeHead,
+    /// An upload continues past the last stable offset.
+    UploadUnstable,
+    /// A footer omits the transactions that end after its object.
+    SpanningAbortsOmitted,
+    /// A chunk is served without checking its CRC.
+    ChunkCrcUnchecked,
+    /// Retention counts the bytes that are in both tiers twice.
+    OverlapCountedTwice,
+    /// A fetch waits for the store.
+    FetchAwaitsStore,
+    /// A cache miss is reported as an offset out of range.
+    MissIsOutOfRange,
+    /// A deleted topic's tombstone is removed before its objects are.
+    TombstoneRemovedEarly,
+    /// A restore does not limit group offsets to the restored records.
+    RestoredOffsetsNotClamped,
+    /// A restored cluster reuses the producer ids of the old one.
+    RestoredProducerIdsReused,
+    /// A follower serves consumers up to its log end offset.
+    FollowerServesUncommitted,
 }
 
 /// The bug that is planted in a broker, if any.

@@ -1,0 +1,308 @@
+//! Adds timeouts, statistics and the ownership check to an [`ObjectStore`].
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_base::printable::shown;
+use ottla_base::sync::Mutex;
+use prost::Message;
+use tokio::time::Instant;
+
+use crate::envelope;
+use crate::names::{OWNERS, owner_name};
+use crate::object_store::{ObjectStore, PutMode, StoreError, StoreFuture};
+
+/// A broker starts a write only within this time of seeing that its cluster owns the prefix.
+pub const OWNERSHIP_LEASE: Duration = Duration::from_secs(10);
+/// The number of names that one request lists or deletes.
+pub const LIST_PAGE: usize = 1000;
+/// The timeout of a request, plus a second for each [`SLOWEST_BYTES_PER_SECOND`] that it transfers.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const SLOWEST_BYTES_PER_SECOND: u64 = 1 << 20;
+/// The size assumed for an object that is read whole.
+const WHOLE_OBJECT_BYTES: u64 = 100 << 20;
+/// After a failed ownership check, writes fail for this long without contacting the store.
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The cluster that may write to a prefix.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Owner {
+    /// The number of clusters that have owned the prefix, including this one.
+    #[prost(uint32, tag = "1")]
+    pub generation: u32,
+    /// The cluster's id.
+    #[prost(string, tag = "2")]
+    pub cluster_id: String,
+    /// A random number that the cluster's controller also stores.
+    #[prost(fixed64, tag = "3")]
+    pub token: u64,
+}
+
+/// The requests that this broker has sent to the store since it started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BucketStats {
+    /// The number of PUT requests.
+    pub puts: u64,
+    /// The number of GET requests.
+    pub gets: u64,
+    /// The number of listings.
+    pub lists: u64,
+    /// The number of delete requests.
+    pub deletes: u64,
+    /// The number of requests that failed, other than for a missing or existing object.
+    pub failures: u64,
+    /// The number of bytes uploaded.
+    pub uploaded_bytes: u64,
+    /// The number of bytes downloaded.
+    pub downloaded_bytes: u64,
+}
+
+#[derive(Default)]
+struct State {
+    stats: BucketStats,
+    /// The token in the controller's state.
+    claim: Option<u64>,
+    /// The outcome of the last ownership check, and when it expires.
+    lease: Option<(Result<u32, StoreError>, Instant)>,
+}
+
+/// The prefix of an object store that this broker is configured with.
+///
+/// # Errors
+/// Every request fails with the store's error, or with [`StoreError::Unavailable`] after a timeout.
+/// Writes also fail with [`StoreError::NotOwner`].
+pub struct Bucket {
+    store: Arc<dyn ObjectStore>,
+    cluster_id: String,
+    state: Mutex<State>,
+    /// Held during an ownership check, so that concurrent writers share it.
+    checking: tokio::sync::Mutex<()>,
+}
+
+impl Bucket {
+    /// Creates the handle that a broker of `cluster_id` uses. Does not contact the store.
+    #[must_use]
+    pub fn new(store: Arc<dyn ObjectStore>, cluster_id: &str) -> Arc<Self> {
+        Arc::new(Self {
+            store,
+            cluster_id: cluster_id.to_owned(),
+            state: Mutex::default(),
+            checking: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Returns the URL of the prefix.
+    #[must_use]
+    pub fn location(&self) -> &str {
+        self.store.location()
+    }
+
+    /// Returns the id of this broker's cluster.
+    #[must_use]
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    /// Returns the request counters.
+    #[must_use]
+    pub fn stats(&self) -> BucketStats {
+        self.state.lock().stats.clone()
+    }
+
+    /// Sets the ownership token that the controller stores. Returns whether it changed.
+    pub fn set_claim(&self, claim: Option<u64>) -> bool {
+        let mut state = self.state.lock();
+        let has_changed = state.claim != claim;
+        if has_changed {
+            (state.claim, state.lease) = (claim, None);
+        }
+        has_changed
+    }
+
+    async fn request<T>(
+        &self,
+        bytes: u64,
+        counter: fn(&mut BucketStats) -> &mut u64,
+        request: StoreFuture<'_, T>,
+    ) -> Result<T, StoreError> {
+        *counter(&mut self.state.lock().stats) += 1;
+        let timeout = REQUEST_TIMEOUT + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND);
+        let outcome = tokio::time::timeout(timeout, request).await;
+        let outcome = outcome.unwrap_or_else(|_| {
+            let (location, seconds) = (self.location(), timeout.as_secs());
+            let why = format!("{location} did not respond within {seconds} s");
+            Err(StoreError::Unavailable(why))
+        });
+        if let Err(StoreError::Unavailable(_)) = &outcome {
+            self.state.lock().stats.failures += 1;
+        }
+        outcome
+    }
+
+    /// Reads an object, or exactly the given range of it.
+    pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
+        let length = range.as_ref().map(|range| range.end - range.start);
+        let (size, request) = (length.unwrap_or(WHOLE_OBJECT_BYTES), self.store.get(name, range));
+        let bytes = self.request(size, |it| &mut it.gets, request).await?;
+        self.state.lock().stats.downloaded_bytes += bytes.len() as u64;
+        match length {
+            Some(length) if length != bytes.len() as u64 => {
+                Err(StoreError::Corrupt(name.to_owned()))
+            }
+            _ => Ok(bytes),
+        }
+    }
+
+    /// Returns up to [`LIST_PAGE`] names under `directory` that sort after `after`.
+    pub async fn list(
+        &self,
+        directory: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<String>, StoreError> {
+        let request = self.store.list(directory, after, LIST_PAGE);
+        self.request(0, |it| &mut it.lists, request).await
+    }
+
+    /// Returns all names under `directory` that sort after `after`. Only for short listings.
+    pub async fn list_all(
+        &self,
+        directory: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<String>, StoreError> {
+        let mut names: Vec<String> = Vec::new();
+        loop {
+            let after = names.last().map(String::as_str).or(after);
+            let page = self.list(directory, after).await?;
+            let is_last = page.len() < LIST_PAGE;
+            names.extend(page);
+            if is_last {
+                return Ok(names);
+            }
+        }
+    }
+
+    /// Stores an object. `generation` is the result of [`Bucket::generation`] that its name holds.
+    pub async fn put(&self, generation: u32, name: &str, bytes: Bytes) -> Result<(), StoreError> {
+        self.check_generation(generation).await?;
+        self.send(name, bytes, PutMode::Overwrite).await
+    }
+
+    async fn send(&self, name: &str, bytes: Bytes, mode: PutMode) -> Result<(), StoreError> {
+        let size = bytes.len() as u64;
+        let request = self.store.put(name, bytes, mode);
+        self.request(size, |it| &mut it.puts, request).await?;
+        self.state.lock().stats.uploaded_bytes += size;
+        Ok(())
+    }
+
+    /// Deletes objects, as decided by the owner of `generation`.
+    pub async fn delete(&self, generation: u32, names: &[String]) -> Result<(), StoreError> {
+        for names in names.chunks(LIST_PAGE) {
+            self.check_generation(generation).await?;
+            // A store without bulk deletion needs a request for each name.
+            let allowance = names.len() as u64 * SLOWEST_BYTES_PER_SECOND / 10;
+            self.request(allowance, |it| &mut it.deletes, self.store.delete(names))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the prefix's owner, or returns `None` if no cluster has used the prefix.
+    pub async fn read_owner(&self) -> Result<Option<Owner>, StoreError> {
+        let names = self.list_all(OWNERS, None).await?;
+        let Some(generation) = names.iter().filter_map(|it| it.parse().ok()).max() else {
+            return Ok(None);
+        };
+        self.read_owner_of(generation).await.map(Some)
+    }
+
+    async fn read_owner_of(&self, generation: u32) -> Result<Owner, StoreError> {
+        let name = owner_name(generation);
+        let request = self.store.get(&name, None);
+        let object = self.request(0, |it| &mut it.gets, request).await?;
+        Owner::decode(envelope::open(&name, &object)?)
+            .ok()
+            .filter(|owner| owner.generation == generation)
+            .ok_or(StoreError::Corrupt(name))
+    }
+
+    /// Tries to make this cluster the owner of `generation`. Returns the owner of that generation,
+    /// which has another token if a different attempt came first.
+    pub async fn claim(&self, generation: u32, token: u64) -> Result<Owner, StoreError> {
+        let cluster_id = self.cluster_id.clone();
+        let owner = Owner {
+            generation,
+            cluster_id,
+            token,
+        };
+        let (name, object) = (owner_name(generation), envelope::seal(&owner.encode_to_vec()));
+        match self.send(&name, object, PutMode::Create).await {
+            Ok(()) => Ok(owner),
+            Err(StoreError::Exists(_)) => self.read_owner_of(generation).await,
+            Err(error) => Err(error),
+        }
+    }
+
+    fn lease(&self) -> Option<Result<u32, StoreError>> {
+        let state = self.state.lock();
+        let (outcome, until) = state.lease.as_ref()?;
+        (Instant::now() < *until).then(|| outcome.clone())
+    }
+
+    /// Checks that this cluster owns the prefix, and returns its generation.
+    pub async fn generation(&self) -> Result<u32, StoreError> {
+        if let Some(outcome) = self.lease() {
+            return outcome;
+        }
+        let _checking = self.checking.lock().await;
+        if let Some(outcome) = self.lease() {
+            return outcome;
+        }
+
+        let (claim, started) = (self.state.lock().claim, Instant::now());
+        let outcome = match self.read_owner().await {
+            Ok(_) if started.elapsed() >= OWNERSHIP_LEASE => Err(StoreError::Unavailable(format!(
+                "{} is too slow to confirm that this cluster owns it",
+                self.location()
+            ))),
+            Ok(owner) => self.compare(owner, claim),
+            Err(error) => Err(error),
+        };
+        let until = match &outcome {
+            Ok(_) | Err(StoreError::NotOwner(_)) => started + OWNERSHIP_LEASE,
+            Err(_) => Instant::now() + FAILURE_PAUSE,
+        };
+        let mut state = self.state.lock();
+        if state.claim == claim {
+            state.lease = Some((outcome.clone(), until));
+        }
+        outcome
+    }
+
+    fn compare(&self, owner: Option<Owner>, claim: Option<u64>) -> Result<u32, StoreError> {
+        let location = self.location();
+        Err(StoreError::NotOwner(match owner {
+            Some(owner) if owner.cluster_id != self.cluster_id => format!(
+                "{location} belongs to cluster {}, so this cluster only reads it: set another \
+                 storage.url, or run `ottla cluster restore --take-over`",
+                shown(&owner.cluster_id)
+            ),
+            Some(owner) if Some(owner.token) == claim => return Ok(owner.generation),
+            _ if claim.is_none() => format!("this cluster has not claimed {location} yet"),
+            _ => format!(
+                "{location} is not the prefix that this cluster has been using: give all brokers \
+                 the same storage.url"
+            ),
+        }))
+    }
+
+    async fn check_generation(&self, expected: u32) -> Result<(), StoreError> {
+        if self.generation().await? == expected {
+            return Ok(());
+        }
+        let why = format!("{} was taken over during the request", self.location());
+        Err(StoreError::NotOwner(why))
+    }
+}
