@@ -23,6 +23,7 @@ mod queues;
 mod read;
 pub mod reloaded;
 mod security;
+mod storage;
 mod value;
 
 use std::collections::BTreeMap;
@@ -41,6 +42,7 @@ pub use read::{Flag, Sources};
 pub use security::{
     Audit, BROKER_NAME, CertificateFiles, Mechanism, Oauth, PeerTls, Secret, Security, Tls,
 };
+pub use storage::{CredentialSource, Storage, StorageLocation, StorageService};
 use value::RawValue;
 
 /// The complete broker configuration. `config/ottla.toml` documents each key.
@@ -72,6 +74,8 @@ pub struct Config {
     pub registry: Registry,
     /// The HTTP gateway.
     pub gateway: Gateway,
+    /// The object store for tiered storage and backups.
+    pub storage: Storage,
     /// The TLS certificates shared by all ports.
     pub tls: Tls,
     /// Client authentication and super users.
@@ -512,9 +516,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 62 general keys and 36
-/// security keys.
-const KEYS_MAX: usize = 62 + 36;
+/// A cap on the number of keys, to keep the configuration manageable: 62 general keys, 36
+/// security keys and 11 keys for the object store.
+const KEYS_MAX: usize = 62 + 36 + 11;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -809,6 +813,44 @@ const KEYS: &[Key] = &[
     }),
     key("gateway", "origins", |c, v| {
         http_ports::origins(v).map(|it| c.gateway.origins = it)
+    }),
+    key("storage", "url", |c, v| {
+        storage::url(v).map(|url| c.storage.url = url)
+    }),
+    key("storage", "endpoint", |c, v| {
+        storage::endpoint(v).map(|url| c.storage.endpoint = url)
+    }),
+    key("storage", "region", |c, v| {
+        storage::region(v).map(|region| c.storage.region = region)
+    }),
+    key("storage", "ca", |c, v| {
+        v.path_or_empty().map(|path| c.storage.ca = path)
+    }),
+    key("storage", "credentials", |c, v| {
+        v.word(CredentialSource::WORDS)
+            .map(|word| c.storage.credentials = word)
+    }),
+    key("storage", "access_key", |c, v| {
+        storage::access_key(v).map(|id| c.storage.access_key = id)
+    }),
+    key("storage", "secret_key", |c, v| {
+        Secret::read(v).map(|secret| c.storage.secret_key = secret)
+    }),
+    key("storage", "cache_bytes", |c, v| {
+        v.number(1 << 20, 1 << 40)
+            .map(|n| c.storage.cache_bytes = n)
+    }),
+    key("storage", "upload_interval_seconds", |c, v| {
+        v.number(1, 604_800)
+            .map(|n| c.storage.upload_interval_seconds = n)
+    }),
+    key("storage", "backup_interval_seconds", |c, v| {
+        v.number(1, 604_800)
+            .map(|n| c.storage.backup_interval_seconds = n)
+    }),
+    key("storage", "cleanup_interval_seconds", |c, v| {
+        v.number(1, 604_800)
+            .map(|n| c.storage.cleanup_interval_seconds = n)
     }),
     key("tls", "dir", |c, v| {
         v.path_or_empty().map(|path| c.tls.dir = path)

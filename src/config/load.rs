@@ -65,6 +65,7 @@ impl Config {
                 config.validate(),
                 config.validate_listeners(),
                 config.validate_security(),
+                config.storage.conflicts(&config.broker.data_dir),
             ];
             problems.extend(found.into_iter().flatten().map(|(key, what)| {
                 let key = if has_only_list && key.starts_with("kafka.") {

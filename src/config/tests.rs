@@ -143,6 +143,18 @@ compatibility = "FULL_TRANSITIVE"
 listen = "127.0.0.1:8084"
 tls = true
 origins = ["https://shop.example.com"]
+[storage]
+url = "s3://archive/orders"
+endpoint = "https://s3.example.com:9000"
+region = "eu-west-1"
+ca = "/etc/ottla/storage-ca.crt"
+credentials = "instance"
+access_key = "ottla"
+secret_key = "file:/etc/ottla/storage.secret"
+cache_bytes = 6000000
+upload_interval_seconds = 22
+backup_interval_seconds = 23
+cleanup_interval_seconds = 24
 [tls]
 dir = "/etc/ottla/certs"
 cert = "/etc/ottla/cert.pem"
