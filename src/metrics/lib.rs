@@ -14,9 +14,11 @@ mod groups;
 mod http;
 pub mod otlp;
 mod queues;
+mod racks;
 pub mod report;
 mod resources;
 mod security;
+mod storage;
 mod topics;
 mod transactions;
 
@@ -39,8 +41,10 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Registry, Unit};
 pub use queues::{QueueStats, QueueStatsByName};
+pub use racks::RackMetrics;
 pub use resources::{DiskStats, MetricsOrigin, ProcessStats};
 pub use security::SecurityMetrics;
+pub use storage::StorageStats;
 pub use topics::{TopicStats, TopicTraffic};
 pub use transactions::TransactionStats;
 
@@ -172,11 +176,14 @@ pub struct Metrics {
     pub compaction: CompactionMetrics,
     /// The metrics of the schema registry and the gateway.
     pub http: HttpMetrics,
+    /// The bytes fetched by consumers with a rack.
+    pub racks: RackMetrics,
     groups: Arc<groups::GroupCollector>,
     topics: Arc<topics::TopicCollector>,
     cluster: Arc<cluster::ClusterCollector>,
     transactions: Arc<transactions::TransactionCollector>,
     queues: Arc<queues::QueueCollector>,
+    storage: Arc<storage::StorageCollector>,
     resources: resources::ResourceMetrics,
     history: report::History,
 }
@@ -320,11 +327,13 @@ impl Metrics {
             partitions_compared,
             compaction: CompactionMetrics::register(&mut registry),
             http: HttpMetrics::register(&mut registry),
+            racks: RackMetrics::register(&mut registry),
             groups: collector(&mut registry),
             topics: collector(&mut registry),
             cluster: collector(&mut registry),
             transactions: collector(&mut registry),
             queues: collector(&mut registry),
+            storage: collector(&mut registry),
             resources: resources::ResourceMetrics::register(&mut registry),
             history: report::History::default(),
             registry,
@@ -396,6 +405,11 @@ impl Metrics {
     /// Updates the exported share group metrics.
     pub fn show_queues(&self, stats: QueueStatsByName) {
         self.queues.show(stats);
+    }
+
+    /// Updates the exported object store metrics.
+    pub fn show_storage(&self, stats: StorageStats) {
+        self.storage.show(stats);
     }
 
     /// Returns the in-memory history of the last hour.

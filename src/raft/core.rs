@@ -25,6 +25,7 @@ use crate::commit_wakeups::CommitWakeups;
 use crate::direct::{CorePermit, DirectAppends};
 use crate::log_store::LogStore;
 use crate::node::Node;
+use crate::readers::Readers;
 use crate::runtime::{GroupScope, JoinHandle};
 use crate::settings::raft_config;
 use crate::transport::client::GroupNetwork;
@@ -63,6 +64,8 @@ pub(super) struct Core {
     heartbeats: Arc<HeartbeatRequests>,
     /// Whether this replica asks its leader for prompt commit notices.
     pub(super) wants_prompt_commits: AtomicBool,
+    /// The consumers of a follower, which also need prompt commit notices.
+    pub(super) readers: Readers,
 
     is_used: AtomicBool,
     /// Whether the applier is parked. This is an atomic so that polling thousands of replicas is
@@ -239,6 +242,7 @@ impl Core {
             state: RwLock::new(state),
             heartbeats,
             wants_prompt_commits: false.into(),
+            readers: Readers::default(),
             is_used: (!is_resting).into(),
             is_resting: is_resting.into(),
             is_term_empty: is_term_empty.into(),

@@ -12,7 +12,7 @@ use openraft::raft::Precondition;
 use openraft::vote::RaftLeaderId;
 use openraft::{Instant, ReadPolicy};
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{BrokerId, LogId, PartitionId, RaftIndex, ReplicaId, Term};
+use ottla_base::ids::{BrokerId, LogId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
 use ottla_base::sync::end_broker_on_panic;
 use ottla_flush::blocking::on_disk;
 use ottla_flush::flusher::{Flusher, LogFlusher};
@@ -531,6 +531,13 @@ impl Group {
         self.core
             .wants_prompt_commits
             .store(is_prompt, Ordering::Relaxed);
+    }
+
+    /// Records a consumer's read from this follower, which then applies commits promptly for a
+    /// while. Returns whether it has been stalled at `applied`, below `log_end`, for seconds.
+    #[must_use]
+    pub fn record_read(&self, applied: Offset, log_end: Offset, now: tokio::time::Instant) -> bool {
+        self.core.readers.record(applied, log_end, now)
     }
 
     /// Returns the leader that this replica last knew of, which may be itself. That leader may have

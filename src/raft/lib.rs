@@ -22,6 +22,7 @@ pub mod liveness;
 pub mod log_store;
 mod member;
 pub mod node;
+mod readers;
 pub mod reserve;
 mod runtime;
 mod settings;

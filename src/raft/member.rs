@@ -136,7 +136,7 @@ impl ReplicaHandle for GroupMember {
     }
 
     fn wants_prompt_commits(&self) -> bool {
-        self.core.wants_prompt_commits.load(Ordering::Relaxed)
+        self.core.wants_prompt_commits.load(Ordering::Relaxed) || self.core.readers.are_active()
     }
 
     fn voted(&self) -> Option<Term> {

@@ -4,6 +4,7 @@
 mod awake;
 mod demand;
 mod election_requests;
+mod followers;
 mod full_disks;
 mod heartbeats;
 mod leases;
@@ -17,6 +18,7 @@ mod state;
 mod votes;
 mod watchdog;
 
+pub use followers::FollowerVersion;
 pub use leases::CachedLease;
 pub use serving::ServingHook;
 pub use state::Node;

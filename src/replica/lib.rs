@@ -9,6 +9,7 @@ mod activity;
 mod append;
 mod compaction_status;
 mod deprecated;
+mod follower;
 pub mod leader;
 mod open;
 mod proposals;
@@ -30,6 +31,7 @@ pub mod test_kit;
 
 pub use append::{AppendWaitResult, PendingAppend};
 pub use compaction_status::CompactionStatus;
+pub use follower::FollowerState;
 pub use publisher::Publisher;
 pub use read::{ReadFailure, ReadLimit, RepairWait};
 pub use set::ReplicaSet;

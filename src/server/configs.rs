@@ -43,6 +43,14 @@ pub fn broker_configs(
 ) -> Vec<BrokerConfig> {
     let mut all = fixed_configs(config, advertised_host, advertised_port);
     all.extend(file_configs(config));
+    if config.broker.rack.is_some() {
+        all.push(default_config(
+            "replica.selector.class",
+            ConfigType::String,
+            "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+            "Consumers with client.rack read from a replica in their rack.",
+        ));
+    }
     if config.security.has_super_user() {
         let admin = config
             .security

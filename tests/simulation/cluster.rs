@@ -18,6 +18,7 @@ mod large;
 mod leader_faults;
 mod movers;
 mod offline;
+mod racks;
 mod readers;
 pub mod replicas;
 mod resting;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_base::ids::{PartitionId, Term};
+use ottla_base::ids::{BrokerId, PartitionId, Term};
 
 use super::detector::Liveness;
 use super::lease_deadline::LeaseDeadline;
@@ -27,6 +27,20 @@ impl Liveness {
             let peer = self.peers.get(&broker);
             broker == self.me || peer.is_some_and(|it| it.support.gives_lease(group, version, now))
         })
+    }
+
+    /// Returns whether `broker` is reachable and supports this broker's lease on a group.
+    pub(crate) fn is_followed_by(
+        &self,
+        group: PartitionId,
+        broker: BrokerId,
+        now: Duration,
+    ) -> bool {
+        let (Some((_, version)), Some(peer)) = (self.claims.get(group), self.peers.get(&broker))
+        else {
+            return false;
+        };
+        peer.is_alive() && !peer.is_disconnected() && peer.support.gives_lease(group, version, now)
     }
 
     /// Returns the term in which this broker leads a group, if it may serve reads.

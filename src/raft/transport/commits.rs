@@ -1,8 +1,8 @@
 //! Decides when a follower learns of new commits, and when it applies them (decision 25).
 //!
-//! No client waits for a follower to apply records, so the leader delays commit notices and the
-//! follower applies records in batches. Other entries are never delayed, because brokers act on
-//! them. Both delays only show a follower a lower commit index, which is always safe in Raft.
+//! Unless consumers read from a follower, the leader delays commit notices and the follower
+//! applies records in batches. Other entries are never delayed, because brokers act on them.
+//! Both delays only show a follower a lower commit index, which is always safe in Raft.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

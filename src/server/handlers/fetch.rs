@@ -8,7 +8,7 @@
 //!
 //! Reads never go past the high watermark (`read-past-hw`), and records are never parsed. With
 //! `read_committed`, reads stop at the last stable offset and the response lists the aborted
-//! transactions.
+//! transactions. A consumer with a rack may read from a follower (`fetch_rack`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +32,7 @@ use ottla_state::metadata::names::NAME_BYTES_MAX;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::fetch_rack::{RECHECK_INTERVAL, RackFetch, SEND_BACK_DELAY};
 use super::fetch_session::{
     CLOSE_EPOCH, ChangeTracker, FetchPosition, IdleConditions, PartitionFetchResult, PartitionKey,
     PendingFetch, SessionRequest, TopicKey,
@@ -103,6 +104,7 @@ async fn execute_fetch(
     let read_committed = request.isolation_level > 0;
 
     let context = Arc::clone(&call.context);
+    let rack = RackFetch::new(&context, &request, now).filter(|_| !is_replica);
     let (ticket, wanted) = match context
         .sessions
         .start(to_session_request(&call, request), now)
@@ -129,13 +131,16 @@ async fn execute_fetch(
         now,
         list: None,
         session: None,
+        rack,
         has_known_partition: false,
         has_failure: false,
     };
     fetch.add_changed_partitions(&ticket, as_replica);
-    fetch
-        .run(&ticket, now + Duration::from_millis(max_wait), closed)
-        .await;
+    let deadline = now + Duration::from_millis(max_wait);
+    fetch.run(&ticket, deadline, closed).await;
+    if fetch.finish_rack() && fetch.bytes == 0 {
+        tokio::time::sleep_until(deadline.min(Instant::now() + SEND_BACK_DELAY)).await;
+    }
     context
         .metrics
         .fetched(u64::try_from(fetch.bytes).expect("a length fits in a u64"));
@@ -263,6 +268,8 @@ struct PartitionRead {
     token: usize,
     /// Whether the last read succeeded and found the client at the end of the log.
     is_idle: bool,
+    /// Whether the last read was from a follower in the client's rack.
+    is_followed: bool,
     key: PartitionKey,
     want: FetchPosition,
     place: PartitionLocation,
@@ -293,6 +300,7 @@ impl PartitionRead {
         Self {
             token,
             is_idle: false,
+            is_followed: false,
             key,
             want,
             place,
@@ -455,9 +463,11 @@ struct Fetch {
     list: Option<Arc<ReadyList>>,
     /// Set if the request is incremental.
     session: Option<SessionReads>,
+    /// Set if the client is a consumer with a rack.
+    rack: Option<Box<RackFetch>>,
     /// Whether the request or its session has a partition that is not unknown.
     has_known_partition: bool,
-    /// Whether such a partition has an error or a diverging epoch, which ends the wait.
+    /// Whether such a partition has an error, a diverging epoch or a redirect, which ends the wait.
     has_failure: bool,
 }
 
@@ -483,6 +493,10 @@ impl Fetch {
         let capture = |topics: Vec<TopicKey>| IdleConditions {
             lease_generation: call.context.node.lease_generation(self.now),
             replicas_version: call.context.replicas.version(),
+            follower_version: self
+                .rack
+                .as_ref()
+                .and_then(|it| it.follower_version.clone()),
             read_committed: self.read_committed,
             topics: topics.into_iter().map(authorize).collect(),
         };
@@ -499,6 +513,9 @@ impl Fetch {
                 .push(PartitionRead::new(call, token, key, want, topic));
         }
         self.has_known_partition = changed.has_idle;
+        if let Some(rack) = &mut self.rack {
+            rack.has_followed = tracker.has_followed;
+        }
         self.list = Some(Arc::clone(&tracker.list));
         self.session = Some(SessionReads { tracker, indexes });
     }
@@ -529,23 +546,78 @@ impl Fetch {
             return;
         };
 
-        let time_is_up = tokio::time::sleep_until(deadline);
+        let time_is_up = tokio::time::sleep_until(self.next_check(deadline));
         let is_closed = async { drop(closed.wait_for(|closed| *closed).await) };
         tokio::pin!(time_is_up, is_closed);
         while !self.can_respond() {
-            tokio::select! {
+            let is_due = tokio::select! {
                 biased;
                 () = &mut is_closed => return,
-                () = list.wait() => {}
-                () = &mut time_is_up => return,
+                () = list.wait() => false,
+                () = &mut time_is_up => true,
+            };
+            if is_due && time_is_up.deadline() >= deadline {
+                return;
             }
             self.now = Instant::now();
-            for token in list.take() {
+            let mut tokens = list.take();
+            let is_outdated = is_due && self.add_outdated_followers(&mut tokens);
+            for token in tokens {
                 if let Some(index) = self.index_of(ticket, token) {
                     self.read(index).await;
                 }
             }
+            if is_outdated && self.session.is_some() {
+                // The session's next request checks its idle partitions.
+                return;
+            }
+            let next = self.next_check(deadline);
+            if is_due || next < time_is_up.deadline() {
+                time_is_up.as_mut().reset(next);
+            }
         }
+    }
+
+    /// Returns when the wait ends, or is interrupted to check the followers that serve the request.
+    fn next_check(&self, deadline: Instant) -> Instant {
+        match &self.rack {
+            Some(rack) if rack.has_followed => deadline.min(self.now + RECHECK_INTERVAL),
+            _ => deadline,
+        }
+    }
+
+    /// Returns whether a follower may have become unable to serve. If so, adds the partitions that
+    /// were read from followers to `tokens`.
+    fn add_outdated_followers(&mut self, tokens: &mut BTreeSet<usize>) -> bool {
+        let rack = self.rack.as_mut();
+        let is_outdated = rack.is_some_and(|it| it.refresh_versions(&self.call.context, self.now));
+        if is_outdated {
+            let followed = self.parts.iter().filter(|part| part.is_followed);
+            tokens.extend(followed.map(|part| part.token));
+        }
+        is_outdated
+    }
+
+    /// Completes the results for a consumer with a rack. Returns whether any of them sends it back
+    /// to a leader.
+    fn finish_rack(&mut self) -> bool {
+        let Some(rack) = &self.rack else {
+            return false;
+        };
+        rack.count(&self.call.context, self.bytes);
+        if let Some(session) = &mut self.session {
+            session.tracker.has_followed = rack.has_followed;
+        }
+        let mut is_sent_back = false;
+        for part in &mut self.parts {
+            let replica = match &part.place {
+                PartitionLocation::Here(replica) => Some(&**replica),
+                PartitionLocation::Unserved => None,
+                PartitionLocation::Unknown => continue,
+            };
+            is_sent_back |= rack.send_back(&self.call.context, replica, &part.want, &mut part.data);
+        }
+        is_sent_back
     }
 
     /// Returns the index of the partition that a notification refers to. Adds the partition to the
@@ -627,17 +699,31 @@ impl Fetch {
         };
 
         let subscriber = self.list.as_ref().map(|list| (list, part.token));
-        let marks = replica.watermarks_at(self.now, subscriber);
+        let mut marks = replica.watermarks_at(self.now, subscriber);
+        part.is_followed = marks.term.is_none() && self.rack.as_ref().is_some_and(|it| it.is_local);
+        let position = match &mut self.rack {
+            Some(rack) if part.is_followed => {
+                let (context, committed) = (&self.call.context, self.read_committed);
+                rack.validate_at_follower(context, replica, &mut marks, &part.want, committed)
+                    .map(|()| None)
+            }
+            _ => validate_position(replica, marks, &part.want),
+        };
+        let redirect = match (&self.rack, &position) {
+            (Some(rack), Ok(None)) => rack.redirect(&self.call, replica, &marks, &part.want),
+            _ => None,
+        };
         let (offset, mut aborted) = (Offset(part.want.offset), Vec::new());
         let visible_end = if self.read_committed {
             marks.last_stable()
         } else {
             marks.high_watermark
         };
-        let position = validate_position(replica, marks, &part.want);
-        part.is_idle = matches!(position, Ok(None)) && offset >= visible_end;
+        part.is_idle = matches!(position, Ok(None)) && offset >= visible_end && redirect.is_none();
         let read = match position {
-            Ok(None) if part.is_idle => Ok((FetchedBatches::default(), EpochEndOffset::default())),
+            Ok(None) if part.is_idle || redirect.is_some() => {
+                Ok((FetchedBatches::default(), EpochEndOffset::default()))
+            }
             Ok(None) => {
                 // Box the reads so that a waiting fetch does not pay for the size of their futures.
                 let patience = &mut self.patience;
@@ -658,6 +744,11 @@ impl Fetch {
                 self.now = Instant::now();
                 read.map(|fetched| (fetched, EpochEndOffset::default()))
                     .map_err(|failure| read_error_code(&self.call, replica, &failure))
+                    // The leader may be able to read what a follower cannot.
+                    .map_err(|code| match part.is_followed {
+                        true => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                        false => code,
+                    })
             }
             Ok(Some(diverging)) => Ok((FetchedBatches::default(), diverging)),
             Err(code) => Err(code),
@@ -674,6 +765,7 @@ impl Fetch {
                     last_stable_offset: marks.last_stable().0,
                     log_start_offset: marks.log_start.0,
                     diverging_epoch,
+                    preferred_read_replica: redirect.map_or(-1, |broker| broker.0),
                     aborted_transactions: self
                         .read_committed
                         .then(|| aborted.into_iter().map(to_aborted_transaction).collect()),
@@ -683,8 +775,9 @@ impl Fetch {
             }
             Err(code) => failed(&self.call, replica.id(), code),
         };
-        self.has_failure |=
-            part.data.error_code != ErrorCode::NONE || part.data.diverging_epoch.epoch >= 0;
+        self.has_failure |= part.data.error_code != ErrorCode::NONE
+            || part.data.diverging_epoch.epoch >= 0
+            || redirect.is_some();
     }
 }
 

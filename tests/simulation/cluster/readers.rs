@@ -25,9 +25,9 @@ const CRC_AT: std::ops::Range<usize> = 17..21;
 /// The interval at which each broker is polled for the partition leaders.
 const TELLS_EVERY: Duration = Duration::from_millis(200);
 
-struct Fetched {
+pub(super) struct Fetched {
     values: Vec<(i64, String)>,
-    next_offset: i64,
+    pub(super) next_offset: i64,
 }
 
 impl ClientContext {
@@ -101,7 +101,7 @@ impl ClientContext {
         Ok(fetched)
     }
 
-    fn records(&self, partition: i32, offset: i64, mut rest: bytes::Bytes) -> Fetched {
+    pub(super) fn records(&self, partition: i32, offset: i64, mut rest: bytes::Bytes) -> Fetched {
         let mut fetched = Fetched {
             values: Vec::new(),
             next_offset: offset,

@@ -4,8 +4,10 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ottla_base::flaws::Flaw;
 use ottla_base::ids::Offset;
 use ottla_broker::Tuning;
+use ottla_config::Config;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_replica::Replica;
 use tokio::time::{Instant, sleep};
@@ -31,11 +33,26 @@ pub fn play<T: Send + 'static>(
     fault_steps: &[Step],
     script: impl AsyncFnOnce(ClientContext, u64) -> T + Send + 'static,
 ) -> T {
+    play_with(seed, tuning, |_| {}, None, fault_steps, script)
+}
+
+/// Like [`play`], but adjusts each broker's configuration and may plant a bug.
+pub fn play_with<T: Send + 'static>(
+    seed: u64,
+    tuning: Tuning,
+    adjust: fn(&mut Config),
+    flaw: Option<Flaw>,
+    fault_steps: &[Step],
+    script: impl AsyncFnOnce(ClientContext, u64) -> T + Send + 'static,
+) -> T {
     crate::deterministic_thread::run(seed, || {
         super::listen();
         crate::panics::watch();
         println!("seed {seed}: {tuning:?}");
-        let room = SimCluster::new(seed, |_| {}, None);
+        let room = SimCluster::new(seed, adjust, None);
+        if let Some(flaw) = flaw {
+            room.brokers.iter().for_each(|broker| broker.flaw(flaw));
+        }
         room.tune(tuning);
         let evidence = Evidence::default();
         let stage = ClientContext {

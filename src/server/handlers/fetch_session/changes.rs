@@ -13,6 +13,7 @@ use std::sync::Arc;
 use ottla_base::ids::TopicId;
 use ottla_base::sync::Mutex;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_raft::node::FollowerVersion;
 use ottla_replica::watermarks::ReadyList;
 
 use super::{FetchKind, FetchPosition, FetchSession, PartitionKey, PendingFetch, TopicKey};
@@ -25,6 +26,8 @@ pub struct IdleConditions {
     pub lease_generation: Option<u64>,
     /// The version of the broker's replica set.
     pub replicas_version: u64,
+    /// Set if followers on this broker may serve the client. Only matters once one has.
+    pub follower_version: Option<Arc<FollowerVersion>>,
     pub read_committed: bool,
     /// The result of authorizing and looking up each topic of the session.
     pub topics: BTreeMap<TopicKey, Result<TopicId, ErrorCode>>,
@@ -49,11 +52,20 @@ pub struct ChangeTracker {
     /// Receives the places of the partitions whose watermarks change.
     pub list: Arc<ReadyList>,
     conditions: IdleConditions,
+    /// Whether a follower may have served one of the idle partitions.
+    pub has_followed: bool,
     /// The places of the partitions that are not idle.
     unread: BTreeSet<usize>,
 }
 
 impl ChangeTracker {
+    /// Returns whether the idle partitions are still idle under `conditions`.
+    fn is_valid_under(&self, conditions: &IdleConditions) -> bool {
+        let version = &conditions.follower_version;
+        let still_follows = version.is_some() && *version == self.conditions.follower_version;
+        conditions.are_unchanged_since(&self.conditions) && (still_follows || !self.has_followed)
+    }
+
     /// Makes the session's next request read the partition at `place`.
     pub fn mark_unread(&mut self, place: usize) {
         self.unread.insert(place);
@@ -100,12 +112,12 @@ impl PendingFetch {
 
         // Take the notifications after checking the leases, so that they include every write that
         // was acknowledged while the leases were valid.
-        let (list, places) = match previous {
-            Some(mut previous) if conditions.are_unchanged_since(&previous.conditions) => {
+        let (list, places, has_followed) = match previous {
+            Some(mut previous) if previous.is_valid_under(&conditions) => {
                 previous.unread.extend(previous.list.take());
-                (previous.list, Some(previous.unread))
+                (previous.list, Some(previous.unread), previous.has_followed)
             }
-            _ => (ReadyList::new(), None),
+            _ => (ReadyList::new(), None, false),
         };
 
         let session = session.lock();
@@ -121,6 +133,7 @@ impl PendingFetch {
             tracker: ChangeTracker {
                 list,
                 conditions,
+                has_followed,
                 unread: BTreeSet::new(),
             },
             has_idle: partitions.len() < session.in_order.len(),

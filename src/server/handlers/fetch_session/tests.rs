@@ -391,6 +391,7 @@ impl TrackedSession {
             epoch: 0,
             marks: Default::default(),
             conditions: IdleConditions {
+                follower_version: None,
                 lease_generation: Some(1),
                 replicas_version: 1,
                 read_committed: false,
