@@ -38,9 +38,12 @@ pub mod reassign;
 mod recent_changes;
 pub mod record;
 mod replica_counts;
+pub mod restore;
 mod schemas;
 mod scope;
 mod state;
+pub mod storage;
+mod tiering;
 pub mod topics;
 mod upgrade;
 

@@ -7,5 +7,6 @@ mod store;
 mod stored;
 
 pub use change::{SchemaChange, SchemaUpdate};
+pub use store::items::SchemaItem;
 pub use store::{REGISTRY_BYTES_MAX, SchemaStore};
 pub use stored::{Guid, Mode, Name, Reference, StoredSchema, Version};

@@ -9,12 +9,14 @@
 
 mod schema_rules;
 mod table;
+pub mod tiering;
 
 use std::collections::BTreeMap;
 
 use ottla_protocol::batch::BATCH_BYTES_MAX;
 pub use schema_rules::{SchemaRule, SchemaRules, SubjectStrategy, is_schema_config};
 pub use table::DEFINITIONS;
+pub use tiering::Tiering;
 
 use crate::compaction::CompactionConfig;
 
@@ -153,7 +155,7 @@ pub enum InvalidConfig {
          {VALUE_BYTES_MAX} bytes."
     )]
     TooLong,
-    /// The topic enables tiered storage, which Ottla does not support.
+    /// The topic enables tiered storage, but the cluster has no object store.
     #[error(
         "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with \
          remote log storage."
@@ -364,6 +366,7 @@ pub fn find_by_broker_name(name: &str) -> Option<&'static Definition> {
 }
 
 /// Validates all configs of a topic, first individually and then for conflicts with each other.
+/// The controller checks the rules of tiered storage, which depend on its state.
 ///
 /// # Errors
 /// Returns the first validation error, in config name order.
@@ -385,12 +388,6 @@ pub fn check_topic(values: &Values) -> Result<(), InvalidConfig> {
     );
     if min > max {
         return Err(InvalidConfig::CompactionLag { min, max });
-    }
-    if values
-        .get("remote.storage.enable")
-        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-    {
-        return Err(InvalidConfig::Tiered);
     }
     Ok(())
 }
@@ -533,7 +530,7 @@ pub enum Durability {
 pub struct TopicConfig {
     /// Whether `cleanup.policy` includes `delete`.
     pub delete: bool,
-    /// Whether `cleanup.policy` includes `compact`.
+    /// Whether `cleanup.policy` includes `compact`. Never set for a tiered topic.
     pub compact: bool,
     /// The compaction settings.
     pub compaction: CompactionConfig,
@@ -571,6 +568,10 @@ pub struct TopicConfig {
     pub accepts_dead_letters: bool,
     /// `ottla.retention.wait.for.queues`.
     pub waits_for_queues: bool,
+    /// The tiered storage settings.
+    pub tiering: Tiering,
+    /// `ottla.backup.enable`, which matters only for a compacted topic.
+    pub is_backed_up: bool,
     /// The schema validation, or `None` if it is off.
     pub schemas: Option<std::sync::Arc<SchemaRules>>,
 }
@@ -592,11 +593,12 @@ impl TopicConfig {
         };
         let number = |name: &str| text(name).parse::<i64>().expect("checked");
         let limit = |name: &str| Some(number(name)).filter(|limit| *limit >= 0);
-        let policy = text("cleanup.policy");
+        let is_on = |name: &str| text(name).eq_ignore_ascii_case("true");
+        let (policy, is_tiered) = (text("cleanup.policy"), is_on(tiering::REMOTE_ENABLE));
 
         Self {
             delete: parts(policy).any(|part| part == "delete"),
-            compact: parts(policy).any(|part| part == "compact"),
+            compact: !is_tiered && parts(policy).any(|part| part == "compact"),
             compaction: CompactionConfig {
                 dirty_ratio: CompactionConfig::millionths(
                     text("min.cleanable.dirty.ratio").parse().expect("checked"),
@@ -632,6 +634,13 @@ impl TopicConfig {
             flush_ms: number("flush.ms"),
             accepts_dead_letters: text(DEAD_LETTER_ENABLE).eq_ignore_ascii_case("true"),
             waits_for_queues: text(WAIT_FOR_QUEUES).eq_ignore_ascii_case("true"),
+            tiering: Tiering {
+                is_enabled: is_tiered,
+                is_copy_disabled: is_on(tiering::COPY_DISABLE),
+                local_ms: limit("local.retention.ms"),
+                local_bytes: limit("local.retention.bytes"),
+            },
+            is_backed_up: is_on(tiering::BACKUP_ENABLE),
             schemas: Some(topic)
                 .filter(|topic| topic.keys().any(|name| is_schema_config(name)))
                 .and_then(|_| SchemaRules::resolve(text))

@@ -15,13 +15,17 @@ use super::record::{Record, Resource, Topic};
 pub use super::scope::PartitionScope;
 use super::scope::{EVERYTHING, Span, from};
 use super::state::ClusterMetadata;
+use super::storage::StorageChange;
 use crate::access;
 
 impl ClusterMetadata {
     /// Adds `record` to the change history. Must be called before the record is applied, while the
     /// name of a deleted topic can still be looked up.
     pub(super) fn track_change(&mut self, record: &Record, at: RaftIndex) {
-        if !matches!(record, Record::Schema(_)) {
+        if !matches!(
+            record,
+            Record::Schema(_) | Record::Storage(StorageChange::PartitionRestored(..))
+        ) {
             self.changes.metadata_changed = at;
         }
         let name = |topic: &TopicId| self.topics.get(topic).map(|topic| topic.name.clone());
@@ -48,7 +52,11 @@ impl ClusterMetadata {
             | Record::ReplicasChanged { partition, .. }
             | Record::ReplicasSettled { partition, .. }
             | Record::ReplicaDropped { partition, .. }
-            | Record::ReplicaRefounded { partition, .. } => ((*partition, *partition), None),
+            | Record::ReplicaRefounded { partition, .. }
+            | Record::Storage(StorageChange::PartitionRestored(partition, _)) => {
+                ((*partition, *partition), None)
+            }
+            Record::Storage(StorageChange::MetadataRestored { .. }) => (EVERYTHING, None),
             Record::Access(
                 access::AccessChange::Enforced(_)
                 | access::AccessChange::AclAdded(_)
@@ -72,6 +80,7 @@ impl ClusterMetadata {
             | Record::Access(_)
             | Record::Queue(_)
             | Record::Schema(_)
+            | Record::Storage(_)
             | Record::LevelRaised { .. } => return,
         };
         self.changes.push(Change { at, span, topic });
@@ -86,9 +95,9 @@ impl ClusterMetadata {
     /// Returns whether `records`, which were decided on the state at `version`, would be decided
     /// the same way now.
     ///
-    /// Many brokers register or complete reassignments at once, and those decisions depend only on
-    /// one broker or partition. A change to the schema registry has its own guards. Every other
-    /// decision requires that nothing but the registry has changed.
+    /// Many brokers register, or complete reassignments or restores, at once, and those decisions
+    /// depend only on one broker or partition. A change to the schema registry has its own guards.
+    /// Every other decision requires that nothing but the registry and restore results has changed.
     #[must_use]
     pub fn is_still_valid(&self, records: &[Record], version: RaftIndex) -> bool {
         let is_unaffected = |record: &Record| match record {
@@ -105,6 +114,10 @@ impl ClusterMetadata {
                 self.changes.registration_changed(*broker) <= version
             }
             Record::Schema(update) => self.schemas.accepts(update),
+            Record::Storage(StorageChange::PartitionRestored(partition, _)) => {
+                let source = self.storage.pending_restore(*partition);
+                source.is_some_and(|source| source.requested <= version)
+            }
             _ => self.changes.metadata_changed <= version,
         };
         version == self.version() || version < self.version() && records.iter().all(is_unaffected)

@@ -27,10 +27,12 @@ impl ClusterVersion {
     pub const QUEUES: Self = Self(7);
     /// Adds the schema registry and schema validation.
     pub const SCHEMAS: Self = Self(8);
+    /// Adds tiered storage, backups and restores.
+    pub const STORAGE: Self = Self(9);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =
-        Self(Self::SCHEMAS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+        Self(Self::STORAGE.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         match from.u64("cluster version")?.try_into() {

@@ -204,7 +204,13 @@ impl ClusterMetadata {
                 }
             }
         }
-        check_values(resource, present, &others)
+        check_values(resource, present, &others)?;
+        match resource {
+            Resource::Topic(id) => self.check_tiering(&self.topics[&id].name, present, values),
+            Resource::Broker(_) | Resource::AllBrokers => {
+                self.check_default_policy(present, values)
+            }
+        }
     }
 }
 

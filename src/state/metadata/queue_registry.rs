@@ -221,6 +221,10 @@ impl QueueRegistry {
         }
     }
 
+    pub(super) fn raise_last_epoch(&mut self, epoch: u64) {
+        self.last_epoch = self.last_epoch.max(epoch);
+    }
+
     pub(super) fn remove_topic(&mut self, topic: TopicId) {
         for group in self.by_topic.remove(&topic).unwrap_or_default().into_keys() {
             self.by_group.remove(&(group, topic));

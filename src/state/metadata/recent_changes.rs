@@ -33,7 +33,8 @@ pub(super) struct Changes {
     registrations: BTreeMap<BrokerId, RaftIndex>,
     /// An upper bound on the index of the last entry that changed any broker's registration.
     pub(super) brokers_changed: RaftIndex,
-    /// An upper bound on the index of the last entry that changed anything but the schema registry.
+    /// An upper bound on the index of the last entry that changed anything but the schema registry
+    /// and the results of restores.
     pub(super) metadata_changed: RaftIndex,
 }
 

@@ -10,6 +10,7 @@ use ottla_base::ids::{
 
 use super::cluster_version::ClusterVersion;
 use super::queue_registry::QueueChange;
+use super::storage::StorageChange;
 use crate::access;
 use crate::schemas::SchemaUpdate;
 use crate::state_codec::{Reader, StateError, Writer};
@@ -44,6 +45,8 @@ const ACCESS: u8 = 18;
 const QUEUE: u8 = 19;
 /// Requires cluster version 8.
 const SCHEMA: u8 = 20;
+/// Requires cluster version 9.
+const STORAGE: u8 = 21;
 
 // Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
@@ -228,6 +231,8 @@ pub enum Record {
     Queue(QueueChange),
     /// The schema registry has changed.
     Schema(SchemaUpdate),
+    /// The ownership of the object store, a restore or a tombstone has changed.
+    Storage(StorageChange),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -344,6 +349,10 @@ impl Record {
                 out.u8(SCHEMA);
                 update.write(out);
             }
+            Self::Storage(change) => {
+                out.u8(STORAGE);
+                change.write(out);
+            }
             Self::ReplicaRefounded {
                 partition,
                 old,
@@ -422,6 +431,7 @@ impl Record {
             ACCESS => Self::Access(access::AccessChange::read(from)?),
             QUEUE => Self::Queue(QueueChange::read(from)?),
             SCHEMA => Self::Schema(SchemaUpdate::read(from)?),
+            STORAGE => Self::Storage(StorageChange::read(from)?),
             BROKER_LOST => Self::BrokerLost {
                 broker: BrokerId(from.i32("broker id")?),
             },

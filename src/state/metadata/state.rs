@@ -17,6 +17,7 @@ use super::recent_changes;
 use super::record::{self, DirectoryId, Endpoints, Record, Resource, Topic};
 use super::replica_counts::ReplicaCounts;
 use super::scope::PartitionScope;
+use super::storage::StorageState;
 use crate::access::Access;
 use crate::schemas::SchemaStore;
 use crate::state_codec::{Reader, StateError, Writer};
@@ -33,6 +34,8 @@ pub(super) const ACCESS_SNAPSHOT_VERSION: u8 = 6;
 pub(super) const QUEUES_SNAPSHOT_VERSION: u8 = 7;
 /// The snapshot format that adds the schema registry.
 pub(super) const SCHEMAS_SNAPSHOT_VERSION: u8 = 8;
+/// The snapshot format that adds the storage state.
+pub(super) const STORAGE_SNAPSHOT_VERSION: u8 = 9;
 /// From this size on, a checkpoint is deferred until the log has grown by as much.
 const LARGE_SNAPSHOT_BYTES: u64 = 256 << 10;
 
@@ -88,6 +91,9 @@ pub struct ClusterMetadata {
     pub(super) access: Access,
     pub(super) queues: QueueRegistry,
     pub(super) schemas: Arc<SchemaStore>,
+    pub(super) storage: StorageState,
+    /// The part of a backup's schema registry that an unfinished restore has committed.
+    pub(super) staged_schemas: Arc<SchemaStore>,
     pub(super) changes: recent_changes::Changes,
 }
 
@@ -262,7 +268,7 @@ impl ClusterMetadata {
             },
             Record::ControllerReplica { replica } => self.set_controller_replica(replica),
             Record::TopicCreated(topic) => self.add_topic(topic),
-            Record::TopicDeleted { topic } => self.remove_topic(topic),
+            Record::TopicDeleted { topic } => self.remove_topic(topic, at),
             Record::PartitionsAdded {
                 topic,
                 first,
@@ -340,6 +346,7 @@ impl ClusterMetadata {
                 self.level >= ClusterVersion::SCHEMAS
                     && Arc::make_mut(&mut self.schemas).apply(update)
             }
+            Record::Storage(change) => self.apply_storage(change, at),
             Record::ReplicaRefounded {
                 partition,
                 old,
@@ -380,11 +387,12 @@ impl ClusterMetadata {
         true
     }
 
-    fn remove_topic(&mut self, id: TopicId) -> bool {
+    fn remove_topic(&mut self, id: TopicId, at: RaftIndex) -> bool {
         let Some(topic) = self.topics.remove(&id) else {
             return false;
         };
         self.queues.remove_topic(id);
+        self.storage.remove_topic(id, at);
         let scope = PartitionScope::topic(id);
         scope.take_from(&mut self.founders);
         scope.take_from(&mut self.moving);
@@ -505,7 +513,7 @@ impl ClusterMetadata {
     }
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
-        let version = from.versions(1..=SCHEMAS_SNAPSHOT_VERSION)?;
+        let version = from.versions(1..=STORAGE_SNAPSHOT_VERSION)?;
         let mut state = Self::default();
         if version >= 2 {
             state.version = RaftIndex(from.u64("version")?);
@@ -631,6 +639,10 @@ impl ClusterMetadata {
         if version >= SCHEMAS_SNAPSHOT_VERSION {
             self.schemas = SchemaStore::read(from)?.into();
         }
+        if version >= STORAGE_SNAPSHOT_VERSION {
+            self.storage = StorageState::read(from)?;
+            self.staged_schemas = SchemaStore::read(from)?.into();
+        }
         Ok(())
     }
 }
@@ -660,6 +672,8 @@ impl StateMachine for ClusterMetadata {
             + self.partitions * size_of::<u32>()
             + self.counts.total() * record::REPLICA_BYTES
             + self.queues.snapshot_bytes()
+            + self.storage.snapshot_bytes()
+            + self.staged_schemas.size_bytes()
             + self.schemas.size_bytes();
         let bytes = u64::try_from(bytes).expect("a size fits");
         if bytes < LARGE_SNAPSHOT_BYTES {
@@ -675,6 +689,7 @@ impl StateMachine for ClusterMetadata {
 
     fn begin_snapshot(&self) -> Box<dyn FnOnce() -> Bytes> {
         let version = match self.level {
+            level if level >= ClusterVersion::STORAGE => STORAGE_SNAPSHOT_VERSION,
             level if level >= ClusterVersion::SCHEMAS => SCHEMAS_SNAPSHOT_VERSION,
             level if level >= ClusterVersion::QUEUES => QUEUES_SNAPSHOT_VERSION,
             level if level >= ClusterVersion::SECURITY => ACCESS_SNAPSHOT_VERSION,
@@ -746,9 +761,15 @@ impl StateMachine for ClusterMetadata {
             self.queues.write(&mut out);
         }
         let schemas = Arc::clone(&self.schemas);
+        let (mut storage, staged) = (Writer::default(), Arc::clone(&self.staged_schemas));
+        self.storage.write(&mut storage);
         Box::new(move || {
             if version >= SCHEMAS_SNAPSHOT_VERSION {
                 schemas.write(&mut out);
+            }
+            if version >= STORAGE_SNAPSHOT_VERSION {
+                out.raw(&storage.finish());
+                staged.write(&mut out);
             }
             out.finish()
         })

@@ -72,7 +72,7 @@ pub struct NewPartitions {
 
 /// The incarnations, partitions and names that earlier topics in the same request have reserved.
 #[derive(Default)]
-struct RequestAllocations {
+pub(super) struct RequestAllocations {
     incarnations: u64,
     growth: Growth,
     /// The reserved topic names, keyed by collision key.
@@ -128,9 +128,11 @@ impl ClusterMetadata {
         );
         check_name(&new.name)?;
         self.check_name_is_free(&new.name, taken)?;
+        self.check_not_restoring()?;
         let configs = check_new_configs(&new.configs)?;
         self.check_queue_topic_configs(&configs)?;
         self.check_schema_topic_configs(&configs)?;
+        self.check_tiering(&new.name, &Values::new(), &configs)?;
         let brokers = if new.assignments.is_empty() {
             self.place(new, defaults, is_alive, taken)?
         } else {
@@ -158,7 +160,31 @@ impl ClusterMetadata {
         })
     }
 
-    fn check_name_is_free(
+    /// Rejects new topics during a cluster restore, because the backup may need their names.
+    pub(super) fn check_not_restoring(&self) -> Result<(), ControllerError> {
+        if !self.storage.is_restoring_metadata() {
+            return Ok(());
+        }
+        let why = "The cluster is being restored. If the restore was interrupted, run `ottla \
+                   cluster restore` again.";
+        Err(ControllerError::new(ErrorKind::Limit, why))
+    }
+
+    /// Places new partitions and reserves their replicas.
+    pub(super) fn place_replicas(
+        &self,
+        partitions: usize,
+        replicas: usize,
+        start: u32,
+        is_alive: &dyn Fn(BrokerId) -> bool,
+        taken: &mut RequestAllocations,
+    ) -> Result<Vec<Vec<ReplicaId>>, ControllerError> {
+        let brokers = self.spread(partitions, replicas, start, is_alive, taken)?;
+        self.reserve_partitions(&brokers, &mut taken.growth)?;
+        Ok(self.assign_incarnations(brokers, taken))
+    }
+
+    pub(super) fn check_name_is_free(
         &self,
         name: &str,
         taken: &RequestAllocations,

@@ -1,6 +1,8 @@
 //! The registry's state with its indexes. The trees are persistent, so a clone takes constant time
 //! and is not affected by later changes.
 
+pub(super) mod items;
+
 use std::ops::Bound;
 use std::sync::Arc;
 

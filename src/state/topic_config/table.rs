@@ -1,5 +1,6 @@
 //! The definitions of all topic configs: those of Kafka 4.3 and those specific to Ottla.
 
+use super::tiering::DEFAULT_RETENTION_MS;
 use super::{ConfigType, Definition, Validator};
 
 const fn schema_flag(name: &'static str, doc: &'static str) -> Definition {
@@ -193,8 +194,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::Long,
         default: "-2",
         valid: Validator::AtLeast(-2),
-        doc: "The maximum size of the local log of a tiered topic. Has no effect, because tiered \
-              storage is not supported.",
+        doc: "The size above which a tiered partition deletes local segments that it has \
+              uploaded. -2 means the same as retention.bytes.",
     },
     Definition {
         name: "local.retention.ms",
@@ -203,8 +204,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::Long,
         default: "-2",
         valid: Validator::AtLeast(-2),
-        doc: "How long a tiered topic retains records locally. Has no effect, because tiered \
-              storage is not supported.",
+        doc: "How long a tiered topic keeps uploaded records on local disks. -2 means the same \
+              as retention.ms.",
     },
     Definition {
         name: "max.compaction.lag.ms",
@@ -283,6 +284,16 @@ pub static DEFINITIONS: &[Definition] = &[
               acknowledged. If the partition has fewer replicas, all of them are required.",
     },
     Definition {
+        name: "ottla.backup.enable",
+        broker_name: None,
+        broker_default: false,
+        kind: ConfigType::Boolean,
+        default: "true",
+        valid: Validator::Any,
+        doc: "Whether a compacted topic is backed up to the object store, if the cluster has \
+              one. Other topics are backed up by remote.storage.enable.",
+    },
+    Definition {
         name: "ottla.durability",
         broker_name: Some("ottla.durability"),
         broker_default: true,
@@ -344,8 +355,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Whether to stop copying data to tiered storage. Has no effect, because tiered \
-              storage is not supported.",
+        doc: "Whether a tiered topic stops uploading. Uploaded records stay readable. Local \
+              retention must then be -2 or equal to the total retention.",
     },
     Definition {
         name: "remote.log.delete.on.disable",
@@ -354,8 +365,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Whether to delete tiered data when tiered storage is disabled. Has no effect, \
-              because tiered storage is not supported.",
+        doc: "Whether tiered storage may be disabled, which deletes the records that are only in \
+              the object store.",
     },
     Definition {
         name: "remote.storage.enable",
@@ -364,8 +375,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Whether tiered storage is enabled. Only `false` is accepted, because tiered storage \
-              is not supported.",
+        doc: "Whether records are uploaded to the object store, which also backs them up. \
+              Requires storage.url, and a topic that is not compacted.",
     },
     Definition {
         name: "retention.bytes",
@@ -382,7 +393,7 @@ pub static DEFINITIONS: &[Definition] = &[
         broker_name: Some("log.retention.ms"),
         broker_default: false,
         kind: ConfigType::Long,
-        default: "604800000",
+        default: DEFAULT_RETENTION_MS,
         valid: Validator::AtLeast(-1),
         doc: "How long records are retained before their segment is deleted. -1 means no limit.",
     },

@@ -99,12 +99,6 @@ fn validation_error_messages_match_kafka() {
         ),
         ("nosuch", "1", "Unknown topic config name: nosuch"),
         (
-            "remote.storage.enable",
-            "true",
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
-             with remote log storage.",
-        ),
-        (
             "min.insync.replicas",
             "0",
             "Invalid value 0 for configuration min.insync.replicas: Value must be at least 1",

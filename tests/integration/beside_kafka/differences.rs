@@ -622,6 +622,7 @@ pub const DIFFERENCES: &[Difference] = &[
         "*",
         "*",
     ),
+    differs("durability-config", "*[ottla.backup.enable]*", "absent", "*"),
     differs("durability-config", "*[ottla.durability]*", "absent", "*"),
     differs(
         "durability-config",
