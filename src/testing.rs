@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
-use ottla_broker::{Broker, Env};
+use ottla_broker::{Broker, Env, Tuning};
 use ottla_config::{Config, Sources};
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
@@ -183,7 +183,9 @@ async fn start_brokers(count: u8, config: &str, data: &Path) -> Result<Vec<Broke
             env,
             flags: Vec::new(),
         })?;
-        let start = Broker::start(config, environment(&directory)?);
+        let store = ottla_cloud::open(&config.storage)?;
+        let env = environment(&directory)?;
+        let start = Broker::start_with_store(config, env, Tuning::default(), store);
         starting.spawn(async move { start.await.map(|broker| (id, broker)) });
     }
 

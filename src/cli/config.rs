@@ -98,6 +98,7 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         &mut config.security.admin_password,
         &mut admin.token,
         &mut admin.otlp_authorization,
+        &mut config.storage.secret_key,
     ];
     let secrets = secrets
         .into_iter()
@@ -112,6 +113,7 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         &mut tls.key,
         &mut tls.ca,
         &mut config.audit.file,
+        &mut config.storage.ca,
     ];
     let listeners = config.kafka.listener_certificates.values_mut();
     let ports = [
@@ -172,6 +174,8 @@ fn check_files(config: &Config) -> Result<(), String> {
     let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) =
         (Arc::new(TokioNetwork), Arc::new(SystemClock));
     Security::open(config, &network, &clock)?;
+    ottla_cloud::check_outside(&config.storage, &config.broker.data_dir)?;
+    ottla_cloud::open(&config.storage)?;
     check_audit(config)
 }
 

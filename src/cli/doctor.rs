@@ -17,6 +17,7 @@ mod output;
 mod peers;
 mod secrets;
 mod settings;
+mod storage;
 
 pub use command::{Args, run};
 pub(super) use examine::examine;

@@ -8,7 +8,7 @@ use std::time::Instant;
 use futures::future::OptionFuture;
 use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
-use ottla_broker::{Broker, Env, watchdog};
+use ottla_broker::{Broker, Env, Tuning, watchdog};
 use ottla_command::exit::Exit;
 use ottla_command::value;
 use ottla_config::{Config, Flag, kafka_hint};
@@ -133,6 +133,15 @@ async fn serve(mut config: Config) -> Exit {
     config.limits.connections = fit_connections(config.limits.connections, budget);
     let mut options = MmapOptions::default();
     options.open_files = budget.cached_files(options.open_files, config.limits.connections);
+    let store = ottla_cloud::check_outside(&config.storage, &config.broker.data_dir)
+        .and_then(|()| ottla_cloud::open(&config.storage));
+    let store = match store {
+        Ok(store) => store,
+        Err(error) => {
+            tracing::error!(%error, "could not start the broker");
+            return Exit::Failed;
+        }
+    };
     let disk = match MmapDisk::open(config.broker.data_dir.clone(), options) {
         Ok(disk) => Arc::new(disk),
         Err(error) => {
@@ -157,7 +166,7 @@ async fn serve(mut config: Config) -> Exit {
             tracing::info!("stopped before the broker was ready");
             return Exit::Done;
         }
-        start = Broker::start(config.clone(), env) => start,
+        start = Broker::start_with_store(config.clone(), env, Tuning::default(), store) => start,
     };
     let broker = match start {
         Ok(broker) => broker,

@@ -24,7 +24,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// shows their logs. Broker 1 uses the ports 9092 (Kafka), 9192 (inter-broker) and 9644 (metrics
 /// and probes); each further broker uses the next higher ports. Broker 1 also uses 8081 (schema
 /// registry) and 8082 (HTTP gateway) if they are free, and the other brokers use any free ports for
-/// these. Environment variables such as OTTLA_LOG_LEVEL=warn configure all brokers.
+/// these. Environment variables such as OTTLA_LOG_LEVEL=warn configure all brokers. Unless
+/// OTTLA_STORAGE_URL is set, the subdirectory `storage` of the data directory is the object store.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla dev\n  ottla dev -n 1\n  ottla dev --secure\n  ottla dev -n \
@@ -79,6 +80,7 @@ pub(super) async fn dev(args: &Args) -> Result<(), DevError> {
     plan.http = HttpPorts::choose(args.port);
     let data = plan::DataRoot::open(args.data_dir.as_deref(), args.number)?;
     plan.configure_security(&data, args.secure)?;
+    plan.configure_storage(&data)?;
 
     let mut brokers = Brokers::start(&plan, data)?;
     let ended = supervise(&plan, &mut brokers, &mut stop).await;

@@ -19,6 +19,8 @@ pub(super) const BROKERS_MAX: u16 = 100;
 const CLUSTER_PORT: u16 = 100;
 /// The offset of a broker's admin port (metrics and probes) from its Kafka port.
 const ADMIN_PORT: u16 = 552;
+/// Shorter than the default, so that a few records are uploaded while the developer watches.
+const UPLOAD_INTERVAL_SECONDS: u32 = 10;
 
 /// The layout of a local cluster with the brokers 1 to `number`, whose ports start at `port`.
 pub(super) struct Plan {
@@ -27,6 +29,8 @@ pub(super) struct Plan {
     pub(super) http: HttpPorts,
     /// The certificate directory, if the cluster is secured.
     secure: Option<CertificateDirectory>,
+    /// The variables that configure the object store.
+    storage: Vec<(&'static str, String)>,
 }
 
 impl Plan {
@@ -42,6 +46,7 @@ impl Plan {
                 port,
                 http: HttpPorts::default(),
                 secure: None,
+                storage: Vec::new(),
             }),
             Err(_) => Err(DevError::Ports { port, number, last }),
         }
@@ -74,6 +79,28 @@ impl Plan {
                 .map(|()| directory)
         });
         self.secure = Some(made.map_err(DevError::Certificates)?);
+        Ok(())
+    }
+
+    /// Gives the brokers a shared directory as their object store, unless the environment names
+    /// another store or disables it.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be created.
+    pub(super) fn configure_storage(&mut self, data: &DataRoot) -> Result<(), DevError> {
+        const URL: &str = "OTTLA_STORAGE_URL";
+        const INTERVAL: &str = "OTTLA_STORAGE_UPLOAD_INTERVAL_SECONDS";
+        if std::env::var_os(URL).is_some() {
+            return Ok(());
+        }
+        let path = data.path.join("storage");
+        let created = fs::create_dir_all(&path).and_then(|()| path.canonicalize());
+        let path = created.map_err(DevError::io(format!("create {}", path.display())))?;
+        self.storage = vec![(URL, format!("file://{}", path.display()))];
+        if std::env::var_os(INTERVAL).is_none() {
+            self.storage
+                .push((INTERVAL, UPLOAD_INTERVAL_SECONDS.to_string()));
+        }
         Ok(())
     }
 
@@ -139,6 +166,7 @@ impl Plan {
             ("OTTLA_ADMIN_LISTEN", admin),
         ];
         all.extend(self.http.environment(broker));
+        all.extend(self.storage.iter().cloned());
         if let Some(directory) = &self.secure {
             all.extend([
                 ("OTTLA_KAFKA_PROTOCOL", "SASL_SSL".to_owned()),
@@ -363,6 +391,7 @@ mod tests {
             port,
             http: HttpPorts::default(),
             secure: None,
+            storage: Vec::new(),
         }
         .check_ports()
         .unwrap_err()

@@ -25,7 +25,8 @@ use crate::host::{BrokerSelector, NoContact, contact};
 pub struct Args {
     #[command(flatten)]
     which: BrokerSelector,
-    /// Skip these checks. Only disk-speed and sync-latency write to the disk.
+    /// Skip these checks. Only disk-speed and sync-latency write to the disk, and only object-store
+    /// writes to the object store.
     #[arg(long, value_name = "CHECK,...", value_delimiter = ',', value_parser = check)]
     skip: Vec<Check>,
     /// Exit with code 1 on warnings as well as problems.

@@ -6,7 +6,9 @@ use clap::ValueEnum as _;
 use ottla_client::Client;
 
 use super::finding::{Check, Finding};
-use super::{clock, cluster, directory, disk, exposure, limits, network, peers, secrets, settings};
+use super::{
+    clock, cluster, directory, disk, exposure, limits, network, peers, secrets, settings, storage,
+};
 use crate::host::{LocalBroker, NoContact};
 
 /// Runs all checks and returns at least one finding for each, in check order.
@@ -43,6 +45,9 @@ pub(crate) async fn examine(
         found.extend(network::evaluate(&network, config));
         found.extend(exposure::evaluate(config, &network, &cluster));
         found.extend(secrets::evaluate(&secrets::gather(broker, config)));
+        if !skip.contains(&Check::ObjectStore) {
+            found.push(Box::pin(storage::examine(broker, config, cluster_id.as_deref())).await);
+        }
     }
 
     found.retain(|finding| !skip.contains(&finding.check));

@@ -75,6 +75,7 @@ pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
         ("security.admin_password", &config.security.admin_password),
         ("admin.token", &config.admin.token),
         ("admin.otlp_authorization", &config.admin.otlp_authorization),
+        ("storage.secret_key", &config.storage.secret_key),
     ];
     for (key, secret) in secrets {
         match secret {

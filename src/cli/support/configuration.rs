@@ -15,6 +15,15 @@ use crate::host::LocalBroker;
 
 /// A key or variable whose name contains one of these words is treated as a secret.
 const SENSITIVE_WORDS: [&str; 5] = ["pass", "token", "secret", "authorization", "key"];
+/// The cloud providers' variables that hold secrets for the object store.
+const STORAGE_SECRETS: [&str; 6] = [
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SESSION_TOKEN",
+    "AZURE_CLIENT_SECRET",
+    "AZURE_STORAGE_ACCOUNT_KEY",
+    "AZURE_STORAGE_KEY",
+    "AZURE_STORAGE_SAS_TOKEN",
+];
 /// A value longer than this cannot be a name, address or path.
 const VALUE_BYTES_MAX: usize = 300;
 
@@ -100,9 +109,14 @@ impl Configuration {
                 &config.security.admin_password,
                 &config.admin.token,
                 &config.admin.otlp_authorization,
+                &config.storage.secret_key,
             ];
             found.extend(places.into_iter().flatten().filter_map(read));
         }
+
+        let variables = broker.environment.iter();
+        let of_store = variables.filter(|(name, _)| STORAGE_SECRETS.contains(&name.as_str()));
+        found.extend(of_store.map(|(_, value)| value.trim().to_owned()));
         found
     }
 }
