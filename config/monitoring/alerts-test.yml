@@ -440,6 +440,48 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", group="full"}', value: 1}
 
+  - name: "OttlaUploadsOverdue: fires if uploads stay overdue, but not for a short outage"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_storage_overdue_partitions{job="ottla", instance="a"}', values: 3x20}
+      - {series: 'ottla_storage_overdue_partitions{job="ottla", instance="b"}', values: 0x5 3x9 0x5}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaUploadsOverdue", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaTieredReadsFailing: fires while loads keep failing, but not for one failure"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_storage_cache_failures_total{job="ottla", instance="a"}', values: 0+2x20}
+      - {series: 'ottla_storage_cache_failures_total{job="ottla", instance="b"}', values: 0 1x20}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaTieredReadsFailing", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaStorageTaskFailing: fires if a task keeps failing, but not if it recovers"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_storage_problems{job="ottla", instance="a"}', values: 1x20}
+      - {series: 'ottla_storage_problems{job="ottla", instance="b"}', values: 1x5 0x15}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaStorageTaskFailing", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
   - name: "OttlaRegistryNearlyFull: fires above 80% of the limit, which brokers do not add up to"
     interval: 1m
     input_series:

@@ -284,6 +284,35 @@ groups:
           description: A producer sends records that name no schema of the topic's subject, or that do not decode. Its batches are not written.
           action: Find the producer that gets INVALID_RECORD. The error message names the record and the reason. Fix its serializer, or register its schema.
 
+  - name: ottla-storage
+    rules:
+      - alert: OttlaUploadsOverdue
+        expr: ottla_storage_overdue_partitions > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is behind with the uploads of {{ $value | humanize }} partitions"
+          description: The newest records of these partitions have no backup. Tiered topics keep their local files until they are uploaded, so the disk fills up.
+          action: Run `ottla cluster storage` to see the partitions and the reasons. Uploads resume automatically once the cause is fixed.
+
+      - alert: OttlaTieredReadsFailing
+        expr: rate(ottla_storage_cache_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot read tiered records"
+          description: The object store is unreachable, denies access, or has a missing or corrupt object. Consumers of records that are only in the store make no progress.
+          action: Find the object and the error in the broker's log. Check the store, the broker's credentials, and the bucket's lifecycle rules.
+
+      - alert: OttlaStorageTaskFailing
+        expr: ottla_storage_problems > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A storage task of {{ $labels.instance }} of {{ $labels.job }} keeps failing"
+          description: The cluster does not own its prefix of the object store, or it cannot write its backup, delete objects or finish a restore.
+          action: Run `ottla cluster storage` to see the error. If another cluster owns the prefix, correct `storage.url`, or take the prefix over with `ottla cluster restore --take-over`.
+
   - name: ottla-security
     rules:
       - alert: OttlaCertificateExpires

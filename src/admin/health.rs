@@ -7,6 +7,7 @@ use ottla_protocol::messages::DescribeClusterResponse;
 use serde_json::{Value, json};
 
 use crate::cluster_version::ClusterVersions;
+use crate::storage_status::StorageStatus;
 
 /// The state of a partition, as reported by a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +94,9 @@ pub struct Health {
     /// The current and newest supported cluster version, or `None` if the cluster does not report
     /// them.
     pub levels: Option<ClusterVersions>,
+    /// The status of the object store, if there is one and it was fetched. It does not affect the
+    /// cluster's health.
+    pub storage: Option<StorageStatus>,
 }
 
 /// Counts over a set of partitions, and the partitions that may be unhealthy.
@@ -211,6 +215,7 @@ impl Health {
             moving: moves.under_way,
             two_replicas: summary.two_replicas,
             levels: None,
+            storage: None,
         }
     }
 
@@ -306,9 +311,11 @@ impl Health {
             }
             Some(ClusterVersions { now, .. }) => format!("Version     {now}\n"),
         };
+        let storage = self.storage.as_ref();
+        let storage = storage.map_or_else(String::new, |it| format!("Storage     {}\n", it.line()));
         format!(
             "Cluster     {cluster_id}\n{level}Controller  {controller}\nTopics      \
-             {topics}\nPartitions  {partitions}\nHealth      {health}\n\n"
+             {topics}\nPartitions  {partitions}\n{storage}Health      {health}\n\n"
         )
     }
 
@@ -359,7 +366,7 @@ impl Health {
             .filter(|(_, broker)| broker.is_disk_full)
             .map(|(id, _)| id)
             .collect();
-        with_deprecated_keys(
+        let mut report = with_deprecated_keys(
             json!({"cluster_id": self.cluster_id, "healthy": self.is_healthy(), "problems": self.problems(),
                "brokers_with_full_disk": full,
                "cluster_version": self.levels.map(|levels| levels.now), "controller": self.controller, "brokers": self.brokers.iter().map(broker).collect::<Vec<_>>(),
@@ -376,7 +383,11 @@ impl Health {
                 ("reassignments", "moving"),
                 ("reassigning_partitions", "moving_partitions"),
             ],
-        )
+        );
+        if let Some(storage) = &self.storage {
+            report["storage"] = storage.json();
+        }
+        report
     }
 }
 

@@ -29,6 +29,7 @@ use crate::partition_scan::PartitionScan;
 use crate::partitions::Partitions;
 use crate::queue_metrics::QueueMetricsCollector;
 use crate::resource_metrics::ResourceMetricsCollector;
+use crate::storage_metrics::StorageMetricsCollector;
 use crate::transaction_metrics::TransactionMetricsCollector;
 
 /// How long a starting broker waits to learn the partition leaders. This is longer than an election
@@ -44,6 +45,7 @@ struct HealthProbe {
     cluster: ClusterMetricsCollector,
     groups: GroupMetricsCollector,
     queues: QueueMetricsCollector,
+    storage: StorageMetricsCollector,
     transactions: TransactionMetricsCollector,
     resources: ResourceMetricsCollector,
     console: Arc<OnceLock<Console>>,
@@ -87,6 +89,7 @@ impl Health for HealthProbe {
             self.cluster.count().await;
             self.groups.count().await;
             self.queues.count().await;
+            self.storage.count();
             tokio::join!(self.transactions.count(), self.resources.count());
         })
     }
@@ -128,6 +131,7 @@ impl HealthProbe {
             cluster,
             groups,
             queues: QueueMetricsCollector::of(partitions),
+            storage: StorageMetricsCollector::of(partitions),
             transactions,
             resources: ResourceMetricsCollector::of(partitions),
             console: Arc::default(),

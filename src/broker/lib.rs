@@ -30,6 +30,7 @@ pub mod repair;
 mod resource_metrics;
 mod retry;
 mod set_aside;
+mod storage_metrics;
 mod tasks;
 mod topic_defaults;
 mod transaction_metrics;

@@ -4,8 +4,10 @@ mod can_stop;
 mod certs;
 mod drain;
 mod remove;
+mod restore;
 pub(super) mod status;
 mod stop_lock;
+mod storage;
 mod unsafe_recover;
 mod upgrade;
 
@@ -28,6 +30,8 @@ enum Command {
     Drain(drain::Args),
     Remove(remove::Args),
     Upgrade(upgrade::Args),
+    Storage(storage::Args),
+    Restore(restore::Args),
     Certs(certs::Args),
 }
 
@@ -39,6 +43,8 @@ pub fn run(args: &Args) -> Exit {
         Command::Drain(args) => connect::run(drain::run(args)),
         Command::Remove(args) => connect::run(remove::run(args)),
         Command::Upgrade(args) => connect::run(upgrade::run(args)),
+        Command::Storage(args) => connect::run(storage::run(args)),
+        Command::Restore(args) => connect::run(restore::run(args)),
         Command::Certs(args) => connect::finish(certs::run(args)),
         Command::UnsafeRecover(args) => unsafe_recover::run(args),
     }

@@ -25,6 +25,7 @@ const VALUES: &[&str] = &[
     "tab",
     "readonly",
     "http://127.0.0.1:3",
+    "@3",
 ];
 const LISTS: &[&str] = &[
     "3,4",
@@ -153,6 +154,13 @@ fn line(
             if is_whole(&more) {
                 return (more, value);
             }
+        }
+    }
+    // Others require two, which also require each other.
+    for pair in others.windows(2) {
+        let more = [&words[..], &[word(pair[0], "3"), word(pair[1], "3")]].concat();
+        if is_whole(&more) {
+            return (more, value);
         }
     }
     panic!(

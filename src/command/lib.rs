@@ -8,4 +8,5 @@ pub mod host;
 pub mod json;
 pub mod login;
 pub mod position;
+pub mod times;
 pub mod value;

@@ -228,6 +228,8 @@ apis! {
     OttlaSchemaRegistry = 20007: 0..=0, advertised None, flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Acknowledges records that a share session on another connection holds.
     OttlaAcknowledge = 20008: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Describes the object store's status, or restores the cluster or a topic from it.
+    OttlaStorage = 20009: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

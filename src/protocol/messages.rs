@@ -77,6 +77,7 @@ pub use admin::{
     OttlaDescribeCompactionResponse, OttlaDescribeGroupLagRequest, OttlaDescribeGroupLagResponse,
     OttlaDescribeHealthRequest, OttlaDescribeHealthResponse, OttlaDescribeQueuesRequest,
     OttlaDescribeQueuesResponse, OttlaSchemaRegistryRequest, OttlaSchemaRegistryResponse,
+    OttlaStorageRequest, OttlaStorageResponse,
 };
 pub use alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 pub use alter_configs::{AlterConfigsRequest, AlterConfigsResponse};

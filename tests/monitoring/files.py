@@ -38,6 +38,12 @@ def cause_an_error(bootstrap: str) -> None:
         wire.fetch("no-such-topic", 0, 0)
 
 
+def store_in(home: Path) -> str:
+    """Returns the URL of a new directory store. A broker without a store exports no storage metrics."""
+    (home / "store").mkdir()
+    return (home / "store").as_uri()
+
+
 def promtool_passes_config_rules_and_their_tests(_home: Path) -> None:
     promtool("check", "config", "--lint-fatal", "prometheus.yml")
     promtool("test", "rules", "alerts-test.yml")
@@ -47,7 +53,7 @@ def promtool_passes_config_rules_and_their_tests(_home: Path) -> None:
 
 
 def each_metric_that_is_named_exists_and_each_is_documented(home: Path) -> None:
-    broker = Ottla(home / "data")
+    broker = Ottla(home / "data", storage_url=store_in(home))
     try:
         broker.start()
         cause_an_error(broker.bootstrap)
@@ -96,7 +102,7 @@ def cpu_seconds(proc: Path) -> float:
 
 
 def each_query_of_the_board_gives_data_of_one_cluster(home: Path) -> None:
-    cluster, other = Cluster(home / "cluster", port=FIRST_PORT), Ottla(home / "other")
+    cluster, other = Cluster(home / "cluster", port=FIRST_PORT, storage_url=store_in(home)), Ottla(home / "other")
     try:
         cluster.start()
         other.start()

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_admin::cluster_status::fetch_detailed_health;
 use ottla_admin::health::{Health, Partition, Reassignment};
+use ottla_admin::storage_status::fetch_storage_if_configured;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use ottla_command::value;
@@ -44,7 +45,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         return watch(args).await;
     }
     let mut client = args.connect.client().await?;
-    let health = fetch_detailed_health(&mut client, args.limit).await?;
+    let health = fetch(&mut client, args.limit).await?;
     print(&health, args)?;
     if health.is_healthy() {
         Ok(())
@@ -79,8 +80,16 @@ async fn poll_health(kept: &mut Option<Client>, args: &Args) -> Result<Health, F
         Some(client) => client,
         None => args.connect.client().await?,
     };
-    let health = fetch_detailed_health(&mut client, args.limit).await?;
+    let health = fetch(&mut client, args.limit).await?;
     *kept = Some(client);
+    Ok(health)
+}
+
+async fn fetch(client: &mut Client, limit: usize) -> Result<Health, Failure> {
+    let mut health = fetch_detailed_health(client, limit).await?;
+    let running = health.brokers.iter().filter(|(_, broker)| broker.is_up);
+    let running: Vec<i32> = running.map(|(id, _)| *id).collect();
+    health.storage = fetch_storage_if_configured(client, &running).await;
     Ok(health)
 }
 

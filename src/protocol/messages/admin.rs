@@ -341,3 +341,118 @@ message! {
         holds_records: bool [0..],
     }
 }
+
+/// The values of [`OttlaStorageRequest::action`].
+pub mod storage_action {
+    /// Returns the receiving broker's storage status.
+    pub const DESCRIBE: i8 = 0;
+    /// Returns one page of the partitions that are restored or being restored.
+    pub const DESCRIBE_RESTORES: i8 = 1;
+    /// Restores the cluster from its store, which it then only reads.
+    pub const RESTORE: i8 = 2;
+    /// Restores the cluster if necessary, and makes it the owner of its store.
+    pub const TAKE_OVER: i8 = 3;
+    /// Creates a topic from another topic's archive.
+    pub const COPY: i8 = 4;
+    /// Reads the prefix's owner. Unlike the other descriptions, this contacts the store.
+    pub const DESCRIBE_OWNER: i8 = 5;
+}
+
+/// The values of [`PartitionRestore::state`].
+pub mod restore_state {
+    /// The partition is still being restored.
+    pub const PENDING: i8 = 0;
+    /// The partition has been restored.
+    pub const RESTORED: i8 = 1;
+    /// The store has no backup of the partition, so it is empty.
+    pub const NO_BACKUP: i8 = 2;
+    /// Compaction has removed records that a copy of the requested time would contain.
+    pub const COMPACTED: i8 = 3;
+}
+
+message! {
+    /// Describes the object store's status, or restores the cluster or a topic from it.
+    request OttlaStorage OttlaStorageRequest -> OttlaStorageResponse {
+        /// One of [`storage_action`].
+        action: i8 [0..],
+        /// The topic to copy, or the copy to describe. Empty describes the cluster's restore.
+        topic: Text [0..],
+        /// The name of the copy.
+        new_topic: Text [0..],
+        /// A copy has the records before this time, or all records if it is -1.
+        until_ms: i64 [0..] [or -1],
+        /// The topic at which the page of restores starts.
+        cursor_topic: Text [0..],
+        /// The partition of that topic at which the page starts.
+        cursor_partition: i32 [0..],
+        /// The maximum number of partitions in the page. The broker may return fewer.
+        limit: i32 [0..],
+    }
+
+    /// The response to [`OttlaStorageRequest`].
+    response OttlaStorage OttlaStorageResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+        /// The URL of the store, or null if this broker has none.
+        location: Option<Text> [0..] [null 0..],
+        /// The id of the cluster that owns the store's prefix, or null if none does.
+        owner: Option<Text> [0..] [null 0..],
+        /// Whether this cluster may write to the prefix.
+        is_owner: bool [0..],
+        /// The background tasks that are failing, each as `task: error`.
+        problems: Vec<Text> [0..],
+        /// The number of archived partitions that this broker leads, or of the partitions in the
+        /// described restore.
+        partitions: i64 [0..],
+        /// The number of those whose upload is overdue, or whose restore is unfinished.
+        unfinished_partitions: i64 [0..],
+        /// The size of the tiered archives.
+        tiered_bytes: i64 [0..],
+        /// The size of the records that are not uploaded yet.
+        pending_bytes: i64 [0..],
+        /// The most overdue partitions.
+        overdue: Vec<OverdueUpload> [0..],
+        /// The longest time by which an upload is overdue.
+        overdue_ms: i64 [0..],
+        /// The page of restores, in topic and partition order. An empty page is the last one.
+        restores: Vec<PartitionRestore> [0..],
+        /// What the operator should know about the restore that this request started.
+        notes: Vec<Text> [0..],
+        /// The time at which the restored metadata was backed up, or -1.
+        backup_ms: i64 [0..] [or -1],
+    }
+
+    /// A partition whose upload is overdue.
+    part OverdueUpload {
+        /// The topic name.
+        topic: Text [0..],
+        /// The partition index.
+        partition_index: i32 [0..],
+        /// The size of the records that are not uploaded yet.
+        pending_bytes: i64 [0..],
+        /// The time by which the upload is overdue.
+        overdue_ms: i64 [0..],
+        /// What the upload is waiting for.
+        reason: Text [0..],
+    }
+
+    /// The restore of one partition.
+    part PartitionRestore {
+        /// The topic name.
+        topic: Text [0..],
+        /// The partition index.
+        partition_index: i32 [0..],
+        /// One of [`restore_state`].
+        state: i8 [0..],
+        /// The first restored offset.
+        start_offset: i64 [0..],
+        /// The offset after the last restored record.
+        end_offset: i64 [0..],
+        /// The newest timestamp of the restored records, or -1.
+        newest_ms: i64 [0..],
+    }
+}

@@ -184,6 +184,12 @@ fn every_version_of_the_schema_registry_api_gets_a_response() {
 }
 
 #[test]
+fn every_version_of_the_storage_api_gets_a_response() {
+    let server = Server::start();
+    every(&mut server.connect(), |_| OttlaStorageRequest::default());
+}
+
+#[test]
 fn every_version_of_the_main_admin_group_and_fetch_apis_gets_a_response() {
     let server = Server::start();
     let mut client = server.connect();

@@ -1,0 +1,320 @@
+//! `ottla cluster restore`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_admin::restores::{Restore, RestoreProgress, RestoreReport};
+use ottla_admin::storage_status::{Ownership, describe_any, fetch_ownership, fetch_storage};
+use ottla_base::printable::shown;
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::position::Position;
+use ottla_command::times::parse_time;
+use ottla_command::value;
+use ottla_config::lenient;
+use ottla_protocol::messages::admin::restore_state;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the progress is printed, and the brokers are asked for their problems.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Restore the cluster or a topic from the object store.
+///
+/// Without --topic, restores the topics, configs, users, ACLs, schemas and group offsets into a new
+/// cluster whose storage.url names the backup. With --topic, creates a copy of one topic.
+///
+/// The command waits until every partition is restored, and reports how far each one reaches. The
+/// restore continues if the command is interrupted. Run the same command again to resume waiting,
+/// or to see the report.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  ottla cluster restore\n  ottla cluster restore --take-over\n  \
+                  ottla cluster restore --topic orders --as orders-restored --until '2026-01-31 \
+                  14:00'\n\nExit codes: 0 success, 1 rejected or the copy is incomplete, 2 \
+                  invalid arguments, 3 no broker responded, 4 the topic does not exist."
+)]
+pub struct Args {
+    /// Make this cluster the owner of the prefix, so that the previous owner stops writing to it.
+    /// Without this flag the restored cluster only reads the prefix, which is safe for a drill.
+    #[arg(long, conflicts_with_all = ["topic", "name", "until"])]
+    take_over: bool,
+    /// The topic to copy.
+    #[arg(long, value_name = "TOPIC", requires = "name", value_parser = value::topic)]
+    topic: Option<String>,
+    /// The name of the copy, which must be a new topic.
+    #[arg(long = "as", value_name = "NEW", requires = "topic", value_parser = value::topic)]
+    name: Option<String>,
+    /// Copy only the records before this time: @MILLISECONDS, or a time in UTC like '2026-01-31
+    /// 14:00'.
+    #[arg(long, value_name = "TIME", requires = "topic", value_parser = until)]
+    until: Option<i64>,
+    /// The output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+fn until(text: &str) -> Result<i64, String> {
+    let text = lenient::unquoted(text);
+    match text.parse::<Position>() {
+        Ok(Position::Time(time)) => Ok(time),
+        Err(why) if text.starts_with('@') && why.starts_with('@') => Err(why),
+        _ => parse_time(text).ok_or_else(|| {
+            "expected @MILLISECONDS, or a time in UTC like '2026-01-31 14:00'".to_owned()
+        }),
+    }
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    let restore = match (&args.topic, &args.name) {
+        (Some(source), Some(name)) if source == name => {
+            let why = "--as must name a new topic: a restore never overwrites a topic";
+            return Err(Failure::Usage(why.to_owned()));
+        }
+        (Some(source), Some(name)) => Restore::Copy {
+            source: source.clone(),
+            name: name.clone(),
+            until_ms: args.until,
+        },
+        _ => Restore::Cluster {
+            take_over: args.take_over,
+        },
+    };
+
+    let mut client = args.connect.client().await?;
+    if args.take_over {
+        eprintln!("ottla: a take-over waits until the previous owner has stopped writing");
+    }
+    for note in restore.start(&mut client).await? {
+        eprintln!("ottla: {}", shown(&note));
+    }
+
+    let report = wait(&mut client, &restore).await.inspect_err(|failure| {
+        let is_cluster = matches!(restore, Restore::Cluster { .. });
+        if is_cluster && failure.is_unauthorized() {
+            eprintln!(
+                "ottla: the restore continues, but it has restored the ACLs: run the \
+                 command again as an administrator of the restored cluster"
+            );
+        }
+    })?;
+    match &restore {
+        Restore::Cluster { .. } => {
+            let ownership = fetch_ownership(&mut client).await;
+            print(&report, Some(&ownership), args.format)
+        }
+        Restore::Copy { name, .. } => {
+            print(&report, None, args.format)?;
+            check_copy(&report, name).map_err(Failure::Rejected)
+        }
+    }
+}
+
+/// Waits until every partition is restored. Continues after retriable errors.
+async fn wait(client: &mut Client, restore: &Restore) -> Result<RestoreReport, Failure> {
+    let (mut printed_at, mut problems) = (Instant::now(), BTreeSet::new());
+    loop {
+        let progress = match restore.progress(client).await {
+            Ok(progress) if progress.finished == progress.total => {
+                return Ok(restore.report(client).await?);
+            }
+            Err(error) if !error.is_unreachable() => return Err(error.into()),
+            progress => progress,
+        };
+        if printed_at.elapsed() >= PROGRESS_INTERVAL {
+            match progress {
+                Ok(RestoreProgress { finished, total }) => {
+                    eprintln!("ottla: restored {finished} of {total} partitions");
+                    print_new_problems(client, &mut problems).await;
+                }
+                Err(error) => eprintln!("ottla: {error}"),
+            }
+            printed_at = Instant::now();
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Prints the brokers' storage problems, which are what holds up a restore, unless they are
+/// `known`.
+async fn print_new_problems(client: &mut Client, known: &mut BTreeSet<String>) {
+    // Copying a topic does not require the permission to see them.
+    let problems = match describe_any(client).await {
+        Ok(_) => {
+            let brokers: Vec<i32> = client.brokers().keys().copied().collect();
+            let timeout = client.timeout();
+            fetch_storage(client, &brokers, timeout).await.problems()
+        }
+        Err(_) => Vec::new(),
+    };
+    for problem in problems.iter().filter(|it| !known.contains(*it)) {
+        eprintln!("ottla: {}", shown(problem));
+    }
+    *known = problems.into_iter().collect();
+}
+
+/// Prints the report. `ownership` is `None` for a copy.
+fn print(
+    report: &RestoreReport,
+    ownership: Option<&Ownership>,
+    format: Format,
+) -> Result<(), Failure> {
+    if format == Format::Json {
+        let mut json = report.json();
+        if let Some(ownership) = ownership {
+            json["is_owner"] = json!(ownership.is_owner());
+        }
+        return print_json(&json);
+    }
+
+    let rows = report.rows();
+    if !rows.is_empty() {
+        print_table(
+            [
+                "TOPIC",
+                "PARTITION",
+                "START",
+                "END",
+                "NEWEST (UTC)",
+                "OUTCOME",
+            ],
+            &rows,
+        )?;
+        print_text("\n")?;
+    }
+    print_text(&summary(report, ownership))
+}
+
+fn summary(report: &RestoreReport, ownership: Option<&Ownership>) -> String {
+    let (restored, all) = (
+        report.count(restore_state::RESTORED),
+        report.partitions.len(),
+    );
+    let mut text = format!("Restored {restored} of {all} partitions.\n");
+    let empty = report.topics_without_backup();
+    if !empty.is_empty() {
+        let names = shown(&empty.join(", "));
+        text +=
+            &format!("These topics were not backed up, and have no restored records: {names}\n");
+    }
+    match ownership {
+        None => {}
+        Some(Ownership::Owned) => text += "This cluster owns the prefix and writes to it.\n",
+        Some(Ownership::Unknown(why)) => {
+            text += &format!("The owner of the prefix is unknown: {}\n", shown(why));
+        }
+        Some(Ownership::OwnedBy(_) | Ownership::Unclaimed) => {
+            text += "This cluster only reads the prefix: it backs up nothing, and the owner may \
+                     delete the tiered records that it serves. To replace the previous cluster, \
+                     run `ottla cluster restore --take-over`.\n";
+        }
+    }
+    text
+}
+
+/// Fails if the copy lacks what the user asked for. In a cluster restore, topics without a backup
+/// are normal.
+fn check_copy(report: &RestoreReport, name: &str) -> Result<(), String> {
+    if report.count(restore_state::COMPACTED) > 0 {
+        Err(format!(
+            "{name} is incomplete: compaction has removed records from before --until; delete the \
+             copy, and choose a later time"
+        ))
+    } else if !report.topics_without_backup().is_empty() {
+        Err(format!(
+            "{name} is empty: the store has no backup of the source topic yet; delete the copy, and \
+             run `ottla cluster storage`"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use clap::error::ErrorKind;
+    use ottla_protocol::messages::admin::PartitionRestore;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    fn report(states: &[(&str, i8)]) -> RestoreReport {
+        let partition = |(topic, state): &(&str, i8)| PartitionRestore {
+            topic: (*topic).into(),
+            state: *state,
+            ..Default::default()
+        };
+        RestoreReport {
+            partitions: states.iter().map(partition).collect(),
+        }
+    }
+
+    #[test]
+    fn an_incomplete_copy_command_never_restores_the_cluster() {
+        let parse = |line: &str| {
+            let parsed = Line::try_parse_from(format!("restore {line}").split(' '));
+            parsed.map(|it| it.args.until).map_err(|error| error.kind())
+        };
+        for line in ["--topic a", "--as b", "--until @5", "--as b --until @5"] {
+            assert_eq!(
+                parse(line),
+                Err(ErrorKind::MissingRequiredArgument),
+                "{line}"
+            );
+        }
+        for line in ["--topic a --as b", "--as b", "--until @5"] {
+            let line = format!("--take-over {line}");
+            assert_eq!(parse(&line), Err(ErrorKind::ArgumentConflict), "{line}");
+        }
+        assert_eq!(parse("--topic a --as b --until @5"), Ok(Some(5)));
+    }
+
+    #[test]
+    fn until_is_a_time_and_never_an_offset() {
+        for text in [
+            "@1700000000000",
+            "2023-11-14 22:13:20",
+            "'2023-11-14T22:13:20Z'",
+        ] {
+            assert_eq!(until(text), Ok(1_700_000_000_000), "{text}");
+        }
+        for text in ["47", "end", "-5", "@-5", "", "2023-11-14T22:13:20+01:00"] {
+            assert!(until(text).unwrap_err().starts_with("expected @"), "{text}");
+        }
+        let seconds = until("@1700000000").unwrap_err();
+        assert!(seconds.contains("expected milliseconds"), "{seconds}");
+    }
+
+    #[test]
+    fn the_summary_of_a_drill_says_that_the_cluster_only_reads() {
+        let report = report(&[
+            ("logs", restore_state::NO_BACKUP),
+            ("orders", restore_state::RESTORED),
+        ]);
+        let drill = summary(&report, Some(&Ownership::OwnedBy("old".to_owned())));
+        let lines: Vec<&str> = drill.lines().collect();
+        assert_eq!(lines[0], "Restored 1 of 2 partitions.");
+        assert!(lines[1].ends_with("no restored records: logs"), "{drill}");
+        assert!(lines[2].starts_with("This cluster only reads the prefix"));
+        assert!(!summary(&report, Some(&Ownership::Owned)).contains("only reads"));
+    }
+
+    #[test]
+    fn a_copy_fails_if_it_is_compacted_or_has_no_backup_at_all() {
+        let check = |states: [i8; 2]| check_copy(&report(&states.map(|it| ("b", it))), "b");
+        let (restored, none) = (restore_state::RESTORED, restore_state::NO_BACKUP);
+        assert_eq!(check([restored, none]), Ok(()));
+        assert!(check([none, none]).unwrap_err().starts_with("b is empty"));
+        let compacted = check([restored, restore_state::COMPACTED]).unwrap_err();
+        assert!(compacted.starts_with("b is incomplete"));
+    }
+}

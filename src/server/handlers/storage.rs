@@ -1,0 +1,341 @@
+//! OttlaStorage: describes the object store, and restores the cluster or a topic from it.
+
+use std::time::Duration;
+
+use ottla_archive::ArchiveError;
+use ottla_archive::restore_request::{ClusterRestore, copy_topic, restore_cluster};
+use ottla_base::ids::{PartitionIndex, Timestamp};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::admin::{
+    OverdueUpload, PartitionRestore, restore_state, storage_action,
+};
+use ottla_protocol::messages::{OttlaStorageRequest, OttlaStorageResponse};
+use ottla_protocol::value::Text;
+use ottla_state::access::{Operation, ResourceType};
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::metadata::storage::{RestoreOutcome, TopicRestore};
+
+use super::alter::{self, ApiError, denied};
+use crate::call::Call;
+
+/// The maximum number of partitions in a page of restores, which is read under the controller lock.
+const PAGE_SIZE_MAX: usize = 2000;
+
+type StorageResult = Result<OttlaStorageResponse, ApiError>;
+
+/// Handles one OttlaStorage request.
+pub async fn handle(call: &Call, request: OttlaStorageRequest) -> OttlaStorageResponse {
+    let result = match request.action {
+        storage_action::DESCRIBE => describe(call),
+        storage_action::DESCRIBE_OWNER => describe_owner(call).await,
+        storage_action::DESCRIBE_RESTORES => describe_restores(call, &request),
+        storage_action::RESTORE => restore(call, false).await,
+        storage_action::TAKE_OVER => restore(call, true).await,
+        storage_action::COPY => copy(call, &request).await,
+        other => Err((
+            ErrorCode::INVALID_REQUEST,
+            format!("This broker does not support storage action {other}."),
+        )),
+    };
+    result.unwrap_or_else(|error| {
+        let (error_code, error_message) = alter::into_result(call, Err(error));
+        OttlaStorageResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        }
+    })
+}
+
+fn signed(value: impl TryInto<i64>) -> i64 {
+    value.try_into().unwrap_or(i64::MAX)
+}
+
+fn millis(duration: Duration) -> i64 {
+    signed(duration.as_millis())
+}
+
+fn no_store() -> ApiError {
+    let why = "This broker has no object store: set storage.url on every broker.";
+    (ErrorCode::POLICY_VIOLATION, why.to_owned())
+}
+
+fn failed(error: ArchiveError) -> ApiError {
+    match error {
+        ArchiveError::Other(why) => (ErrorCode::POLICY_VIOLATION, why),
+        error => (
+            ErrorCode::KAFKA_STORAGE_ERROR,
+            format!("{error}; the request can be repeated"),
+        ),
+    }
+}
+
+/// Like DescribeLogDirs, this names topics to anyone who may describe the cluster.
+fn describe(call: &Call) -> StorageResult {
+    call.check_cluster(Operation::Describe).map_err(denied)?;
+    let status = call.context.archive.status();
+    let problems = status.problems.iter();
+    let overdue = status.behind.iter().filter_map(|it| {
+        Some(OverdueUpload {
+            topic: call.context.controller.topic_name(it.id.topic)?,
+            partition_index: it.id.partition.0,
+            pending_bytes: signed(it.pending_bytes),
+            overdue_ms: millis(it.overdue),
+            reason: it.reason.as_str().into(),
+        })
+    });
+    Ok(OttlaStorageResponse {
+        location: status.location.as_deref().map(Text::from),
+        problems: problems
+            .map(|(task, error)| format!("{task}: {error}").into())
+            .collect(),
+        partitions: signed(status.partitions),
+        unfinished_partitions: signed(status.overdue_partitions),
+        tiered_bytes: signed(status.tiered_bytes),
+        pending_bytes: signed(status.pending_bytes),
+        overdue: overdue.collect(),
+        overdue_ms: millis(status.overdue),
+        ..Default::default()
+    })
+}
+
+async fn describe_owner(call: &Call) -> StorageResult {
+    call.check_cluster(Operation::Describe).map_err(denied)?;
+    let environment = call.context.archive.environment();
+    let bucket = environment.bucket().map_err(|_| no_store())?;
+    let owner = bucket.read_owner().await;
+    let owner = owner.map_err(|error| (ErrorCode::KAFKA_STORAGE_ERROR, error.to_string()))?;
+    let claim = call.context.controller.read(|it| it.storage().claim());
+    Ok(OttlaStorageResponse {
+        is_owner: owner
+            .as_ref()
+            .is_some_and(|it| it.cluster_id == bucket.cluster_id() && Some(it.token) == claim),
+        owner: owner.map(|it| it.cluster_id.into()),
+        ..Default::default()
+    })
+}
+
+/// A restore adds users and ACLs. Alter on the cluster is enough for that, because it already lets
+/// a client set any password and grant itself any permission.
+async fn restore(call: &Call, take_over: bool) -> StorageResult {
+    call.check_cluster(Operation::Alter).map_err(denied)?;
+    let environment = call.context.archive.environment();
+    let location = environment.bucket().map_err(|_| no_store())?.location();
+    let outcome = restore_cluster(environment, take_over).await;
+    let outcome = outcome.map_err(failed)?;
+
+    let (mut response, mut notes) = (OttlaStorageResponse::default(), Vec::new());
+    match &outcome {
+        ClusterRestore::Restored(restored) => {
+            let cluster = &restored.cluster_id;
+            call.audit_change(format_args!("restored: cluster {cluster} from {location}"));
+            response.backup_ms = restored.backup_time.0;
+            notes.push(format!(
+                "restoring {} topics with {} partitions from cluster {cluster}",
+                restored.topics, restored.partitions
+            ));
+            if let fewer @ 1.. = restored.topics_with_fewer_replicas {
+                notes.push(format!(
+                    "{fewer} topics have fewer replicas than before, because this cluster has \
+                     fewer brokers"
+                ));
+            }
+            if restored.enforces_acls {
+                notes.push("the restored cluster enforces ACLs".to_owned());
+            }
+        }
+        ClusterRestore::TookOver => {
+            notes.push("the cluster keeps its data, and now owns the prefix".to_owned());
+        }
+        ClusterRestore::ClaimedUnowned => notes.push(format!(
+            "{location} had no owner; records that were only in the cluster's previous prefix are \
+             unreadable unless their objects are copied here"
+        )),
+        ClusterRestore::Unchanged => notes.push("an earlier request has done this".to_owned()),
+    }
+    if take_over && outcome != ClusterRestore::Unchanged {
+        call.audit_change(format_args!("taken over: {location}"));
+    }
+    response.notes = notes.into_iter().map(Text::from).collect();
+    Ok(response)
+}
+
+async fn copy(call: &Call, request: &OttlaStorageRequest) -> StorageResult {
+    let (source, name) = (&*request.topic, &*request.new_topic);
+    call.check_topic(Operation::Read, source).map_err(denied)?;
+    call.check_topic_or_cluster(Operation::Create, name)
+        .map_err(denied)?;
+    let environment = call.context.archive.environment();
+    let bucket = environment.bucket().map_err(|_| no_store())?;
+    let until = (request.until_ms != -1).then_some(Timestamp(request.until_ms));
+    let with_note = |note: String| OttlaStorageResponse {
+        notes: vec![note.into()],
+        ..Default::default()
+    };
+
+    let (partitions, is_repeated) = call.context.controller.read(|controller| {
+        let Some(source) = controller.topic(source) else {
+            return (None, false);
+        };
+        let copy = controller.topic(name).filter(|it| it.id != source.id);
+        let earlier = copy.and_then(|it| controller.storage().restore_of(it.id));
+        let earlier = earlier.map(|it| (it.source.topic, it.source.until));
+        let is_repeated = earlier == Some((source.id, until));
+        (Some(source.partitions.len()), is_repeated)
+    });
+    if is_repeated {
+        return Ok(with_note(format!(
+            "an earlier request created {name}; to copy {source} again, delete it or choose \
+             another name"
+        )));
+    }
+    // A cluster that only reads the prefix can also copy the topics in the owner's backup.
+    if partitions.is_none() && bucket.generation().await.is_ok() {
+        let why = format!("The topic '{source}' does not exist.");
+        return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, why));
+    }
+    call.charge_mutation(partitions.unwrap_or(1), 0)
+        .map_err(denied)?;
+
+    let copied = copy_topic(environment, source, name, until).await;
+    copied.map_err(failed)?;
+    call.audit_change(format_args!("created: topic {name}, as a copy of {source}"));
+    Ok(with_note(format!(
+        "{name} has the configs of {source}, but no retention by time"
+    )))
+}
+
+fn describe_restores(call: &Call, request: &OttlaStorageRequest) -> StorageResult {
+    let copy: &str = &request.topic;
+    if copy.is_empty() {
+        call.check_cluster(Operation::Describe).map_err(denied)?;
+    } else if !call.may_cluster(Operation::Create)
+        && !call.may(Operation::Create, ResourceType::Topic, copy)
+    {
+        // Whoever may create the copy may also wait for it.
+        call.check_topic(Operation::Describe, copy)
+            .map_err(denied)?;
+    }
+    call.context.controller.read(|controller| {
+        if copy.is_empty() {
+            return Ok(describe_cluster_restore(controller, request));
+        }
+        let topic = controller.topic(copy);
+        let restore = topic.and_then(|it| controller.storage().restore_of(it.id));
+        let restore = restore.ok_or_else(|| {
+            let why = format!("The topic '{copy}' does not exist, or is not a restored topic.");
+            (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, why)
+        })?;
+        Ok(page(
+            [restore].into_iter(),
+            [(copy, restore)].into_iter(),
+            request,
+        ))
+    })
+}
+
+fn describe_cluster_restore(
+    controller: &ClusterMetadata,
+    request: &OttlaStorageRequest,
+) -> OttlaStorageResponse {
+    let storage = controller.storage();
+    let all = storage.restores().filter(|(id, it)| it.source.topic == *id);
+    let from_cursor = controller
+        .topics_from(&request.cursor_topic)
+        .filter_map(|topic| {
+            let restore = storage.restore_of(topic.id)?;
+            (restore.source.topic == topic.id).then_some((topic.name.as_str(), restore))
+        });
+    page(all.map(|(_, it)| it), from_cursor, request)
+}
+
+/// Counts the partitions of `all`, and lists those of `from_cursor` that the request asks for.
+fn page<'a>(
+    all: impl Iterator<Item = &'a TopicRestore>,
+    from_cursor: impl Iterator<Item = (&'a str, &'a TopicRestore)>,
+    request: &OttlaStorageRequest,
+) -> OttlaStorageResponse {
+    let mut response = OttlaStorageResponse::default();
+    for restore in all {
+        let partitions = i64::from(restore.partitions);
+        response.partitions += partitions;
+        response.unfinished_partitions += partitions - signed(restore.finished.len());
+    }
+
+    let partitions = from_cursor.flat_map(|(name, restore)| {
+        let first = match request.cursor_topic == name {
+            true => request.cursor_partition.max(0),
+            false => 0,
+        };
+        let topic = Text::from(name);
+        (first..restore.partitions).map(move |index| describe_partition(&topic, index, restore))
+    });
+    let limit = usize::try_from(request.limit).unwrap_or(0);
+    response.restores = partitions.take(limit.min(PAGE_SIZE_MAX)).collect();
+    response
+}
+
+fn describe_partition(topic: &Text, index: i32, restore: &TopicRestore) -> PartitionRestore {
+    let result = restore.finished.get(&PartitionIndex(index));
+    PartitionRestore {
+        topic: topic.clone(),
+        partition_index: index,
+        state: match result.map(|it| it.outcome) {
+            None => restore_state::PENDING,
+            Some(RestoreOutcome::Restored) => restore_state::RESTORED,
+            Some(RestoreOutcome::NoBackup) => restore_state::NO_BACKUP,
+            Some(RestoreOutcome::Compacted) => restore_state::COMPACTED,
+        },
+        start_offset: result.map_or(-1, |it| it.start.0),
+        end_offset: result.map_or(-1, |it| it.end.0),
+        newest_ms: result.map_or(-1, |it| it.newest.0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::ids::{Offset, RaftIndex, TopicId};
+    use ottla_state::metadata::storage::{RestoreSource, RestoredPartition};
+
+    use super::*;
+
+    #[test]
+    fn a_page_starts_at_the_cursor_and_counts_all_partitions() {
+        let result = RestoredPartition {
+            start: Offset(2),
+            end: Offset(9),
+            newest: Timestamp(5),
+            outcome: RestoreOutcome::Restored,
+        };
+        let restore = TopicRestore {
+            source: RestoreSource {
+                topic: TopicId::ZERO,
+                until: None,
+                requested: RaftIndex(1),
+                flushes: false,
+            },
+            partitions: 3,
+            finished: [(PartitionIndex(0), result)].into(),
+        };
+        let request = OttlaStorageRequest {
+            cursor_topic: "a".into(),
+            cursor_partition: 2,
+            limit: 2,
+            ..Default::default()
+        };
+        let topics = [("a", &restore), ("b", &restore)];
+        let response = page([&restore; 2].into_iter(), topics.into_iter(), &request);
+
+        assert_eq!(response.partitions, 6);
+        assert_eq!(response.unfinished_partitions, 4);
+        let listed = response.restores.iter();
+        let listed = listed.map(|it| (&*it.topic, it.partition_index, it.state, it.end_offset));
+        assert_eq!(
+            listed.collect::<Vec<_>>(),
+            [
+                ("a", 2, restore_state::PENDING, -1),
+                ("b", 0, restore_state::RESTORED, 9)
+            ]
+        );
+    }
+}
