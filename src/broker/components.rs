@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use ottla_archive::environment::Shared;
+use ottla_archive::{Archiver, Environment};
 use ottla_base::ids::BASE64_URL;
 use ottla_base::sync::Mutex;
 use ottla_config::Config;
@@ -22,6 +24,7 @@ use ottla_raft::{Node, Peers};
 use ottla_rpc::Peer;
 use ottla_security::Security;
 use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
+use ottla_store::{ArchiveReader, Bucket, ObjectStore};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use storage::{open_data_dir, start_flusher};
@@ -54,7 +57,7 @@ impl BrokerComponents {
     pub(crate) async fn open(
         config: &Config,
         env: &Env,
-        tuning: Tuning,
+        (tuning, store): (Tuning, Option<Arc<dyn ObjectStore>>),
         listeners: &Listeners,
         security: Arc<Security>,
         port: Option<&registration::InterBrokerPort>,
@@ -122,7 +125,22 @@ impl BrokerComponents {
         let sessions = usize::try_from(config.queues.sessions).expect("a u32 fits in usize");
         let queues = Queues::new(&controller, &node, &replicas, &env.clock, sessions);
         tasks.spawn(Arc::clone(&queues).run());
+        let bucket = store.map(|store| Bucket::new(store, &home.identity.cluster_id));
+        let archive = Archiver::new(Environment {
+            reader: ArchiveReader::new(bucket, config.storage.cache_bytes, env.flaws),
+            controller: Arc::clone(&controller),
+            node: Arc::clone(&node),
+            replicas: Arc::clone(&replicas),
+            queues: Arc::clone(&queues),
+            clock: Arc::clone(&env.clock),
+            disk: Arc::clone(&env.disk),
+            metrics: Arc::clone(&metrics),
+            flaws: env.flaws,
+            settings: archive_settings(config, tuning),
+            shared: Shared::new(env.seed.rotate_left(31)),
+        });
         let partitions = Partitions {
+            archive,
             queues,
             transactions: Transactions::new(
                 &coordinators,
@@ -241,6 +259,18 @@ impl BrokerComponents {
             (_, Err(error)) => Err(failed("sync the journal", error)),
             (Ok(()), Ok(())) => Err(DiskStopped.into()),
         }
+    }
+}
+
+fn archive_settings(Config { storage, .. }: &Config, tuning: Tuning) -> ottla_archive::Settings {
+    let seconds = |seconds: u32| std::time::Duration::from_secs(seconds.into());
+    ottla_archive::Settings {
+        upload_interval: seconds(storage.upload_interval_seconds),
+        backup_interval: seconds(storage.backup_interval_seconds),
+        cleanup_interval: seconds(storage.cleanup_interval_seconds),
+        object_bytes: tuning.object_bytes,
+        chunk_bytes: tuning.chunk_bytes,
+        page_rows: tuning.page_rows,
     }
 }
 

@@ -53,6 +53,12 @@ pub struct Tuning {
     /// The highest cluster version at which this broker bootstraps a new cluster. Tests lower it to
     /// run the code paths of clusters that have not been upgraded yet.
     pub bootstrap_version: ClusterVersion,
+    /// The size at which a partition's next object is uploaded.
+    pub object_bytes: u64,
+    /// The size of the parts in which objects are downloaded.
+    pub chunk_bytes: u64,
+    /// The number of rows in a page of a manifest. Must be at least 2.
+    pub page_rows: usize,
 }
 
 impl Default for Tuning {
@@ -63,6 +69,9 @@ impl Default for Tuning {
             compaction_round: Duration::from_secs(1),
             cut_patience: Duration::from_secs(600),
             bootstrap_version: ClusterVersion::NEWEST,
+            object_bytes: 32 << 20,
+            chunk_bytes: 4 << 20,
+            page_rows: 32,
         }
     }
 }

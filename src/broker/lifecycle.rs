@@ -9,6 +9,7 @@ use ottla_log::disk::Lane;
 use ottla_security::Security;
 use ottla_server as server;
 use ottla_server::Context;
+use ottla_store::ObjectStore;
 use tokio::sync::watch;
 
 use crate::audit;
@@ -58,7 +59,20 @@ impl Broker {
         env: Env,
         tuning: Tuning,
     ) -> Result<Self, BrokerError> {
-        Self::start_boxed(config, env, tuning).await
+        Self::start_with_store(config, env, tuning, None).await
+    }
+
+    /// Starts a broker like [`Broker::start_tuned`], with the store that `[storage]` describes.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`Broker::start`].
+    pub async fn start_with_store(
+        config: Config,
+        env: Env,
+        tuning: Tuning,
+        store: Option<Arc<dyn ObjectStore>>,
+    ) -> Result<Self, BrokerError> {
+        Self::start_boxed(config, env, (tuning, store)).await
     }
 
     /// Boxes the future, because an `async fn` is compiled in the crate that awaits it. Without the
@@ -68,12 +82,12 @@ impl Broker {
     fn start_boxed(
         config: Config,
         env: Env,
-        tuning: Tuning,
+        (tuning, store): (Tuning, Option<Arc<dyn ObjectStore>>),
     ) -> ottla_net::BoxFuture<'static, Result<Self, BrokerError>> {
-        Box::pin(Self::assemble(config, env, tuning))
+        Box::pin(Self::assemble(config, env, tuning, store))
     }
 
-    async fn assemble(config: Config, env: Env, tuning: Tuning) -> Result<Self, BrokerError> {
+    async fn assemble(config: Config, env: Env, tuning: Tuning, store: Option<Arc<dyn ObjectStore>>) -> Result<Self, BrokerError> {
         let (stop, stopping) = watch::channel(false);
         let security = Arc::new(
             Security::open(&config, &env.network, &env.clock).map_err(BrokerError::Security)?,
@@ -92,7 +106,7 @@ impl Broker {
         let parts = BrokerComponents::open(
             &config,
             &env,
-            tuning,
+            (tuning, store),
             &listeners,
             security,
             port.as_ref(),
@@ -142,6 +156,7 @@ impl Broker {
         if port.is_some() {
             health::wait_for_leaders(&partitions.node, &partitions.controller).await;
         }
+        partitions.archive.await_registration().await;
         listeners.open()?;
         let admin =
             health::start_admin(&config, &env.clock, security, partitions, stopping.clone())

@@ -101,6 +101,16 @@ impl Log {
         Ok(is_old || (newest != NO_TIMESTAMP && !found.has_untimed()?))
     }
 
+    /// Returns whether a segment's file was last written before `than`.
+    ///
+    /// # Errors
+    /// If a disk operation fails.
+    pub fn is_written_before(&self, segment: &SegmentInfo, than: Timestamp) -> io::Result<bool> {
+        let found = self.shared().segment_of_index(segment.first_index).cloned();
+        let modified = found.map(|it| self.disk.modified(&it.path())).transpose()?;
+        Ok(modified.flatten().is_some_and(|modified| modified < than))
+    }
+
     pub(super) fn first_timestamp_of(&self, segment: &Arc<Segment>) -> io::Result<Timestamp> {
         segment.first_timestamp(|| self.load_index(segment).map(drop))
     }

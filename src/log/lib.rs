@@ -12,6 +12,7 @@
 //! - [`Log`]: one partition's log. [`Log::open`] recovers it, and [`entry`] defines its format.
 //! - [`retention`]: decides which segments to delete.
 //! - [`cleaned`]: the segments that log compaction produces.
+//! - [`object`]: the format of a log range in an object store.
 //!
 //! # Invariants
 //! - Recovery never truncates data that was reported as durable. If such data is corrupt, the
@@ -43,6 +44,7 @@ pub mod journal;
 #[cfg(test)]
 mod log_tests;
 mod name;
+pub mod object;
 mod partition_log;
 pub mod pooled;
 mod read;

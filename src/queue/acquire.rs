@@ -69,14 +69,22 @@ pub(crate) enum AcquireOutcome {
     Again,
 }
 
+/// The result of [`PartitionQueues::scan`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScanOutcome {
+    NotNeeded,
+    Scanned,
+    /// The next batch is being loaded from the object store, which then wakes the waiting fetches.
+    Loading,
+}
+
 impl PartitionQueues {
-    /// Scans more of the log if `is_needed` still holds once it is this caller's turn. Returns
-    /// whether it scanned.
+    /// Scans more of the log if `is_needed` still holds once it is this caller's turn. 
     pub(crate) async fn scan(
         &self,
         name: &Text,
         is_needed: impl Fn(&GroupAccess<'_>) -> bool,
-    ) -> Result<bool, QueueError> {
+    ) -> Result<ScanOutcome, QueueError> {
         let plan = |it: GroupAccess<'_>| {
             let (group, delivery) = (&it.group, &it.group.delivery);
             let scan = Scan::new(
@@ -96,15 +104,18 @@ impl PartitionQueues {
             })
         };
         let Some((scanning, ..)) = self.with_group(name, plan).flatten() else {
-            return Ok(false);
+            return Ok(ScanOutcome::NotNeeded);
         };
         let _turn = scanning.lock().await;
         let Some((_, generation, marks, scan)) = self.with_group(name, plan).flatten() else {
-            return Ok(false);
+            return Ok(ScanOutcome::NotNeeded);
         };
 
         // Box the scan so that a waiting fetch does not pay for the size of its future.
         let scanned = Box::pin(scan.run(&self.replica, marks, &self.cache)).await?;
+        if scanned.is_empty() && self.replica.tiered_end().is_some() {
+            return Ok(ScanOutcome::Loading);
+        }
         if scanned.is_empty() {
             let why = "The log has no readable batch at the group's next offset.";
             return Err(QueueError::new(ErrorCode::KAFKA_STORAGE_ERROR, why));
@@ -112,7 +123,7 @@ impl PartitionQueues {
         self.with_generation(name, generation, |it| {
             it.group.delivery.add_scanned(scanned, it.now)
         });
-        Ok(true)
+        Ok(ScanOutcome::Scanned)
     }
 
     /// Acquires records from a loaded group, or parks the session.
@@ -127,8 +138,10 @@ impl PartitionQueues {
             let delivery = &it.group.delivery;
             delivery.counts().ready < delivery.ready_target(member, limits.records)
         };
+        let mut last_scan = ScanOutcome::NotNeeded;
         for _ in 0..SCANS_PER_FETCH {
-            if !self.scan(name, is_short).await? {
+            last_scan = self.scan(name, is_short).await?;
+            if last_scan != ScanOutcome::Scanned {
                 break;
             }
         }
@@ -156,7 +169,8 @@ impl PartitionQueues {
                 return Ok((acquisition, access.group.generation, access.marks));
             }
             let delivery = &access.group.delivery;
-            if !access.has_work() {
+            let is_loading = last_scan == ScanOutcome::Loading && delivery.counts().ready == 0;
+            if !access.has_work() || is_loading {
                 let waiters = &mut access.group.waiters;
                 // Prune before the list grows, so that its length is bounded at constant cost.
                 if waiters.len() == waiters.capacity() {
@@ -241,11 +255,12 @@ impl PartitionQueues {
                 };
                 let mut read = self
                     .replica
-                    .read(upto, Offset(next), limit, &mut RepairWait::default())
+                    .read(upto, Offset(next), limit, &mut RepairWait::with_store())
                     .await?;
                 if read.next_offset.0 <= next {
                     // Compaction has moved the end of the batch since it was scanned.
-                    read = read_batch(&self.replica, marks, next, limits.is_copied).await?;
+                    let (replica, patience) = (&self.replica, RepairWait::with_store());
+                    read = read_batch(replica, marks, next, limits.is_copied, patience).await?;
                 }
                 slices.append(&mut read.slices);
                 next = if read.next_offset.0 > next {

@@ -123,6 +123,7 @@ pub(crate) async fn read_batch(
     marks: Watermarks,
     offset: i64,
     is_copied: bool,
+    mut patience: RepairWait,
 ) -> Result<FetchedBatches, QueueError> {
     let limit = ReadLimit {
         bytes: 1,
@@ -130,7 +131,7 @@ pub(crate) async fn read_batch(
         is_copied,
     };
     Ok(replica
-        .read(marks, Offset(offset), limit, &mut RepairWait::default())
+        .read(marks, Offset(offset), limit, &mut patience)
         .await?)
 }
 
@@ -194,7 +195,7 @@ impl BatchCache {
         if let Some(cached) = self.find(|it| (it.base_offset..it.next_offset()).contains(&offset)) {
             return Ok(Some(cached));
         }
-        let fetched = read_batch(replica, marks, offset, true).await?;
+        let fetched = read_batch(replica, marks, offset, true, RepairWait::with_store()).await?;
         match split_batches(fetched.slices).next() {
             Some((header, batch)) => self.decode(replica, header, batch).await,
             None => Ok(None),

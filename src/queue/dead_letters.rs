@@ -15,6 +15,7 @@ use ottla_state::metadata::ClusterMetadata;
 use ottla_state::queues::DeadLetterCause;
 use ottla_state::topic_config::Durability;
 
+use crate::acquire::ScanOutcome;
 use crate::error::QueueError;
 use crate::partition::{GroupAccess, PartitionQueues};
 use crate::window::{Phase, Span};
@@ -67,7 +68,8 @@ async fn write_batch(
     let unreadable = |error: QueueError| format!("the records cannot be read: {}", error.message);
     // After a leader change, the records may be beyond what members have fetched.
     let needs_scan = |it: &GroupAccess<'_>| it.group.delivery.counts().dead == 0;
-    let has_scanned = partition.scan(name, needs_scan).await.map_err(unreadable)?;
+    let scan = partition.scan(name, needs_scan).await.map_err(unreadable)?;
+    let has_scanned = scan == ScanOutcome::Scanned;
     if has_scanned {
         partition.wake_waiter(name);
     }
@@ -83,6 +85,9 @@ async fn write_batch(
     let Some((spans, marks, now)) = pending.filter(|it| !it.0.is_empty()) else {
         return match has_scanned {
             true => Ok(Vec::new()),
+            false if scan == ScanOutcome::Loading => {
+                Err("the records are being loaded from the object store".to_owned())
+            }
             false => Err("earlier records must be finished first".to_owned()),
         };
     };

@@ -58,7 +58,10 @@ impl From<ReadFailure> for QueueError {
                 ErrorCode::NOT_LEADER_OR_FOLLOWER
             }
             ReadFailure::Log(ReadError::Corrupt(_)) => ErrorCode::CORRUPT_MESSAGE,
-            ReadFailure::Log(ReadError::Io(_)) => ErrorCode::KAFKA_STORAGE_ERROR,
+            ReadFailure::Store(error) if error.is_bad_object() => ErrorCode::CORRUPT_MESSAGE,
+            ReadFailure::Log(ReadError::Io(_)) | ReadFailure::Store(_) => {
+                ErrorCode::KAFKA_STORAGE_ERROR
+            }
         };
         Self::new(code, failure.to_string())
     }

@@ -174,11 +174,9 @@ impl Queues {
             OffsetReset::Latest => end,
             OffsetReset::ByDuration(ms) => {
                 let since = Timestamp(self.environment.clock.now().0.saturating_sub(ms).max(0));
-                let log = Arc::clone(partition.replica.log());
-                let find =
-                    move || log.offset_for_time(since, marks.log_start..marks.high_watermark);
-                let found = on_disk(&partition.replica.log().disk(), Lane::Read, find).await?;
-                let found = found.map_err(ReadFailure::from)?;
+                let (start, replica) = (marks.log_start, &partition.replica);
+                let find = replica.offset_for_time(since, start, marks.high_watermark);
+                let found = Box::pin(find).await?;
                 found.map_or(end, |found| found.offset)
             }
         };

@@ -9,8 +9,8 @@
 //!
 //! Checkpoints also serve as openraft's snapshots. openraft purges the log up to the snapshot, and
 //! a follower that installs the snapshot receives no earlier records. The snapshot of a regular
-//! topic is therefore the checkpoint of the last segment roll at or below the log start offset, or
-//! within the compacted range (`raft-cut-below-log-start`).
+//! topic is therefore the checkpoint of the last segment roll at or below the log start offset or the
+//! local start offset, or within the compacted range (`raft-cut-below-log-start`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -29,6 +29,7 @@ use ottla_log::disk::Lane;
 use ottla_log::entry::{EntryBody, EntrySummary, RaftEntryKind};
 use ottla_log::journal::Journal;
 use ottla_log::{Checkpoint, Log, LogError, SegmentInfo};
+use ottla_state::archive::ArchiveMarks;
 use ottla_state::transaction_state::TransactionOffsets;
 use ottla_state::{CommittedEntry, Payload};
 use tokio::sync::oneshot;
@@ -61,6 +62,8 @@ pub struct AppliedState {
     pub log_start: Offset,
     /// The open and aborted transactions that determine what `read_committed` consumers see.
     pub transactions: TransactionOffsets,
+    /// The local start offset and the phase of the partition's restore.
+    pub archive: ArchiveMarks,
     /// The term of the last applied blank entry. The leader of that term has applied all entries of
     /// earlier terms. A group's only voter may report its term before it appends that entry.
     pub blank_term: Option<Term>,
@@ -434,12 +437,13 @@ impl Applier {
             let (next_offset, blank_term) = (self.next_offset, self.blank_term);
             // Only the applier modifies the state machine, so the log start offset cannot change
             // before the observer is notified.
-            let (log_start, transactions) = self.machine.marks();
+            let (log_start, transactions, archive) = self.machine.marks();
             self.observer.applied(AppliedState {
                 last,
                 next_offset,
                 log_start,
                 transactions,
+                archive,
                 blank_term,
             });
         }
@@ -602,8 +606,9 @@ impl Applier {
         let id = self.log.id();
         match self.snapshots {
             SnapshotSource::AtLogStart => {
+                let (log_start, _, archive) = self.machine.marks();
                 let (limit, purged) = (
-                    self.machine.log_start().max(self.log.cleaned().cut_limit),
+                    log_start.max(archive.local_start).max(self.log.cleaned().cut_limit),
                     self.log.state().purged,
                 );
                 self.journal

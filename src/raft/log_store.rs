@@ -781,8 +781,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, upto: RaftLogId) -> Result<(), io::Error> {
         self.log.purge(log_id(&upto)).map_err(to_io)?;
-        // The purge point is at or below the log start offset or the end of the compacted range, so
-        // clients never read the segments before it.
+        // The purge point is at or below the log start offset, the local start offset or the end of
+        // the compacted range, so clients never read the segments before it.
         self.log.delete_before(Offset(i64::MAX));
         Ok(())
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_base::ids::Offset;
 use ottla_base::sync::Mutex;
+use ottla_state::archive::ArchiveMarks;
 use ottla_state::transaction_state::TransactionOffsets;
 use ottla_state::{CommittedEntry, MachineError, StateMachine};
 
@@ -38,9 +39,9 @@ pub trait SharedMachine: Send + Sync + 'static {
     /// Returns the log start offset. See [`StateMachine::log_start`].
     fn log_start(&self) -> Offset;
 
-    /// Returns [`StateMachine::log_start`] and [`StateMachine::transaction_marks`], read under a
-    /// single lock acquisition.
-    fn marks(&self) -> (Offset, TransactionOffsets);
+    /// Returns [`StateMachine::log_start`], [`StateMachine::transaction_marks`] and
+    /// [`StateMachine::archive_marks`], read under a single lock acquisition.
+    fn marks(&self) -> (Offset, TransactionOffsets, ArchiveMarks);
 
     /// Returns the estimated size of a snapshot. See [`StateMachine::snapshot_size_hint`].
     fn snapshot_size_hint(&self) -> u64;
@@ -74,9 +75,10 @@ impl<M: StateMachine> SharedMachine for Mutex<M, M::Lock> {
         self.lock().log_start()
     }
 
-    fn marks(&self) -> (Offset, TransactionOffsets) {
+    fn marks(&self) -> (Offset, TransactionOffsets, ArchiveMarks) {
         let machine = self.lock();
-        (machine.log_start(), machine.transaction_marks())
+        let (transactions, archive) = (machine.transaction_marks(), machine.archive_marks());
+        (machine.log_start(), transactions, archive)
     }
 
     fn snapshot_size_hint(&self) -> u64 {

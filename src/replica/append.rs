@@ -13,7 +13,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::state::Replica;
-use crate::submission::{Submission, SubmitError, Submitted};
+use crate::submission::{Request, Submission, SubmitError, Submitted};
 
 /// How often a pending append checks whether the leader still holds its lease.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -87,6 +87,26 @@ impl Replica {
             outcome,
             cut_off: None,
         }
+    }
+}
+
+impl Replica {
+    /// Submits a batch of a restore, which must have no producer id. It fails with
+    /// [`SubmitError::NotLeader`] unless it gets the base offset in its header.
+    pub async fn append_restored(
+        &self,
+        batch: Bytes,
+        header: BatchHeader,
+    ) -> impl Future<Output = Result<Submitted, SubmitError>> + use<> {
+        let (tell, outcome) = oneshot::channel();
+        let submission = Submission {
+            batch,
+            header,
+            admission: Admission::Unverified,
+            done: Box::new(move |result| drop(tell.send(result))),
+        };
+        self.enqueue(Request::Restored(submission)).await;
+        async { outcome.await.unwrap_or(Err(SubmitError::Unknown)) }
     }
 }
 

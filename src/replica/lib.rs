@@ -7,6 +7,7 @@
 
 mod activity;
 mod append;
+mod archived;
 mod compaction_status;
 mod deprecated;
 mod follower;
@@ -15,6 +16,7 @@ mod open;
 mod proposals;
 mod publisher;
 mod read;
+mod read_failure;
 mod request_queue;
 pub mod set;
 mod state;
@@ -33,7 +35,8 @@ pub use append::{AppendWaitResult, PendingAppend};
 pub use compaction_status::CompactionStatus;
 pub use follower::FollowerState;
 pub use publisher::Publisher;
-pub use read::{ReadFailure, ReadLimit, RepairWait};
+pub use read::{ReadLimit, RepairWait};
+pub use read_failure::ReadFailure;
 pub use set::ReplicaSet;
 pub use state::{Replica, close_log, log_config};
 pub use submission::{Submission, SubmitCallback, SubmitError, Submitted};

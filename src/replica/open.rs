@@ -83,6 +83,7 @@ impl Replica {
             traffic,
             flaws,
             coordinates,
+            archive_reader: std::sync::OnceLock::new(),
         });
 
         replica.group.register();

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Wake;
 
 use ottla_base::ids::{PartitionId, ReplicaId, Term};
 use ottla_base::sync::Mutex;
 use ottla_raft::node::CachedLease;
 use ottla_raft::{AppliedState, Node, Observer};
+use ottla_state::archive::RestorePhase;
 use tokio::sync::Notify;
 
 use crate::activity::Activity;
@@ -25,8 +27,10 @@ pub struct Publisher {
     /// Set when entries are applied or the config changes. Housekeeping clears the flag and uses it
     /// to skip idle partitions.
     pub(super) touched: AtomicBool,
-    /// Set when the log start offset advances, and cleared when the log below it is purged.
+    /// Set when the log start offset or the local start offset advances, and cleared when the log
+    /// below it is purged.
     pub(super) purgeable: AtomicBool,
+    is_restoring: AtomicBool,
     pub(super) housekeeping: Arc<Notify>,
     /// Set when the replica is added to the broker's replica set.
     activity: OnceLock<Arc<Activity>>,
@@ -48,9 +52,20 @@ impl Publisher {
             blank,
             touched,
             purgeable,
+            is_restoring: AtomicBool::new(false),
             housekeeping,
             activity: OnceLock::new(),
         })
+    }
+
+    /// Makes the replica refuse clients until it has applied the end of a restore. Must be called
+    /// before the replica is opened.
+    pub fn expect_restore(&self) {
+        self.is_restoring.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn is_restoring(&self) -> bool {
+        self.is_restoring.load(Ordering::SeqCst)
     }
 
     /// Lists the partition in `activity`, now and whenever it wakes or is touched.
@@ -75,6 +90,13 @@ impl Publisher {
     }
 }
 
+/// Wakes the partition's waiting fetches when a load from the object store has finished.
+impl Wake for Publisher {
+    fn wake(self: Arc<Self>) {
+        self.marks.notify();
+    }
+}
+
 impl Observer for Publisher {
     fn voters(&self, voters: &[BTreeSet<ReplicaId>]) {
         self.node.set_voters(self.id, voters);
@@ -88,14 +110,22 @@ impl Observer for Publisher {
 
     fn applied(&self, state: AppliedState) {
         let log_start = state.log_start;
-        let mut moved = false;
+        let (local_start, mut moved) = (state.archive.local_start, false);
+        if state.archive.restore == RestorePhase::Started {
+            self.expect_restore();
+        }
         self.marks.update(|marks| {
-            moved = marks.log_start != log_start && marks.applied.is_some();
+            moved = (marks.log_start, marks.local_start) != (log_start, local_start)
+                && marks.applied.is_some();
+            marks.local_start = local_start;
             marks.high_watermark = state.next_offset;
             marks.log_start = log_start;
             marks.transactions = state.transactions;
             marks.applied = Some(state.last);
         });
+        if state.archive.restore == RestorePhase::Finished {
+            self.is_restoring.store(false, Ordering::SeqCst);
+        }
 
         let before = std::mem::replace(&mut *self.blank.lock(), state.blank_term);
         if let Some(term) = state.blank_term.filter(|_| before != state.blank_term) {

@@ -8,9 +8,11 @@ use ottla_base::flaws::Flaw;
 use ottla_base::ids::Offset;
 use ottla_flush::blocking::{DiskStopped, on_disk};
 use ottla_log::disk::Lane;
+use ottla_log::object::ObjectTransaction;
 use ottla_log::{AbortedTxn, FetchedBatches, Log, LogReadOutcome, ReadError};
 use tokio::time::{Duration, Instant};
 
+use crate::read_failure::ReadFailure;
 use crate::state::Replica;
 use crate::watermarks::Watermarks;
 
@@ -47,38 +49,75 @@ impl ReadLimit {
     }
 }
 
-/// Why a read failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadFailure {
-    /// The offset is not in the log, or the log cannot be read.
-    #[error(transparent)]
-    Log(#[from] ReadError),
-    /// The broker is stopping.
-    #[error(transparent)]
-    Stopped(#[from] DiskStopped),
-}
-
 /// The deadline for waiting on repairs, shared by all partitions in a request. The timer starts
 /// when the request first hits corruption.
 #[derive(Debug, Default)]
-pub struct RepairWait(Option<Instant>);
+pub struct RepairWait {
+    deadline: Option<Instant>,
+    waits_for_store: bool,
+}
 
 impl RepairWait {
+    /// Also waits a few seconds for the object store, instead of returning no batches.
+    #[must_use]
+    pub const fn with_store() -> Self {
+        Self {
+            deadline: None,
+            waits_for_store: true,
+        }
+    }
+
     fn has_time_left(&mut self) -> bool {
         Instant::now()
             < *self
-                .0
+                .deadline
                 .get_or_insert_with(|| Instant::now() + REPAIR_TIMEOUT)
     }
 }
 
 impl Replica {
     /// Reads whole batches, starting with the one that contains `offset` and stopping at the high
-    /// watermark in `marks` (`read-past-hw`).
+    /// watermark in `marks` (`read-past-hw`). Batches that must first be loaded from the object store
+    /// are not returned; the subscribers of the watermarks are notified once they can be.
     ///
     /// # Errors
     /// Fails if the offset is not in the log or the log cannot be read.
     pub async fn read(
+        &self,
+        marks: Watermarks,
+        offset: Offset,
+        limit: ReadLimit,
+        patience: &mut RepairWait,
+    ) -> Result<FetchedBatches, ReadFailure> {
+        if offset >= marks.local_start {
+            match self.read_local(marks, offset, limit, patience).await {
+                Err(failure) if self.is_archived(offset, &failure) => {}
+                read => return read,
+            }
+        }
+        let read = self.read_remote(marks.high_watermark, offset, limit, patience);
+        Ok(Box::pin(read).await?.0)
+    }
+
+    async fn read_remote(
+        &self,
+        end: Offset,
+        offset: Offset,
+        limit: ReadLimit,
+        patience: &RepairWait,
+    ) -> Result<(FetchedBatches, Vec<AbortedTxn>), ReadFailure> {
+        if offset >= end || (limit.bytes == 0 && !limit.whole_first) {
+            return Ok(Default::default());
+        }
+        let read = self.read_archived(offset, limit.bytes, end, patience.waits_for_store);
+        let read = read.await?;
+        let fetched = limit.enforce(read.fetched);
+        let aborted = read.transactions.iter().filter(|_| fetched.bytes > 0);
+        let aborted = aborted.filter_map(ObjectTransaction::aborted).collect();
+        Ok((fetched, aborted))
+    }
+
+    async fn read_local(
         &self,
         marks: Watermarks,
         offset: Offset,
@@ -152,13 +191,29 @@ impl Replica {
         limit: ReadLimit,
         patience: &mut RepairWait,
     ) -> Result<(FetchedBatches, Vec<AbortedTxn>), ReadFailure> {
+        if offset >= marks.local_start {
+            match self.read_local_committed(marks, offset, limit, patience).await {
+                Err(failure) if self.is_archived(offset, &failure) => {}
+                read => return read,
+            }
+        }
+        Box::pin(self.read_remote(marks.last_stable(), offset, limit, patience)).await
+    }
+
+    async fn read_local_committed(
+        &self,
+        marks: Watermarks,
+        offset: Offset,
+        limit: ReadLimit,
+        patience: &mut RepairWait,
+    ) -> Result<(FetchedBatches, Vec<AbortedTxn>), ReadFailure> {
         let stable = Watermarks {
             high_watermark: marks.last_stable(),
             ..marks
         };
         loop {
             let cleaned = self.log().cleaned();
-            let fetched = self.read(stable, offset, limit, patience).await?;
+            let fetched = self.read_local(stable, offset, limit, patience).await?;
             // Omit aborted transactions in the compacted range. Their markers may be gone, and
             // without the marker a consumer would also skip the producer's later committed records.
             let from = if self.flaws.has(Flaw::AbortsToldOfCleaned) {

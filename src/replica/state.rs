@@ -1,7 +1,7 @@
 //! An open replica: its watermarks, configs, retention and commands.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use ottla_base::flaws::{Flaw, Flaws};
@@ -22,6 +22,7 @@ use ottla_state::producer_state::ExpiredProducer;
 use ottla_state::topic_config::{Durability, TopicConfig};
 use ottla_state::transaction_state::TransactionalProducer;
 use ottla_state::{CommittedEntry, Payload, StateMachine};
+use ottla_store::ArchiveReader;
 use tokio::time::{Duration, Instant};
 
 use crate::compaction_status::CompactionStatus;
@@ -34,6 +35,9 @@ use crate::watermarks::Watermarks;
 
 /// For this long after a replica opens, an unknown producer must start at sequence number 0.
 pub(super) const NEW_FOR: Duration = Duration::from_secs(1);
+
+/// Local retention deletes whole segments, and a new replica copies them.
+const TIERED_SEGMENT_BYTES_MAX: i64 = 128 << 20;
 
 /// A partition's replica on this broker.
 pub struct Replica {
@@ -55,6 +59,7 @@ pub struct Replica {
     pub(super) flaws: Flaws,
     /// Whether this is a coordinator partition, which only needs the log after its last snapshot.
     pub(super) coordinates: bool,
+    pub(super) archive_reader: OnceLock<Arc<ArchiveReader>>,
 }
 
 impl Replica {
@@ -221,6 +226,10 @@ impl Replica {
     }
 
     pub(super) async fn submit_for(&self, submission: Submission, purpose: Purpose) {
+        if self.is_restoring() {
+            self.expect_retry(&submission.header);
+            return (submission.done)(Err(SubmitError::NotLeader));
+        }
         self.enqueue(Request::Batch(submission, purpose)).await;
     }
 
@@ -507,7 +516,8 @@ impl Replica {
                 |_| Ok(false),
             );
         }
-        if !config.delete {
+        // Retention in both tiers is part of the archive's maintenance.
+        if !config.delete || self.tiered_end().is_some() {
             return Ok(None);
         }
 
@@ -531,8 +541,8 @@ impl Replica {
         )
     }
 
-    /// Rolls the active segment so that it can be deleted, if the log start offset has passed all
-    /// of it or compaction has passed part of it. Blocks.
+    /// Rolls the active segment so that it can be deleted, if the log start offset or the local start
+    /// offset has passed all of it, or compaction has passed part of it. Blocks.
     ///
     /// # Errors
     /// Fails on a log error. Housekeeping then retries in its next round.
@@ -551,8 +561,8 @@ impl Replica {
             .log()
             .active_start()
             .is_some_and(|(_, first)| first < removed_below);
-        if !has_removed && (marks.log_start == Offset(0) || marks.log_start != state.log_end_offset)
-        {
+        let start = marks.log_start.max(marks.local_start);
+        if !has_removed && (start == Offset(0) || start != state.log_end_offset) {
             return Ok(());
         }
         self.log()
@@ -601,8 +611,12 @@ pub(super) fn set_flush_intervals(group: &Group, config: &TopicConfig) {
 /// Returns the segment settings for a topic config.
 #[must_use]
 pub fn log_config(config: &TopicConfig) -> LogConfig {
+    let segment_bytes = match config.tiering.is_enabled {
+        true => config.segment_bytes.min(TIERED_SEGMENT_BYTES_MAX),
+        false => config.segment_bytes,
+    };
     LogConfig {
-        segment_bytes: u64::try_from(config.segment_bytes).expect("a checked config is positive"),
+        segment_bytes: u64::try_from(segment_bytes).expect("a checked config is positive"),
         segment_ms: config.segment_ms,
         segment_jitter_ms: config.segment_jitter_ms,
     }

@@ -51,6 +51,8 @@ pub enum SubmitError {
 /// A request to a partition's leader task.
 pub(crate) enum Request {
     Batch(Submission, Purpose),
+    /// A batch of a restore, which must get the base offset in its header.
+    Restored(Submission),
     Command(CommandRequest),
 }
 

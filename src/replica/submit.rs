@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_base::flaws::Flaw;
+use ottla_base::ids::Offset;
 use ottla_log::LogError;
 use ottla_protocol::batch::HEADER_BYTES;
 use ottla_raft::reserve::{Purpose, reserve};
@@ -42,7 +43,11 @@ async fn run(replica: Arc<Replica>) {
         match request {
             Request::Batch(submission, purpose) => {
                 replica.is_written.store(true, Ordering::Relaxed);
-                propose_batch(&replica, &replica.proposals, submission, purpose).await;
+                propose_batch(&replica, &replica.proposals, submission, purpose, None).await;
+            }
+            Request::Restored(submission) => {
+                let (purpose, at) = (Purpose::Records, Some(Offset(submission.header.base_offset)));
+                Box::pin(propose_batch(&replica, &replica.proposals, submission, purpose, at)).await;
             }
             Request::Command(request) => {
                 propose_command(&replica, &replica.proposals, request).await
@@ -108,6 +113,7 @@ async fn propose_batch(
     shared: &ProposalTracker,
     submission: Submission,
     purpose: Purpose,
+    required_offset: Option<Offset>,
 ) {
     let Submission {
         batch,
@@ -185,7 +191,7 @@ async fn propose_batch(
                     term,
                     Command::Conditional(
                         place.index,
-                        place.base_offset,
+                        required_offset.unwrap_or(place.base_offset),
                         ConditionalPayload::Records(batch),
                     ),
                     ended,

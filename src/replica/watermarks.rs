@@ -15,6 +15,8 @@ pub struct Watermarks {
     pub high_watermark: Offset,
     /// The log start offset, which is the first offset that clients can read.
     pub log_start: Offset,
+    /// The local start offset. Offsets below it are read from the object store.
+    pub local_start: Offset,
     /// The last applied entry.
     pub applied: Option<LogId>,
     /// The current term, if this replica is serving as leader.
@@ -82,6 +84,16 @@ struct State {
 }
 
 impl State {
+    fn notify(&mut self) {
+        for (list, token) in self.one_time.drain(..) {
+            if let Some(list) = list.upgrade() {
+                list.push(token);
+            }
+        }
+        self.subscribers
+            .retain(|(list, token)| list.upgrade().map(|list| list.push(*token)).is_some());
+    }
+
     /// Removes the one-time subscriptions of dropped lists, and all but the latest one of each list.
     /// Leaves at least half of the capacity free, so that the cost per subscription is constant.
     fn prune_one_time(&mut self) {
@@ -129,15 +141,13 @@ impl PublishedWatermarks {
             || after.log_start != before.log_start
             || after.term != before.term;
         if moved {
-            for (list, token) in state.one_time.drain(..) {
-                if let Some(list) = list.upgrade() {
-                    list.push(token);
-                }
-            }
-            state
-                .subscribers
-                .retain(|(list, token)| list.upgrade().map(|list| list.push(*token)).is_some());
+            state.notify();
         }
+    }
+
+    /// Wakes the subscribers although the watermarks have not changed.
+    pub(super) fn notify(&self) {
+        self.lock().notify();
     }
 
     /// Subscribes `list` under `token` until the list is dropped. Returns the watermarks as of the

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_archive::Archiver;
 use ottla_base::clock::Clock;
 use ottla_base::ids::{BrokerId, TopicId};
 use ottla_base::sync::Mutex;
@@ -123,6 +124,8 @@ pub struct Context {
     pub transaction_rules: TransactionRules,
     /// The share groups of the partitions that this broker leads.
     pub queues: Arc<Queues>,
+    /// The partitions' objects in the object store.
+    pub archive: Arc<Archiver>,
     /// The bounds on group configs.
     pub group_bounds: Bounds,
     /// The parsed schemas and the registry's API.

@@ -130,6 +130,8 @@ pub fn read(error: &ReadError) -> ErrorCode {
 pub fn replica_read(failure: &ReadFailure) -> ErrorCode {
     match failure {
         ReadFailure::Log(error) => read(error),
+        ReadFailure::Store(error) if error.is_bad_object() => ErrorCode::CORRUPT_MESSAGE,
+        ReadFailure::Store(_) => ErrorCode::KAFKA_STORAGE_ERROR,
         // This code makes the client retry on another broker.
         ReadFailure::Stopped(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
     }

@@ -18,6 +18,9 @@ pub(crate) struct PartitionExtensions {
     /// The delivery state of the share groups. Requires cluster version 7.
     #[prost(message, repeated, tag = "1")]
     pub(crate) queues: Vec<StoredQueue>,
+    /// The encoded state of the archive. Requires cluster version 9.
+    #[prost(bytes = "vec", tag = "2")]
+    pub(crate) archive: Vec<u8>,
 }
 
 /// Appends `extensions` to a snapshot, which must end here.

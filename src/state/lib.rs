@@ -15,6 +15,7 @@
 //! prefix, and golden tests cover them.
 
 pub mod access;
+pub mod archive;
 pub mod compaction;
 mod deprecated;
 mod extensions;
@@ -66,6 +67,11 @@ pub trait StateMachine: Send + 'static {
     /// Returns the transaction offsets that `read_committed` fetches depend on.
     fn transaction_marks(&self) -> TransactionOffsets {
         TransactionOffsets::default()
+    }
+
+    /// Returns the local start offset, below which the log may be purged, and the restore's phase.
+    fn archive_marks(&self) -> archive::ArchiveMarks {
+        archive::ArchiveMarks::default()
     }
 
     /// Returns the approximate size of [`StateMachine::snapshot`] if it is large, and 0 otherwise.

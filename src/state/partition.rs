@@ -1,16 +1,18 @@
 //! The state machine of a topic partition, which tracks the log start offset, producers,
-//! transactions, compaction and share groups.
+//! transactions, compaction, share groups and the archive.
 //!
 //! The log start offset only moves forward. Retention and `DeleteRecords` advance it by proposing
 //! replicated commands.
 
 use bytes::Bytes;
-use ottla_base::ids::{Offset, ProducerId, Timestamp};
+use ottla_base::ids::{Offset, ProducerId, Term, Timestamp};
 use ottla_base::sync::order;
 use ottla_log::cleaned::CompactionTarget;
 use ottla_protocol::marker::Marker;
 use ottla_protocol::record::read_records;
+use prost::Message;
 
+use crate::archive::{ArchiveCommand, ArchiveMarks, ArchiveState, Head, RestorePhase, Upload};
 use crate::compaction::{
     CompactionState, read_compaction_pass, read_completed_pass, write_compaction_pass,
 };
@@ -47,6 +49,8 @@ const CLEAN: u8 = 3;
 const CLEANED: u8 = 4;
 /// Requires cluster version 7.
 const QUEUE: u8 = 5;
+/// Requires cluster version 9.
+const ARCHIVE: u8 = 6;
 
 /// The maximum number of producers in one [`Command::ExpireProducers`].
 pub const EXPIRED_MAX: usize = 10_000;
@@ -65,6 +69,8 @@ pub enum Command {
     Cleaned(Offset, Timestamp),
     /// Changes the delivery state of share groups.
     Queue(QueueCommand),
+    /// Changes the partition's objects in the object store.
+    Archive(Box<ArchiveCommand>),
 }
 
 impl Command {
@@ -90,6 +96,11 @@ impl Command {
             }
             Self::Queue(command) => {
                 let mut out = Writer::tagged(QUEUE);
+                command.write(&mut out);
+                out.finish()
+            }
+            Self::Archive(command) => {
+                let mut out = Writer::tagged(ARCHIVE);
                 command.write(&mut out);
                 out.finish()
             }
@@ -131,6 +142,7 @@ impl Command {
             CLEAN => Self::Clean(read_compaction_pass(&mut from)?),
             CLEANED => read_completed_pass(&mut from).map(|(upto, at)| Self::Cleaned(upto, at))?,
             QUEUE => return QueueCommand::read(from).map(Self::Queue),
+            ARCHIVE => return Ok(Self::Archive(ArchiveCommand::read(from)?.into())),
             tag => {
                 return Err(StateError::Newer {
                     what: "partition command",
@@ -154,6 +166,8 @@ pub struct PartitionState {
     /// The latest value of each key. Present only in a coordinator partition.
     values: Option<Box<LastValues>>,
     queues: QueueStates,
+    /// Boxed, because most partitions never have an archive.
+    archive: Option<Box<ArchiveState>>,
 }
 
 impl PartitionState {
@@ -201,6 +215,68 @@ impl PartitionState {
     #[must_use]
     pub const fn queues(&self) -> &QueueStates {
         &self.queues
+    }
+
+    /// Returns the state of the partition's archive, if it has ever had one or was restored.
+    #[must_use]
+    pub fn archive(&self) -> Option<&ArchiveState> {
+        self.archive.as_deref()
+    }
+
+    /// Returns what a restore needs of the partition, if it has ever had an archive.
+    #[must_use]
+    pub fn head(&self) -> Option<Head> {
+        let archive = self.archive()?;
+        let mut values = Writer::default();
+        self.values.iter().for_each(|it| it.write(&mut values));
+        Some(Head {
+            kind: archive.kind,
+            revision: archive.revision,
+            log_start: self.log_start.0,
+            manifest: archive.manifest.clone(),
+            flushed_for: archive.flushed_for,
+            queues: self.queues.to_stored(),
+            values: values.finish(),
+        })
+    }
+
+    fn touch_archive(&mut self) {
+        self.archive.iter_mut().for_each(|it| it.touch());
+    }
+
+    fn move_log_start(&mut self, offset: Offset) {
+        self.log_start = self.log_start.max(offset);
+        self.queues.trim(self.log_start);
+        if let Some(archive) = &mut self.archive {
+            archive.trim(self.log_start);
+        }
+    }
+
+    fn apply_archive(&mut self, mut command: ArchiveCommand, term: Term) -> Result<(), StateError> {
+        if let ArchiveCommand::Restored(restoration) = &mut command
+            && self.archive_marks().restore != RestorePhase::Finished
+        {
+            self.queues = QueueStates::from_stored(std::mem::take(&mut restoration.queues))?;
+            self.queues.truncate(Offset(restoration.end));
+        }
+        let archive = self.archive.get_or_insert_default();
+        let log_start = archive.apply(command, term, self.log_start);
+        if log_start > self.log_start {
+            self.move_log_start(log_start);
+        }
+        Ok(())
+    }
+
+    /// Adds an object to the manifest of this replica only. Used only by a planted bug.
+    pub fn add_unchecked_upload(&mut self, upload: Upload) {
+        let log_start = self.log_start;
+        self.archive.get_or_insert_default().add(upload, log_start);
+    }
+
+    /// Moves the local start offset of this replica only. Used only by a planted bug.
+    pub fn force_local_start(&mut self, offset: Offset) {
+        let archive = self.archive.get_or_insert_default();
+        archive.local_start = archive.local_start.max(offset.0);
     }
 
     /// Returns the producers that may expire once they are idle, each with the offset of its last
@@ -261,6 +337,7 @@ impl StateMachine for PartitionState {
             Payload::Records { header, batch } => {
                 if let Some(values) = &mut self.values {
                     apply_records(values, batch.ok_or(MachineError::Records)?)?;
+                    self.touch_archive();
                 } else if header.is_control() {
                     let marker = batch
                         .and_then(Marker::decode)
@@ -273,11 +350,14 @@ impl StateMachine for PartitionState {
             }
             Payload::Command(bytes) => {
                 match Command::decode(bytes).map_err(MachineError::Command)? {
-                    Command::LogStart(offset) => {
-                        self.log_start = self.log_start.max(offset);
-                        self.queues.trim(self.log_start);
+                    Command::LogStart(offset) => self.move_log_start(offset),
+                    Command::Queue(command) => {
+                        self.queues.apply(command, self.log_start);
+                        self.touch_archive();
                     }
-                    Command::Queue(command) => self.queues.apply(command, self.log_start),
+                    Command::Archive(command) => self
+                        .apply_archive(*command, entry.id.term)
+                        .map_err(MachineError::Command)?,
                     Command::ExpireProducers(expired) => {
                         expired.into_iter().for_each(|it| self.expire(it))
                     }
@@ -300,6 +380,10 @@ impl StateMachine for PartitionState {
 
     fn transaction_marks(&self) -> TransactionOffsets {
         self.transactions.marks()
+    }
+
+    fn archive_marks(&self) -> ArchiveMarks {
+        self.archive().map(ArchiveState::marks).unwrap_or_default()
     }
 
     fn snapshot_size_hint(&self) -> u64 {
@@ -335,7 +419,9 @@ impl StateMachine for PartitionState {
             self.compaction.write(&mut out);
         }
         let queues = self.queues.to_stored();
-        finish_snapshot(out, &PartitionExtensions { queues })
+        let archive = self.archive().map(Message::encode_to_vec);
+        let archive = archive.unwrap_or_default();
+        finish_snapshot(out, &PartitionExtensions { queues, archive })
     }
 
     fn restore(snapshot: &[u8]) -> Result<Self, MachineError> {
@@ -373,12 +459,15 @@ impl StateMachine for PartitionState {
                 _ => CompactionState::default(),
             };
             let extensions: PartitionExtensions = read_extensions(from)?;
+            let archive = Some(&extensions.archive).filter(|bytes| !bytes.is_empty());
+            let archive = archive.map(|bytes| read_extensions(Reader::new(bytes)));
             Ok(Self {
                 log_start,
                 producers,
                 transactions,
                 compaction,
                 values,
+                archive: archive.transpose()?.map(Box::new),
                 queues: QueueStates::from_stored(extensions.queues)?,
             })
         };

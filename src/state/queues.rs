@@ -120,6 +120,16 @@ impl QueueStates {
         }
     }
 
+    /// Forgets the records from `end` on, which a restore has not brought back.
+    pub(crate) fn truncate(&mut self, end: Offset) {
+        self.runs = 0;
+        for state in self.groups.values_mut() {
+            state.start = state.start.min(end);
+            state.runs.remove_from(end.0);
+            self.runs += state.runs.count();
+        }
+    }
+
     /// Discards all runs. Used only by a planted bug.
     pub(crate) fn forget_runs(&mut self) {
         self.runs = 0;

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod cache;
+pub mod contract;
 pub mod envelope;
 pub mod heads;
 #[cfg(any(test, feature = "test-kit"))]

@@ -25,6 +25,14 @@ pub enum StoreError {
     NotOwner(String),
 }
 
+impl StoreError {
+    /// Returns whether the store works, but the object is missing or corrupt.
+    #[must_use]
+    pub const fn is_bad_object(&self) -> bool {
+        matches!(self, Self::NotFound(_) | Self::Corrupt(_))
+    }
+}
+
 /// How a PUT treats an existing object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PutMode {

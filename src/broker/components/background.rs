@@ -61,6 +61,19 @@ impl BrokerComponents {
             stopping.clone(),
         ));
 
+        let (archive, mut stop) = (Arc::clone(&partitions.archive), stopping.clone());
+        tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = crate::tasks::stopped(&mut stop) => {}
+                () = archive.run() => {}
+            }
+        });
+        let reader = Arc::clone(&partitions.archive.environment().reader);
+        if reader.has_bucket() {
+            tasks.spawn(async move { reader.run().await });
+        }
+
         let cleaner = compaction::cleaner::Cleaner::new(partitions, config);
         tasks.spawn(compaction::scheduler::run(
             Arc::clone(&cleaner),

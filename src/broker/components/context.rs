@@ -55,6 +55,7 @@ impl BrokerComponents {
             transactions: Arc::clone(&self.partitions.transactions),
             transaction_rules: config.into(),
             queues: Arc::clone(&self.partitions.queues),
+            archive: Arc::clone(&self.partitions.archive),
             group_bounds: group_bounds(config),
             schemas: server::schemas::Schemas::default(),
             topics: server::TopicDefaults {

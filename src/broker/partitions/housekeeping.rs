@@ -195,9 +195,10 @@ impl RetentionSweep {
     }
 }
 
-/// Returns whether retention or compaction has made the start of the Raft log obsolete.
+/// Returns whether retention, tiering or compaction has made the start of the Raft log obsolete.
 fn has_removed_prefix(replica: &Replica) -> bool {
-    replica.log_start().max(replica.log().cleaned().cut_limit).0 > 0
+    let start = replica.log_start().max(replica.local_start());
+    start.max(replica.log().cleaned().cut_limit).0 > 0
 }
 
 /// Returns the jobs for one housekeeping round and updates the set of `busy` partitions. If
@@ -297,6 +298,7 @@ impl HousekeepingJob {
     async fn run(self, partitions: &Partitions, look: HousekeepingRound) -> Option<DeletedRecords> {
         if self.touched {
             self.replica.log().mark_flushed();
+            partitions.archive.notify(&self.replica);
             if self.replica.is_compacted() {
                 partitions.compaction_due.add(self.replica.id());
             }

@@ -3,13 +3,15 @@
 //! Corruption found at startup is repaired before the Raft group is opened, so the replica neither
 //! votes nor replicates until then. Corruption found later, by a read or by the scrub, is repaired
 //! while the group keeps running, and the corrupt range is not served in the meantime. If the first
-//! repair attempt fails on a leader, it transfers leadership. If there is no other replica, the
-//! corruption remains until the operator runs `ottla repair`.
+//! repair attempt fails on a leader, it transfers leadership. An open replica of a tiered partition also
+//! takes entries from the object store. If neither has them, the corruption remains until the operator
+//! runs `ottla repair`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use ottla_base::ids::{BrokerId, PartitionId};
@@ -23,7 +25,8 @@ use ottla_metrics::Metrics;
 use ottla_raft::Node;
 use ottla_raft::transport::lending::borrow;
 use ottla_raft::transport::link::Link;
-use ottla_replica::ReplicaSet;
+use ottla_replica::{Replica, ReplicaSet};
+use ottla_store::{ArchiveReader, ArchiveView};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -45,6 +48,7 @@ pub(crate) struct ReplicaRepair {
     /// This broker's Raft node, used to reach the other replicas.
     node: Arc<Node>,
     controller: OnceLock<Weak<ControllerHandle>>,
+    replicas: OnceLock<Weak<ReplicaSet>>,
 }
 
 /// Forwards the corruption reports of one log to `ReplicaRepair`.
@@ -64,6 +68,9 @@ impl CorruptionHandler for CorruptionObserver {
         replica_repair.metrics.corrupt_ranges.inc();
         if self.mends() {
             tracing::error!(partition = %self.id, %damage, "a range of the log is corrupt; fetching it from another replica");
+            replica_repair.schedule_repair(self.id);
+        } else if replica_repair.is_archived(self.id, damage) {
+            tracing::error!(partition = %self.id, %damage, "a range of the log is corrupt; fetching it from the object store");
             replica_repair.schedule_repair(self.id);
         } else {
             tracing::error!(
@@ -95,6 +102,7 @@ impl ReplicaRepair {
             metrics: Arc::clone(metrics),
             node: Arc::clone(node),
             controller,
+            replicas: OnceLock::new(),
         })
     }
 
@@ -105,6 +113,15 @@ impl ReplicaRepair {
     ) -> Arc<ControllerHandle> {
         drop(self.controller.set(Arc::downgrade(&controller)));
         controller
+    }
+
+    fn replica(&self, id: PartitionId) -> Option<Arc<Replica>> {
+        self.replicas.get()?.upgrade()?.get(id)
+    }
+
+    /// Returns whether the object store has the start of a corrupt range.
+    fn is_archived(&self, id: PartitionId, damage: &CorruptRange) -> bool {
+        self.replica(id).and_then(|it| it.tiered_end()) > Some(damage.offsets.start)
     }
 
     /// Registers a log, so that corruption found in it is repaired and other brokers can fetch
@@ -204,7 +221,7 @@ impl ReplicaRepair {
             let mut has_repaired = false;
             for gap in found.gaps {
                 let damage = gap.damage();
-                match fill_gap(log, gap, links).await {
+                match fill_gap(log, gap, links, self.replica(log.id()).as_deref()).await {
                     Ok(from) => {
                         has_repaired = true;
                         self.metrics.mended_ranges.inc();
@@ -224,17 +241,52 @@ impl ReplicaRepair {
     }
 }
 
-/// Fills a gap in the log with entries fetched from each peer in turn. Returns the peer that
-/// supplied the last entries.
+/// Where the entries for a repair come from.
+enum Source<'a> {
+    Peer(&'a Arc<Link>),
+    Archive(&'a ArchiveReader, &'a ArchiveView),
+}
+
+impl Source<'_> {
+    fn name(&self) -> String {
+        match self {
+            Self::Peer(link) => format!("{link:?}"),
+            Self::Archive(..) => "the object store".to_owned(),
+        }
+    }
+
+    async fn entries(&self, id: PartitionId, gap: &RepairableRange) -> Result<Bytes, String> {
+        match self {
+            Self::Peer(link) => borrow(link, id, gap.wanted(), gap.witness).await,
+            // This replica has applied the upload, so the object holds entries of its own log.
+            Self::Archive(reader, view) => {
+                let from = gap.damage().offsets.start;
+                match reader.entries(view, from, gap.wanted()).await {
+                    Ok(entries) if entries.is_empty() => Err("the range is not uploaded yet".to_owned()),
+                    entries => entries.map_err(|error| error.to_string()),
+                }
+            }
+        }
+    }
+}
+
+/// Fills a gap in the log with entries fetched from each peer in turn, and then from the archive
+/// of `replica`. Returns the source of the last entries.
 async fn fill_gap(
     log: &Arc<Log>,
     mut gap: RepairableRange,
     links: &[Arc<Link>],
+    replica: Option<&Replica>,
 ) -> Result<String, String> {
+    let archive = replica.filter(|it| Arc::ptr_eq(it.log(), log));
+    let archive = archive.and_then(Replica::tiered_view);
+    let mut sources: Vec<_> = links.iter().map(|link| Source::Peer(link)).collect();
+    sources.extend(archive.iter().map(|(reader, view)| Source::Archive(reader, view)));
+
     let mut refusals = Vec::new();
-    for link in links {
+    for source in sources {
         loop {
-            let entries = match borrow(link, log.id(), gap.wanted(), gap.witness).await {
+            let entries = match source.entries(log.id(), &gap).await {
                 Ok(entries) => entries,
                 Err(why) => {
                     refusals.push(why);
@@ -251,10 +303,10 @@ async fn fill_gap(
                 .await
                 .map_err(|error| error.to_string())?;
             match outcome {
-                Ok(true) | Err(OnlineRepairError::Gone) => return Ok(format!("{link:?}")),
+                Ok(true) | Err(OnlineRepairError::Gone) => return Ok(source.name()),
                 Ok(false) => {}
                 Err(why) => {
-                    refusals.push(format!("{link:?}: {why}"));
+                    refusals.push(format!("{}: {why}", source.name()));
                     break;
                 }
             }
@@ -318,6 +370,7 @@ pub(crate) async fn run(
     replicas: Arc<ReplicaSet>,
     mut stop: watch::Receiver<bool>,
 ) {
+    drop(repair.replicas.set(Arc::downgrade(&replicas)));
     let mut again: BTreeMap<PartitionId, RepairBackoff> = BTreeMap::new();
     // Repair several logs concurrently, so that a slow copy of cleaned segments does not delay
     // other partitions.

@@ -381,6 +381,9 @@ impl Partitions {
         // Repeat the leadership callback, because the replica may have been elected before it was
         // added to the set.
         self.node.renotify_hook(id);
+        if !replica.log().damage().is_empty() && replica.tiered_end().is_some() {
+            self.replica_repair.schedule_repair(id);
+        }
         if !replica.log().cleaned_damage().is_empty() && replica.log().repairs_corruption() {
             self.replica_repair.schedule_repair(id);
         }
@@ -551,6 +554,7 @@ impl Partitions {
     /// Closes any previously opened log of the partition, so that its files can be reopened or
     /// deleted.
     pub(crate) async fn release_log(&self, id: PartitionId) {
+        self.archive.notify_closed(id);
         if let Some(log) = self.node.groups().log(id) {
             close_log(&log).await;
         }
@@ -631,6 +635,9 @@ impl Partitions {
             Arc::clone(&self.wake_housekeeping),
             Arc::clone(&self.node),
         );
+        if self.controller.read(|it| it.storage().pending_restore(id).is_some()) {
+            published.expect_restore();
+        }
         // A few new partitions are about to be used, but thousands of cores would exhaust memory.
         let is_existing = opened
             .log
@@ -656,7 +663,9 @@ impl Partitions {
         let config = Arc::clone(&wanted.config);
         let opened =
             Replica::open_with(group, opened.machine, config, published, may_hibernate).await;
-        opened.map_err(|error| OpenPartitionError::Offline(error.to_string()))
+        let replica = opened.map_err(|error| OpenPartitionError::Offline(error.to_string()))?;
+        replica.set_archive_reader(&self.archive.environment().reader);
+        Ok(replica)
     }
 }
 

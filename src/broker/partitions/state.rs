@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_archive::Archiver;
 use ottla_base::clock::Clock;
 use ottla_base::ids::{PartitionId, Term};
 use ottla_base::sync::Mutex;
@@ -44,6 +45,7 @@ pub(crate) struct Partitions {
     pub(crate) coordinators: Arc<GroupCoordinators>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) queues: Arc<Queues>,
+    pub(crate) archive: Arc<Archiver>,
     pub(crate) group_setup: GroupSetup,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) replica_repair: Arc<online_repair::ReplicaRepair>,
@@ -61,8 +63,12 @@ impl Partitions {
     /// serving), and starts or stops its coordinator. Returns whether the replica is open.
     pub(crate) fn set_serving_term(&self, id: PartitionId, term: Option<Term>) -> bool {
         let Some(replica) = self.replicas.get(id) else {
+            self.archive.notify_closed(id);
             return false;
         };
+        self.archive.notify(&replica);
+        // The restore repeats this call when it has finished.
+        let term = term.filter(|_| !replica.is_restoring());
         replica.serves(term);
         if replica.coordinates() {
             match term {

@@ -2,8 +2,9 @@
 //! timestamp.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::time::Duration;
 
+use futures::StreamExt;
 use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Term, Timestamp, TopicId};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::list_offsets::{
@@ -13,8 +14,8 @@ use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use ottla_protocol::value::Text;
 use ottla_replica::Replica;
 use ottla_state::access::Operation;
+use tokio::time::{Instant, timeout_at};
 
-use super::on_disk::on_disk;
 use crate::call::Call;
 use crate::error;
 
@@ -27,6 +28,10 @@ const CONSUMER: i32 = -1;
 /// offsets even if it is not the leader.
 const THIS_REPLICA: i32 = -2;
 const UNKNOWN: i64 = -1;
+/// How long lookups wait for the object store at most. Clients give up after 30 seconds.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The number of one request's lookups that wait for the object store at a time.
+const CONCURRENT_STORE_LOOKUPS: usize = 16;
 
 /// The offset that a request's timestamp field selects. Negative timestamps are sentinel values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,9 +39,11 @@ enum OffsetQuery {
     Latest,
     Earliest,
     MaxTimestamp,
-    /// The last offset uploaded to tiered storage, or the first offset pending upload. Ottla has no
-    /// tiered storage.
-    Tiered,
+    EarliestLocal,
+    /// The last offset in the object store.
+    LatestTiered,
+    /// The first offset that is not uploaded yet.
+    EarliestPending,
     Time(Timestamp),
 }
 
@@ -48,10 +55,9 @@ impl OffsetQuery {
             -1 => (Self::Latest, 0),
             -2 => (Self::Earliest, 0),
             -3 => (Self::MaxTimestamp, 7),
-            // The earliest local offset. Without tiered storage, it equals the earliest offset.
-            -4 => (Self::Earliest, 8),
-            -5 => (Self::Tiered, 9),
-            -6 => (Self::Tiered, 11),
+            -4 => (Self::EarliestLocal, 8),
+            -5 => (Self::LatestTiered, 9),
+            -6 => (Self::EarliestPending, 11),
             0.. => (Self::Time(Timestamp(timestamp)), 0),
             _ => return None,
         };
@@ -79,6 +85,8 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
 
     let mut places: HashMap<Text, usize> = HashMap::new();
     let mut topics: Vec<ListOffsetsTopicResponse> = Vec::new();
+    let (replica_id, read_committed) = (request.replica_id, request.isolation_level > 0);
+    let mut deferred = Vec::new();
     for topic in request.topics {
         let id = call.context.controller.topic_id(&topic.name);
         let allowed = call.check_topic(Operation::Describe, &topic.name);
@@ -97,22 +105,34 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
             ) {
                 (None, _) => continue,
                 (_, Err(code)) => Err(code),
-                (Some(1), _) => {
-                    look_up_offset(
-                        call,
-                        id,
-                        &asked,
-                        request.replica_id,
-                        request.isolation_level > 0,
-                    )
-                    .await
+                (Some(1), _) if may_need_store(call, id, &asked) => {
+                    let partitions = &mut topics[place].partitions;
+                    deferred.push((place, partitions.len(), id, asked));
+                    partitions.push(ListOffsetsPartitionResponse::default());
+                    continue;
                 }
+                (Some(1), _) => look_up_offset(call, id, &asked, replica_id, read_committed).await,
                 (Some(_), _) => Err(ErrorCode::INVALID_REQUEST),
             };
             topics[place]
                 .partitions
                 .push(partition_response(call, asked.partition_index, found));
         }
+    }
+
+    let asked_timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
+    let timeout = asked_timeout.map_or(STORE_TIMEOUT, Duration::from_millis);
+    let deadline = Instant::now() + timeout.min(STORE_TIMEOUT);
+    let mut lookups = futures::stream::iter(deferred)
+        .map(|(place, at, id, asked)| async move {
+            let lookup = look_up_offset(call, id, &asked, replica_id, read_committed);
+            let found = timeout_at(deadline, lookup).await;
+            let found = found.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
+            (place, at, partition_response(call, asked.partition_index, found))
+        })
+        .buffer_unordered(CONCURRENT_STORE_LOOKUPS);
+    while let Some((place, at, response)) = lookups.next().await {
+        topics[place].partitions[at] = response;
     }
 
     topics.sort_by_key(|topic| {
@@ -178,7 +198,7 @@ async fn look_up_offset(
     let marks = replica.watermarks();
     // Lag exporters and the console list the offsets of idle partitions, which must stay idle.
     if marks.term.is_none() && replica_id != THIS_REPLICA {
-        replica.mark_in_use(tokio::time::Instant::now());
+        replica.mark_in_use(Instant::now());
     }
     if replica_id != THIS_REPLICA {
         error::leader_epoch(marks.term, asked.current_leader_epoch)?;
@@ -197,48 +217,52 @@ async fn look_up_offset(
     Ok(match wanted {
         OffsetQuery::Latest => at(end, marks.term),
         OffsetQuery::Earliest => at(marks.log_start, replica.epoch_at(marks.log_start)),
-        OffsetQuery::Tiered => OffsetLookup {
-            offset: UNKNOWN,
-            timestamp: UNKNOWN,
-            epoch: None,
+        OffsetQuery::EarliestLocal => {
+            let offset = marks.log_start.max(marks.local_start);
+            at(offset, replica.epoch_at(offset))
+        }
+        OffsetQuery::LatestTiered => match replica.tiered_end().filter(|end| end.0 > 0) {
+            Some(end) => at(end.plus(-1), replica.epoch_at(end.plus(-1))),
+            None => at(Offset(UNKNOWN), None),
         },
+        OffsetQuery::EarliestPending if replica.config().tiering.is_enabled => {
+            let offset = replica.tiered_end().unwrap_or_default().max(marks.log_start);
+            at(offset, replica.epoch_at(offset))
+        }
+        OffsetQuery::EarliestPending => at(Offset(UNKNOWN), None),
         OffsetQuery::MaxTimestamp | OffsetQuery::Time(_) => {
-            by_time(call, &replica, wanted, marks.log_start, end).await?
+            Box::pin(by_time(&replica, wanted, marks.log_start, end)).await?
         }
     })
 }
 
 async fn by_time(
-    call: &Call,
     replica: &Replica,
     wanted: OffsetQuery,
     start: Offset,
     end: Offset,
 ) -> Result<OffsetLookup, ErrorCode> {
-    let log = Arc::clone(replica.log());
-    let search = move || match wanted {
-        OffsetQuery::Time(timestamp) => log.offset_for_time(timestamp, start..end),
-        _ => log.max_timestamp(start..end),
+    let found = match wanted {
+        OffsetQuery::Time(timestamp) => replica.offset_for_time(timestamp, start, end).await,
+        _ => replica.max_timestamp(start, end).await,
     };
-    Ok(
-        match on_disk(call, search)
-            .await?
-            .map_err(|failure| error::read(&failure))?
-        {
-            Some(found) => OffsetLookup {
-                offset: found.offset.0,
-                timestamp: found.timestamp.0,
-                epoch: Some(found.epoch),
-            },
-            None => OffsetLookup {
-                offset: UNKNOWN,
-                timestamp: UNKNOWN,
-                epoch: None,
-            },
-        },
-    )
+    let found = found.map_err(|failure| error::replica_read(&failure))?;
+    Ok(OffsetLookup {
+        offset: found.map_or(UNKNOWN, |it| it.offset.0),
+        timestamp: found.map_or(UNKNOWN, |it| it.timestamp.0),
+        epoch: found.and_then(|it| it.epoch),
+    })
 }
 
+/// Returns whether a lookup may have to wait for the object store.
+fn may_need_store(call: &Call, topic: Option<TopicId>, asked: &ListOffsetsPartition) -> bool {
+    let query = OffsetQuery::from_wire(asked.timestamp, call.version());
+    let partition = PartitionIndex(asked.partition_index);
+    matches!(query, Some(OffsetQuery::MaxTimestamp | OffsetQuery::Time(_)))
+        && topic
+            .and_then(|topic| call.context.replicas.get(PartitionId { topic, partition }))
+            .is_some_and(|replica| replica.local_start() > replica.log_start())
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -96,6 +96,12 @@ impl Runs {
         }
     }
 
+    /// Removes the states of the offsets from `offset` on.
+    pub(super) fn remove_from(&mut self, offset: i64) {
+        self.split_at(offset);
+        self.0.split_off(&offset);
+    }
+
     /// Sets the state of the unfinished offsets in `offsets`, and returns their number. Finished
     /// records stay finished, so a command may be applied twice.
     pub(super) fn set_unfinished(&mut self, offsets: Range<i64>, state: RecordState) -> i64 {

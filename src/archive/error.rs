@@ -1,0 +1,33 @@
+//! The error of an archive task.
+
+use ottla_controller::handle::Unavailable;
+use ottla_flush::blocking::DiskStopped;
+use ottla_log::{LogError, ReadError};
+use ottla_replica::SubmitError;
+use ottla_store::StoreError;
+
+/// Why an archive task failed. The task is repeated later.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    /// A request to the store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The partition did not commit an entry.
+    #[error(transparent)]
+    Submit(#[from] SubmitError),
+    /// The local log failed.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The local log cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The broker is stopping.
+    #[error(transparent)]
+    Stopped(#[from] DiskStopped),
+    /// The controller has no leader.
+    #[error(transparent)]
+    Controller(#[from] Unavailable),
+    /// Any other cause.
+    #[error("{0}")]
+    Other(String),
+}

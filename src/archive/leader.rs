@@ -1,0 +1,77 @@
+//! A partition's leader in one term, as the archive tasks use it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_base::ids::{Offset, Term};
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::Lane;
+use ottla_log::{Log, ReadError};
+use ottla_raft::reserve::Purpose;
+use ottla_replica::{Replica, SubmitError};
+use ottla_state::archive::{ArchiveCommand, ArchiveState, Manifest};
+use ottla_state::partition::Command;
+use ottla_store::ArchiveView;
+use ottla_store::names::Author;
+
+use crate::environment::Environment;
+use crate::error::ArchiveError;
+
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A replica that may propose in `term`. It may have been deposed since.
+pub(crate) struct Leader<'a> {
+    pub(crate) environment: &'a Environment,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) term: Term,
+}
+
+impl Leader<'_> {
+    /// Returns the committed state of the archive, and the log start offset.
+    pub(crate) fn state(&self) -> (ArchiveState, Offset) {
+        let machine = self.replica.machine().lock();
+        let archive = machine.archive().cloned();
+        (archive.unwrap_or_default(), machine.log_start())
+    }
+
+    pub(crate) fn view(&self, manifest: Manifest) -> ArchiveView {
+        let id = self.replica.id();
+        ArchiveView { id, manifest }
+    }
+
+    pub(crate) fn now(&self) -> i64 {
+        self.environment.clock.now().0
+    }
+
+    /// Checks that the cluster owns the prefix, and returns what names this leader's objects.
+    pub(crate) async fn author(&self) -> Result<Author, ArchiveError> {
+        let generation = self.environment.bucket()?.generation().await?;
+        let term = self.term.0;
+        Ok(Author { generation, term })
+    }
+
+    pub(crate) async fn commit(&self, command: ArchiveCommand) -> Result<(), ArchiveError> {
+        self.commit_command(&Command::Archive(command.into())).await
+    }
+
+    /// Commits a command in this term. It may use the reserve of a full disk, which it may free.
+    pub(crate) async fn commit_command(&self, command: &Command) -> Result<(), ArchiveError> {
+        let commit = self.replica.command_in_term(self.term, Purpose::Commands, command.encode());
+        let outcome = tokio::time::timeout(COMMIT_TIMEOUT, commit).await;
+        Ok(outcome.unwrap_or(Err(SubmitError::Unknown))?)
+    }
+
+    /// Runs blocking work on the log.
+    pub(crate) async fn on_log<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Log) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ArchiveError> {
+        let replica = Arc::clone(&self.replica);
+        let work = move || {
+            let outcome = work(replica.log());
+            replica.shrink_if_hibernating();
+            outcome
+        };
+        Ok(on_disk(&self.environment.disk, Lane::Background, work).await??)
+    }
+}

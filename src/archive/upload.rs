@@ -1,0 +1,133 @@
+//! Uploads the next range of a log, and the pages of its manifest.
+
+use bytes::Bytes;
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::RaftIndex;
+use ottla_log::Log;
+use ottla_log::object::{ExportLimits, ExportedRange, MarkerScan};
+use ottla_protocol::batch::crc32c;
+use ottla_state::archive::{ArchiveCommand, ArchiveKind, CompactionProgress, Page, Row, Upload};
+use ottla_store::names::row_path;
+use prost::Message;
+
+use crate::error::ArchiveError;
+use crate::leader::Leader;
+
+impl Leader<'_> {
+    /// Uploads one object and commits it. Returns without one if compaction has interfered.
+    pub(crate) async fn upload(&self, markers: &mut MarkerScan) -> Result<(), ArchiveError> {
+        let (environment, flaws) = (self.environment, self.environment.flaws);
+        let _permit = environment.shared.uploads.acquire().await;
+        // Checked first, so that nothing is read while the store is down.
+        let author = self.author().await?;
+
+        let ((state, log_start), marks) = (self.state(), self.replica.watermarks());
+        let manifest = state.growing();
+        let from = manifest.next_offset(log_start);
+        let from_index = manifest.end_index.filter(|_| from.0 == manifest.end).map(RaftIndex);
+        let limits = ExportLimits {
+            object_bytes: environment.settings.object_bytes,
+            chunk_bytes: environment.settings.chunk_bytes,
+            end: if flaws.has(Flaw::UploadUncommitted) {
+                self.replica.log().state().log_end_offset
+            } else if flaws.has(Flaw::UploadUnstable) {
+                marks.high_watermark
+            } else {
+                marks.last_stable()
+            },
+            high_watermark: marks.high_watermark,
+            flaws,
+        };
+        if from >= limits.end {
+            return Ok(());
+        }
+        let (is_tiered, mut scan) = (state.kind() == ArchiveKind::Tiered, std::mem::take(markers));
+        let before = self.replica.log().cleaned();
+        let export = move |log: &Log| {
+            let range = match is_tiered {
+                true => log.export_entries(from, from_index, limits, &mut scan),
+                false => log.export_batches(from, limits, &mut scan),
+            };
+            Ok((range?, scan))
+        };
+        let range;
+        (range, *markers) = self.on_log(export).await?;
+
+        let after = self.replica.log().cleaned();
+        let has_lost_tombstones =
+            manifest.may_miss_tombstones(after.horizon) || after.horizon > from.max(before.end);
+        if !is_tiered && has_lost_tombstones {
+            return Ok(());
+        }
+        let compaction = (!is_tiered).then_some(CompactionProgress {
+            least_cleaned: before.end.0,
+            least_horizon: before.horizon.0,
+            most_cleaned: if after.end > from { after.end.0 } else { 0 },
+        });
+        let at = self.now();
+        let mut row = Row {
+            generation: author.generation,
+            term: author.term,
+            nonce: environment.random_u64(),
+            ..row_of(&range, at)
+        };
+        if flaws.has(Flaw::ObjectNameReused) {
+            (row.nonce, row.stored_end) = (0, row.first + (1 << 40));
+        }
+
+        let stored = self.put(&row, range.object).await;
+        stored.or_else(|error| flaws.has(Flaw::UploadCommittedEarly).then_some(()).ok_or(error))?;
+        let upload = Upload {
+            row,
+            end_index: range.end_index.map(|index| index.0),
+            compaction,
+            at,
+        };
+        self.commit(ArchiveCommand::Uploaded(upload)).await?;
+        let is_first_of_term = manifest.rows.last().is_some_and(|last| last.term != row.term);
+        if flaws.has(Flaw::UploadUnchecked) && is_first_of_term {
+            self.replica.machine().lock().add_unchecked_upload(upload);
+        }
+        Ok(())
+    }
+
+    /// Moves the manifest's newest level into a page.
+    pub(crate) async fn write_page(&self) -> Result<(), ArchiveError> {
+        let author = self.author().await?;
+        let rows = self.state().0.growing().newest_level().to_vec();
+        let Some(summary) = Row::summary(&rows) else {
+            return Ok(());
+        };
+        let page = Page { rows }.encode_to_vec();
+        let row = Row {
+            generation: author.generation,
+            term: author.term,
+            nonce: self.environment.random_u64(),
+            index_bytes: page.len() as u64,
+            index_crc: crc32c(&[&page]),
+            ..summary
+        };
+        self.put(&row, page.into()).await?;
+        self.commit(ArchiveCommand::Paged(row)).await
+    }
+
+    async fn put(&self, row: &Row, object: Bytes) -> Result<(), ArchiveError> {
+        let (bucket, name) = (self.environment.bucket()?, row_path(self.replica.id(), row));
+        Ok(bucket.put(row.generation, &name, object).await?)
+    }
+}
+
+fn row_of(range: &ExportedRange, now: i64) -> Row {
+    let max_timestamp = range.max_timestamp.0;
+    Row {
+        first: range.first.0,
+        end: range.end.0,
+        stored_end: range.end.0,
+        bytes: range.entry_bytes,
+        max_timestamp,
+        retained_from: if range.has_untimed { now.max(max_timestamp) } else { max_timestamp },
+        index_bytes: range.object.len() as u64 - range.entry_bytes,
+        index_crc: range.footer_crc,
+        ..Row::default()
+    }
+}

@@ -1,0 +1,18 @@
+//! The replicated record of a partition's objects in the object store (decision 30).
+//!
+//! All types here are encoded with Protocol Buffers, in the log and in the store. Field numbers must
+//! never be reused.
+
+mod command;
+mod head;
+mod manifest;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use command::{
+    Adoption, ArchiveCommand, ArchiveKind, Beginning, Cleanup, Publication, Restoration, Upload,
+};
+pub use head::Head;
+pub use manifest::{CompactionProgress, Manifest, Page, Row};
+pub use state::{ArchiveMarks, ArchiveState, RestorePhase};

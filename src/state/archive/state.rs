@@ -1,0 +1,266 @@
+//! Applies archive commands.
+
+use ottla_base::ids::{Offset, Term};
+use prost::{Enumeration, Message};
+
+use super::command::{
+    Adoption, ArchiveCommand, ArchiveKind, Beginning, Cleanup, Publication, Restoration, Upload,
+};
+use super::manifest::{CompactionProgress, Manifest};
+
+/// Each part of the store is searched for orphans twice, because a PUT may take effect late.
+const SEARCHES: u32 = 2;
+
+/// How far a partition's restore has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+pub enum RestorePhase {
+    /// No restore has started.
+    None = 0,
+    /// The log is being filled.
+    Started = 1,
+    /// The partition was restored.
+    Finished = 2,
+}
+
+/// The part of an archive's state that is published with the watermarks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ArchiveMarks {
+    /// Offsets below this one are read from the store.
+    pub local_start: Offset,
+    /// How far the partition's restore has come.
+    pub restore: RestorePhase,
+}
+
+/// The replicated state of a partition's archive.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ArchiveState {
+    /// What the archive holds.
+    #[prost(enumeration = "ArchiveKind", tag = "1")]
+    pub kind: i32,
+    /// The objects.
+    #[prost(message, required, tag = "2")]
+    pub manifest: Manifest,
+    /// The manifest that replaces `manifest` once it reaches as far.
+    #[prost(message, optional, tag = "3")]
+    pub rebuild: Option<Manifest>,
+    /// Replicas need no local files below this offset.
+    #[prost(int64, tag = "4")]
+    pub local_start: i64,
+    /// No record below the local start offset has a higher timestamp.
+    #[prost(sint64, tag = "5")]
+    pub remote_max_timestamp: i64,
+    /// A number that grows with every change that a head would show.
+    #[prost(uint64, tag = "6")]
+    pub revision: u64,
+    /// The last head.
+    #[prost(message, optional, tag = "7")]
+    pub published: Option<Publication>,
+    /// The time of the last upload.
+    #[prost(sint64, tag = "8")]
+    pub uploaded_at: i64,
+    /// The controller index of the latest copy for which everything was uploaded.
+    #[prost(uint64, tag = "9")]
+    pub flushed_for: u64,
+    /// No object ends at or below this offset.
+    #[prost(int64, tag = "10")]
+    pub expired_to: i64,
+    /// The number of searches for orphans that are still needed.
+    #[prost(uint32, tag = "11")]
+    pub searches_due: u32,
+    /// The next search covers the objects that end at or above this offset.
+    #[prost(int64, tag = "12")]
+    pub search_from: i64,
+    /// The end of the manifest at the last search.
+    #[prost(int64, tag = "13")]
+    pub searched_to: i64,
+    /// The time of the last search, or 0 if the next one must not wait.
+    #[prost(sint64, tag = "14")]
+    pub searched_at: i64,
+    /// How far the partition's restore has come.
+    #[prost(enumeration = "RestorePhase", tag = "15")]
+    pub restore: i32,
+}
+
+impl ArchiveState {
+    /// Returns the values that readers see.
+    #[must_use]
+    pub fn marks(&self) -> ArchiveMarks {
+        ArchiveMarks {
+            local_start: Offset(self.local_start),
+            restore: self.restore(),
+        }
+    }
+
+    /// Returns the manifest that uploads extend.
+    #[must_use]
+    pub fn growing(&self) -> &Manifest {
+        self.rebuild.as_ref().unwrap_or(&self.manifest)
+    }
+
+    fn growing_mut(&mut self) -> &mut Manifest {
+        self.rebuild.as_mut().unwrap_or(&mut self.manifest)
+    }
+
+    /// Returns whether the archive has changed since its last head.
+    #[must_use]
+    pub fn is_unpublished(&self) -> bool {
+        self.kind() != ArchiveKind::None
+            && self.published.is_none_or(|it| it.revision != self.revision)
+    }
+
+    /// Records a change of the state that heads contain.
+    pub(crate) fn touch(&mut self) {
+        self.revision += u64::from(self.kind() != ArchiveKind::None);
+    }
+
+    pub(crate) fn trim(&mut self, log_start: Offset) {
+        self.manifest.trim(log_start);
+        self.rebuild.iter_mut().for_each(|it| it.trim(log_start));
+        self.finish_rebuild(log_start);
+        self.touch();
+    }
+
+    /// Applies a command that was committed in `term`. Returns the new log start offset.
+    pub(crate) fn apply(&mut self, command: ArchiveCommand, term: Term, log_start: Offset) -> Offset {
+        match command {
+            ArchiveCommand::Begin(beginning) => return self.begin(beginning, log_start),
+            // Without the term check, a later leader could delete the object as an orphan.
+            ArchiveCommand::Uploaded(upload) => {
+                let is_valid = self.kind() != ArchiveKind::None && upload.row.term == term.0;
+                if is_valid && self.growing().is_continued_by(&upload.row, log_start) {
+                    self.add(upload, log_start);
+                }
+            }
+            ArchiveCommand::Paged(page) => {
+                if page.term == term.0 && self.growing_mut().replace_with_page(page) {
+                    self.touch();
+                }
+                self.searches_due = SEARCHES;
+            }
+            ArchiveCommand::Published(publication) => self.publish(publication),
+            ArchiveCommand::Cleaned(cleanup) => self.record_cleanup(cleanup),
+            ArchiveCommand::Flushed(index) => {
+                self.flushed_for = self.flushed_for.max(index);
+                self.touch();
+            }
+            ArchiveCommand::Rebuild(began_at) if self.kind() == ArchiveKind::Compacted => {
+                self.rebuild = Some(Manifest {
+                    began_at,
+                    ..Manifest::default()
+                });
+                self.finish_rebuild(log_start);
+            }
+            ArchiveCommand::Rebuild(_) => {}
+            ArchiveCommand::Adopted(adoption) => return self.adopt(adoption, log_start),
+            ArchiveCommand::RestoreStarted(()) => {
+                self.restore = self.restore.max(RestorePhase::Started.into());
+            }
+            ArchiveCommand::Restored(restoration) => return self.end_restore(restoration, log_start),
+        }
+        log_start
+    }
+
+    fn begin(&mut self, beginning: Beginning, log_start: Offset) -> Offset {
+        if self.kind == beginning.kind {
+            return log_start;
+        }
+        let had_objects = self.kind() != ArchiveKind::None;
+        self.kind = beginning.kind;
+        self.manifest = Manifest {
+            began_at: beginning.at,
+            ..Manifest::default()
+        };
+        (self.rebuild, self.published, self.uploaded_at) = (None, None, 0);
+        self.revision += 1;
+        self.search_everything();
+        if !had_objects {
+            self.searched_at = beginning.at;
+        }
+        log_start.max(Offset(self.local_start))
+    }
+
+    /// Adds an object without checking it.
+    pub(crate) fn add(&mut self, upload: Upload, log_start: Offset) {
+        let manifest = self.growing_mut();
+        manifest.rows.push(upload.row);
+        (manifest.end, manifest.end_index) = (upload.row.end, upload.end_index);
+        let merge = |a: CompactionProgress, b: CompactionProgress| CompactionProgress {
+            least_cleaned: a.least_cleaned.min(b.least_cleaned),
+            least_horizon: a.least_horizon.min(b.least_horizon),
+            most_cleaned: a.most_cleaned.max(b.most_cleaned),
+        };
+        manifest.compaction = manifest.compaction.into_iter().chain(upload.compaction).reduce(merge);
+        (self.uploaded_at, self.searches_due) = (upload.at, SEARCHES);
+        self.finish_rebuild(log_start);
+        self.touch();
+    }
+
+    fn finish_rebuild(&mut self, log_start: Offset) {
+        let end = Offset(self.manifest.end);
+        if let Some(rebuilt) = self.rebuild.take_if(|it| it.next_offset(log_start) >= end) {
+            self.manifest = rebuilt;
+            self.search_everything();
+            self.touch();
+        }
+    }
+
+    fn search_everything(&mut self) {
+        (self.search_from, self.searched_to) = (0, 0);
+        (self.searches_due, self.searched_at) = (SEARCHES, 0);
+    }
+
+    fn publish(&mut self, publication: Publication) {
+        self.published = Some(publication);
+        let advances = (self.local_start + 1..=self.manifest.end).contains(&publication.local_start);
+        if advances && self.kind() == ArchiveKind::Tiered {
+            self.local_start = publication.local_start;
+            self.remote_max_timestamp = self.remote_max_timestamp.max(publication.max_timestamp);
+        }
+    }
+
+    fn record_cleanup(&mut self, cleanup: Cleanup) {
+        self.expired_to = self.expired_to.max(cleanup.expired_to);
+        if let Some(at) = cleanup.searched_at {
+            (self.search_from, self.searched_to) = (self.searched_to, self.manifest.end);
+            (self.searches_due, self.searched_at) = (self.searches_due.saturating_sub(1), at);
+        }
+    }
+
+    /// Continues a manifest whose records this Raft group's log does not have.
+    fn take_manifest(&mut self, manifest: Manifest) {
+        if self.kind() == ArchiveKind::Tiered {
+            self.local_start = self.local_start.max(manifest.end);
+            self.remote_max_timestamp = manifest.max_timestamp();
+        }
+        self.manifest = Manifest {
+            end_index: None,
+            ..manifest
+        };
+        self.published = None;
+    }
+
+    fn adopt(&mut self, adoption: Adoption, log_start: Offset) -> Offset {
+        if self.kind() != ArchiveKind::Tiered || adoption.manifest.end <= self.manifest.end {
+            return log_start;
+        }
+        self.take_manifest(adoption.manifest);
+        self.search_everything();
+        log_start.max(Offset(adoption.log_start))
+    }
+
+    fn end_restore(&mut self, restoration: Restoration, log_start: Offset) -> Offset {
+        if self.restore() == RestorePhase::Finished {
+            return log_start;
+        }
+        self.set_restore(RestorePhase::Finished);
+        if let Some(mut manifest) = restoration.manifest {
+            self.kind = restoration.kind;
+            if manifest.edges.last() != Some(&restoration.end) {
+                manifest.edges.push(restoration.end);
+            }
+            self.take_manifest(manifest);
+        }
+        self.search_everything();
+        log_start.max(Offset(restoration.log_start))
+    }
+}
