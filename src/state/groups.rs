@@ -30,6 +30,7 @@ mod group;
 mod loading;
 mod member;
 pub mod offsets;
+pub mod restore;
 pub mod shard;
 pub mod share;
 mod share_requests;

@@ -1,0 +1,146 @@
+//! Copies the committed records of an archive into a partition's log.
+
+use std::ops::Range;
+
+use ottla_base::ids::{Offset, Timestamp};
+use ottla_flush::blocking::on_disk;
+use ottla_log::Log;
+use ottla_log::disk::Lane;
+use ottla_log::object::find_record;
+use ottla_protocol::batch::BatchHeader;
+use ottla_store::ArchiveView;
+
+use super::appender::Appender;
+use super::rewrite::Rewriter;
+use crate::error::ArchiveError;
+use crate::leader::Leader;
+
+/// A step ends once it has read this much and has appended something.
+const STEP_BYTES: usize = 32 << 20;
+const READ_BYTES: usize = 1 << 20;
+
+/// One step's source and destination.
+pub(super) struct Replay<'a> {
+    pub(super) leader: &'a Leader<'a>,
+    pub(super) view: ArchiveView,
+    pub(super) source_start: Offset,
+    /// The replay ends before the first record at or after this time, which is called the cut.
+    pub(super) until: Option<Timestamp>,
+}
+
+impl Replay<'_> {
+    /// Appends the next part of `offsets`, which start at the log end offset. Returns whether the
+    /// log has reached their end, or the cut.
+    pub(super) async fn append(&self, offsets: Range<Offset>) -> Result<bool, ArchiveError> {
+        let (environment, mut appender) = (self.leader.environment, Appender::new(self.leader));
+        let (mut rewriter, mut end) = (Rewriter::new(offsets.start), offsets.end);
+        let mut next = offsets.start.max(self.source_start);
+        let (mut searched, mut bytes) = (next, 0);
+        while next < end && (bytes < STEP_BYTES || rewriter.emitted_to() == offsets.start) {
+            appender.check_term()?;
+            let visible_end = Offset(self.view.manifest.end);
+            let read = environment
+                .reader
+                .read(&self.view, next, READ_BYTES, visible_end)
+                .await?;
+            if read.fetched.next_offset <= next {
+                let why = format!(
+                    "the manifest of {} has nothing at offset {next}",
+                    self.view.id
+                );
+                return Err(ArchiveError::Other(why));
+            }
+            (next, bytes) = (read.fetched.next_offset, bytes + read.fetched.bytes);
+
+            // A transaction counts only if its marker is before the cut.
+            let committed = read.transactions.iter().filter(|it| it.commits);
+            let needed = committed
+                .map(|it| it.marker)
+                .fold(next, Offset::max)
+                .min(end);
+            if let Some(cut) = self.find_cut(&mut searched, needed).await? {
+                end = end.min(cut);
+            }
+
+            let rewrite = move || (rewriter.push(&read, end), rewriter);
+            let batches;
+            (batches, rewriter) = match next > end {
+                // The batch with the cut is decompressed.
+                true => on_disk(&environment.disk, Lane::Background, rewrite).await?,
+                false => rewrite(),
+            };
+            appender
+                .append(batches.map_err(ArchiveError::Other)?)
+                .await?;
+            tokio::task::coop::consume_budget().await;
+        }
+
+        // Otherwise the next step reads the batch again that the rewriter holds back.
+        if next >= end {
+            appender.append(rewriter.finish(end)).await?;
+        }
+        appender.settle().await?;
+        Ok(next >= end)
+    }
+
+    /// Looks for the cut from `searched` on, at least up to `needed`. It goes no further than it
+    /// must, because every marker of a long log may be newer than `until` while no record is.
+    async fn find_cut(
+        &self,
+        searched: &mut Offset,
+        needed: Offset,
+    ) -> Result<Option<Offset>, ArchiveError> {
+        let environment = self.leader.environment;
+        while let Some(until) = self.until.filter(|_| *searched < needed) {
+            let from = *searched;
+            let Some(batch) = environment
+                .reader
+                .find_time(&self.view, until, from)
+                .await?
+            else {
+                *searched = Offset(i64::MAX);
+                break;
+            };
+            let header = BatchHeader::parse(&batch).expect("the reader returns whole batches");
+            *searched = Offset(header.next_offset());
+            if header.is_control() || header.record_count == 0 {
+                continue;
+            }
+            let search = move || find_record(&batch, until, from);
+            if let Some(found) = on_disk(&environment.disk, Lane::Background, search).await? {
+                return Ok(Some(found.offset));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the log start offset for a log that has `offsets`. It hides what the source has
+    /// deleted, and the empty batches before the first record.
+    pub(super) async fn first_visible(
+        &self,
+        offsets: Range<Offset>,
+    ) -> Result<Offset, ArchiveError> {
+        let end = offsets.end;
+        let mut start = offsets.start.max(self.source_start).min(end);
+        if start < self.leader.replica.local_start() {
+            return Ok(start);
+        }
+        let skip_empty = move |log: &Log| {
+            while start < end {
+                let read = log.read_copy(start, 1, end)?;
+                match read
+                    .slices
+                    .first()
+                    .and_then(|it| BatchHeader::parse(it).ok())
+                {
+                    Some(header) if header.record_count == 0 => {
+                        start = Offset(header.next_offset())
+                    }
+                    _ => break,
+                }
+            }
+            Ok(start)
+        };
+        self.leader.on_log(skip_empty).await
+    }
+}
