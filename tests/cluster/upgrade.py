@@ -18,7 +18,7 @@ from harness.routes import Routes
 from harness.table import expect
 from harness.wire import EARLIEST, LATEST
 
-from . import level, registry
+from . import level, registry, tiering
 from .records import REPLICAS, TOPIC, Rounds, Settings, clock
 
 READ, READ_PARTITIONS = "read", 4
@@ -141,6 +141,8 @@ class Upgrade(Rounds):
             level.has_no_queues(broker)
         if not broker.binary and self.level < registry.SCHEMAS_FROM:
             registry.has_closed_ports(broker)
+        if not broker.binary and self.level < tiering.STORAGE_FROM:
+            tiering.is_refused(broker)
         is_mixed = any(other.binary for other in self.cluster.brokers.values())
         if not broker.binary and is_mixed and self.level < level.NEWEST:
             too_old = f"which supports cluster versions up to {self.level}: upgrade it first"
@@ -156,6 +158,8 @@ class Upgrade(Rounds):
                 level.has_no_queues(upgraded)
         if self.level < registry.SCHEMAS_FROM:
             registry.has_no_validation(broker)
+        if self.level < tiering.STORAGE_FROM:
+            tiering.is_refused(broker)
         self.back_at = time.monotonic()
         level.upgrade(broker, ottla_binary(), 0, level.RAISED, "--apply")
         level.has_formats(self.cluster, level.NEWEST, "after the cluster version is raised")
@@ -274,6 +278,7 @@ class Upgrade(Rounds):
         verdict = check.judge(self.load.ledger, check.scan(self.cluster.bootstrap, TOPIC, self.partitions))
         print(f"\n{clock()} all restarted at once: {verdict}")
         registry.has_registry(self.cluster)
+        tiering.can_be_enabled(self.cluster)
         self.wrong += self.said()
         for wrong in self.wrong[:20]:
             print(f"  {wrong}")

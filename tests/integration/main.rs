@@ -20,4 +20,5 @@ mod reference;
 mod released_paths;
 mod security;
 mod storage_commands;
+mod storage_released;
 mod support;

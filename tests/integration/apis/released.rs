@@ -21,15 +21,20 @@ use crate::support::client::produce;
 use crate::support::server::copy;
 use crate::support::share;
 
-const RELEASED: [&str; 5] = [
+const RELEASED: [&str; 6] = [
     "data-5cbd310",
     "data-level-5",
     "data-level-6",
     "data-level-7",
     "data-level-8",
+    "data-level-9",
 ];
 /// The directories that were written with `--queue`.
-const WITH_QUEUES: [&str; 2] = ["data-level-7", "data-level-8"];
+const WITH_QUEUES: [&str; 3] = ["data-level-7", "data-level-8", "data-level-9"];
+/// The directories that were written with `--schemas`, whose brokers were killed.
+const KILLED: [&str; 2] = ["data-level-8", "data-level-9"];
+/// The directories that were written with `--storage`. Their other topics need no store.
+const WITH_STORAGE: [&str; 1] = ["data-level-9"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
@@ -107,7 +112,8 @@ fn committed(client: &mut Client) -> i64 {
 }
 
 /// Checks that all data written by `tests/golden/make` is present and that writes can continue.
-fn check(client: &mut Client, has_queues: bool) {
+fn check(client: &mut Client, released: &str) {
+    let has_queues = WITH_QUEUES.contains(&released);
     let metadata = client.ask(&MetadataRequest {
         topics: None,
         ..Default::default()
@@ -121,8 +127,11 @@ fn check(client: &mut Client, has_queues: bool) {
     let mut wanted = vec!["__consumer_offsets", "codecs", "trimmed"];
     if has_queues {
         wanted.extend(["jobs", "jobs.dead"]);
-        wanted.sort_unstable();
     }
+    if WITH_STORAGE.contains(&released) {
+        wanted.extend(["table", "tiered"]);
+    }
+    wanted.sort_unstable();
     assert_eq!(topics, wanted, "what was deleted is gone");
 
     let stored = batches(client, "codecs", 0);
@@ -304,7 +313,7 @@ pub fn first_release() -> Server {
 fn data_directories_from_released_versions_are_fully_readable() {
     for released in RELEASED {
         let server = open(&golden(released));
-        check(&mut server.connect(), WITH_QUEUES.contains(&released));
+        check(&mut server.connect(), released);
     }
 }
 
@@ -315,10 +324,9 @@ fn data_directories_from_released_versions_are_fully_readable_when_marked_unclea
         copy(&golden(released), killed.path());
         let life = killed.path().join("life.toml");
         let clean = std::fs::read_to_string(&life).unwrap();
-        // The broker that wrote schemas was killed, so its directory is unclean already.
-        assert_eq!(clean.contains("\"clean\""), released != "data-level-8");
+        assert_eq!(clean.contains("\"clean\""), !KILLED.contains(&released));
         std::fs::write(&life, clean.replace("\"clean\"", "\"running\"")).unwrap();
         let server = open(killed.path());
-        check(&mut server.connect(), WITH_QUEUES.contains(&released));
+        check(&mut server.connect(), released);
     }
 }
