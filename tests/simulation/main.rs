@@ -4,7 +4,7 @@
 //! A seed and a list of faults determine a run. The checks use only client observations, and must
 //! catch planted bugs. `OTTLA_SIM_SEEDS` sets the seeds of random runs. `groups` adds consumer
 //! groups, `cluster` runs three brokers, and `transactions` and `queues` run transactional clients
-//! and share groups against three brokers.
+//! and share groups against three brokers. `storage` gives three brokers an object store.
 
 #[macro_use]
 mod own_process;
@@ -20,6 +20,7 @@ mod panics;
 mod queues;
 mod runner;
 mod sim_broker;
+mod storage;
 mod switch;
 mod transactions;
 mod tuning;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_archive::restore_request::{copy_topic, restore_cluster};
 use ottla_base::clock::{Clock, SystemClock};
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{ReplicaId, Timestamp};
@@ -17,6 +18,7 @@ use ottla_log::disk::{Disk, Job, Lane};
 use ottla_net::Network;
 use ottla_server::Context;
 use ottla_state::groups::shard::GroupShard;
+use ottla_store::ObjectStore;
 use tokio::sync::Notify;
 
 use crate::bugs::{Bug, BuggyDisk};
@@ -62,20 +64,46 @@ pub enum BrokerAction {
     Transfer(usize),
     /// Stops the Raft cores of the partitions that the broker leads.
     StopCores,
+    /// Restores the cluster from its object store.
+    RestoreCluster { take_over: bool },
+    /// Copies the first topic to the second, up to a time.
+    CopyTopic(&'static str, &'static str, Timestamp),
 }
 
 impl BrokerAction {
-    /// Performs the action and returns the number of affected partitions.
+    /// Performs the action and returns the number of affected partitions. A restore is repeated
+    /// until it is accepted, and counts as one.
     async fn run(self, running: &Context) -> u64 {
+        let archive = running.archive.environment();
+        loop {
+            let outcome = match self {
+                Self::Transfer(to) => return Self::end_leaderships(running, Some(to)).await,
+                Self::StopCores => return Self::end_leaderships(running, None).await,
+                Self::RestoreCluster { take_over } => {
+                    Box::pin(restore_cluster(archive, take_over)).await.err()
+                }
+                Self::CopyTopic(from, to, until) => {
+                    let copy = copy_topic(archive, from, to, Some(until));
+                    Box::pin(copy).await.err()
+                }
+            };
+            let Some(error) = outcome else { return 1 };
+            println!("{self:?}: {error}");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Transfers each leadership to `successor`, or without one stops the leader's Raft core.
+    async fn end_leaderships(running: &Context, successor: Option<usize>) -> u64 {
         let mut done = 0;
         for replica in running.replicas.open() {
             let group = replica.group();
             if group.term().is_none() || replica.coordinates() {
                 continue;
             }
-            match self {
-                Self::StopCores => group.stop().await,
-                Self::Transfer(to) => {
+            match successor {
+                None => group.stop().await,
+                Some(to) => {
                     let voters = group.members().voters;
                     let is_meant =
                         |replica: &&ReplicaId| usize::try_from(replica.broker.0) == Ok(to + 1);
@@ -147,6 +175,7 @@ struct State {
     running: Option<Arc<Context>>,
     /// The ids of the clusters that the broker has belonged to.
     clusters: BTreeSet<String>,
+    store: Option<Arc<dyn ObjectStore>>,
     disk: MemDisk,
     /// The disk's latency settings, which survive a disk replacement.
     device: Device,
@@ -219,6 +248,7 @@ impl SimBroker {
             switch_port: None,
             running: None,
             clusters: BTreeSet::new(),
+            store: None,
             disk: device.empty_disk(seed),
             device,
             bug: None,
@@ -254,6 +284,11 @@ impl SimBroker {
     /// Connects every later process to a switch instead of turmoil's network.
     pub fn plug_in(&self, port: SwitchPort) {
         self.lock().switch_port = Some(port);
+    }
+
+    /// Gives every later process an object store.
+    pub fn set_store(&self, store: Arc<dyn ObjectStore>) {
+        self.lock().store = Some(store);
     }
 
     /// Plants a bug in the disk or configuration of every later broker process.
@@ -438,7 +473,8 @@ impl SimBroker {
             )
         };
         activity.watch_disk(&self.disk());
-        match Broker::start_tuned(config, env, tuning).await {
+        let store = self.lock().store.clone();
+        match Broker::start_with_store(config, env, tuning, store).await {
             Ok(broker) => {
                 {
                     let mut state = self.lock();

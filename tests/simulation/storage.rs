@@ -1,0 +1,16 @@
+//! Simulates three brokers with an object store: tiered storage, backups and restores.
+//!
+//! `random` generates faults and a workload from the seed, `restore` starts a new cluster from what
+//! such a run has stored, `directed` has scripted runs, and `bugs` plants bugs. In all of them,
+//! `clients` compares every response with `model`, and `monitor` checks every change to the store.
+
+mod bugs;
+mod clients;
+mod directed;
+mod gate;
+mod model;
+mod monitor;
+mod random;
+mod restore;
+mod workload;
+mod world;
