@@ -187,7 +187,7 @@ impl StorageStatus {
             let mut names: Vec<String> = worst
                 .map(|(_, it)| format!("{}-{}", it.topic, it.partition_index))
                 .collect();
-            if overdue > names.len() as i64 {
+            if usize::try_from(overdue).is_ok_and(|it| it > names.len()) {
                 names.push("...".to_owned());
             }
             let longest = self.brokers.values().map(|it| it.overdue_ms).max();

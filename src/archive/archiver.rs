@@ -87,7 +87,9 @@ impl Schedule {
                 ArchiveError::Store(StoreError::NotOwner(_)) => NOT_OWNER_BACKOFF_MAX,
                 _ => BACKOFF_MAX,
             };
-            entry.backoff.map_or(BACKOFF_MIN, |last| longest.min(2 * last))
+            entry
+                .backoff
+                .map_or(BACKOFF_MIN, |last| longest.min(2 * last))
         });
         let delay = match outcome {
             Err(_) => entry.backoff,
@@ -142,7 +144,10 @@ impl Archiver {
     /// can create a tiered topic at once. Does not wait for the store.
     pub async fn await_registration(&self) {
         let controller = &self.environment.controller;
-        let is_known = || controller.read(|it| it.storage().is_configured() || it.check_storage_enabled().is_err());
+        let is_known = || {
+            controller
+                .read(|it| it.storage().is_configured() || it.check_storage_enabled().is_err())
+        };
         if self.environment.reader.has_bucket() {
             controller.wait_served(REGISTRATION_TIMEOUT, is_known).await;
         }
@@ -207,7 +212,10 @@ impl Archiver {
                 let has_changed = seen.replace(storage.revision()) != Some(storage.revision());
                 storage.copy_sources().take_while(|_| has_changed).collect()
             });
-            for replica in sources.into_iter().filter_map(|id| self.environment.replicas.get(id)) {
+            for replica in sources
+                .into_iter()
+                .filter_map(|id| self.environment.replicas.get(id))
+            {
                 self.schedule(replica.id());
             }
             if applied.changed().await.is_err() {
@@ -236,7 +244,10 @@ impl Archiver {
                 }));
             }
 
-            let next = schedule.due.first().filter(|_| running.len() < CONCURRENT_JOBS);
+            let next = schedule
+                .due
+                .first()
+                .filter(|_| running.len() < CONCURRENT_JOBS);
             let next = next.map(|(at, _)| *at);
             tokio::select! {
                 biased;
@@ -264,10 +275,13 @@ impl Archiver {
     ) {
         match outcome {
             // A partition without a quorum is reported elsewhere.
-            Err(error @ (ArchiveError::Submit(_) | ArchiveError::Stopped(_))) => job.set_due(error.to_string()),
+            Err(error @ (ArchiveError::Submit(_) | ArchiveError::Stopped(_))) => {
+                job.set_due(error.to_string())
+            }
             Err(error) => {
                 job.set_due(error.to_string());
-                self.environment.report("partitions", Err(format!("partition {id}: {error}")));
+                self.environment
+                    .report("partitions", Err(format!("partition {id}: {error}")));
             }
             Ok(_) => {}
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::Offset;
-use ottla_state::archive::{ArchiveCommand, ArchiveKind, ArchiveState, Cleanup, Row};
+use ottla_state::archive::{ArchiveCommand, ArchiveState, Cleanup, Row};
 use ottla_store::LIST_PAGE;
 use ottla_store::names::{Author, HEAD, ObjectName, before_end, partition_directory, row_name};
 
@@ -15,7 +15,11 @@ impl Leader<'_> {
     async fn delete(&self, author: Author, names: &[&String]) -> Result<(), ArchiveError> {
         let directory = partition_directory(self.replica.id());
         let paths: Vec<_> = names.iter().map(|it| format!("{directory}/{it}")).collect();
-        Ok(self.environment.bucket()?.delete(author.generation, &paths).await?)
+        Ok(self
+            .environment
+            .bucket()?
+            .delete(author.generation, &paths)
+            .await?)
     }
 
     /// Deletes the objects that end at or below the newest head's log start offset. They are the
@@ -29,11 +33,14 @@ impl Leader<'_> {
         let directory = partition_directory(self.replica.id());
         let mut after: Option<String> = None;
         loop {
-            let names = self.environment.bucket()?.list(&directory, after.as_deref()).await?;
-            let is_expired = |name: &&String| {
-                matches!(ObjectName::parse(name), Some(ObjectName::Row(by, end)) if by <= author && end <= expired_to)
-            };
-            self.delete(author, &names.iter().filter(is_expired).collect::<Vec<_>>()).await?;
+            let names = self
+                .environment
+                .bucket()?
+                .list(&directory, after.as_deref())
+                .await?;
+            let is_expired = |name: &&String| matches!(ObjectName::parse(name), Some(ObjectName::Row(by, end)) if by <= author && end <= expired_to);
+            self.delete(author, &names.iter().filter(is_expired).collect::<Vec<_>>())
+                .await?;
             after = names.last().cloned();
             if names.len() < LIST_PAGE || after >= Some(before_end(expired_to.saturating_add(1))) {
                 break;
@@ -50,7 +57,8 @@ impl Leader<'_> {
     pub(crate) async fn search_orphans(&self) -> Result<(), ArchiveError> {
         let author = self.author().await?;
         // Once this is committed, each earlier proposal of this leader is applied or lost for good.
-        self.commit(ArchiveCommand::Cleaned(Cleanup::default())).await?;
+        self.commit(ArchiveCommand::Cleaned(Cleanup::default()))
+            .await?;
         // Only the log start offset can change from here on, so this state lists at least what the
         // head lists.
         let (state, log_start) = self.state();
@@ -63,14 +71,18 @@ impl Leader<'_> {
         }
         let listed = self.listed_names(&state, log_start).await?;
 
-        let (bucket, directory) = (self.environment.bucket()?, partition_directory(self.replica.id()));
+        let (bucket, directory) = (
+            self.environment.bucket()?,
+            partition_directory(self.replica.id()),
+        );
         let newest_head = current.published.map(|it| {
             let (generation, term) = (it.generation, it.term);
             (Author { generation, term }, it.revision)
         });
         let is_garbage = |name: &&String| match ObjectName::parse(name) {
             Some(ObjectName::Row(by, _)) => {
-                let is_settled = by <= author || self.environment.flaws.has(Flaw::CleanupOfAllTerms);
+                let is_settled =
+                    by <= author || self.environment.flaws.has(Flaw::CleanupOfAllTerms);
                 is_settled && !listed.contains(*name)
             }
             Some(ObjectName::Head(by, revision)) => {
@@ -81,12 +93,14 @@ impl Leader<'_> {
         // Without an archive there is no new head, so the old ones must go before their objects.
         if newest_head.is_none() {
             let heads = bucket.list_all(&directory, Some(HEAD)).await?;
-            self.delete(author, &heads.iter().filter(is_garbage).collect::<Vec<_>>()).await?;
+            self.delete(author, &heads.iter().filter(is_garbage).collect::<Vec<_>>())
+                .await?;
         }
         let mut after = Some(before_end(state.search_from));
         loop {
             let names = bucket.list(&directory, after.as_deref()).await?;
-            self.delete(author, &names.iter().filter(is_garbage).collect::<Vec<_>>()).await?;
+            self.delete(author, &names.iter().filter(is_garbage).collect::<Vec<_>>())
+                .await?;
             if names.len() < LIST_PAGE {
                 break;
             }
@@ -100,7 +114,11 @@ impl Leader<'_> {
     }
 
     /// Returns the names of the listed objects that end at or above the start of the search.
-    async fn listed_names(&self, state: &ArchiveState, log_start: Offset) -> Result<BTreeSet<String>, ArchiveError> {
+    async fn listed_names(
+        &self,
+        state: &ArchiveState,
+        log_start: Offset,
+    ) -> Result<BTreeSet<String>, ArchiveError> {
         let view = self.view(state.manifest.clone());
         let rebuilt = state.rebuild.iter().flat_map(|it| &it.rows);
         let mut rows: Vec<Row> = state.manifest.rows.iter().chain(rebuilt).copied().collect();

@@ -74,14 +74,21 @@ impl Job {
             replica,
             term,
         };
-        let restoring = environment.controller.read(|it| it.storage().pending_restore(id));
+        let restoring = environment
+            .controller
+            .read(|it| it.storage().pending_restore(id));
         let Some(source) = restoring else {
             return self.maintain(&leader).await;
         };
 
         // A large copy needs its own uploads to free the disk, but can do without them.
         let is_copy = source.topic != id.topic;
-        if is_copy && matches!(self.maintain(&leader).await, Ok(Next::After(Duration::ZERO))) {
+        if is_copy
+            && matches!(
+                self.maintain(&leader).await,
+                Ok(Next::After(Duration::ZERO))
+            )
+        {
             return Ok(Next::After(Duration::ZERO));
         }
         let progress = restore::step(environment, &leader.replica, term, source).await;
@@ -98,7 +105,11 @@ impl Job {
 
     /// Records why the partition's due work is not done.
     pub(crate) fn set_due(&mut self, reason: String) {
-        let since = self.report.due.take().map_or_else(Instant::now, |(since, _)| since);
+        let since = self
+            .report
+            .due
+            .take()
+            .map_or_else(Instant::now, |(since, _)| since);
         self.report.due = Some((since, reason));
     }
 
@@ -107,7 +118,9 @@ impl Job {
         let is_tiered = leader.replica.tiered_end().is_some();
         if is_tiered && !leader.replica.is_restoring() {
             let checked = *self.checked_by_time.get_or_insert(now);
-            let by_time = config.retention_ms.is_some_and(|ms| now >= checked + time_check_interval(ms));
+            let by_time = config
+                .retention_ms
+                .is_some_and(|ms| now >= checked + time_check_interval(ms));
             leader.apply_retention(by_time).await?;
             self.checked_by_time = Some(if by_time { now } else { checked });
         }
@@ -128,10 +141,17 @@ impl Job {
         }
 
         let start = log_start.max(Offset(state.local_start));
-        let total = config.retention_ms.filter(|_| config.delete && log_start < facts.high_watermark);
-        let local = config.tiering.local_ms.filter(|_| start < facts.high_watermark);
+        let total = config
+            .retention_ms
+            .filter(|_| config.delete && log_start < facts.high_watermark);
+        let local = config
+            .tiering
+            .local_ms
+            .filter(|_| start < facts.high_watermark);
         let retention = total.into_iter().chain(local).filter(|_| is_tiered);
-        let paused = self.deletions_paused_until.filter(|_| facts.skips_deletions);
+        let paused = self
+            .deletions_paused_until
+            .filter(|_| facts.skips_deletions);
         let check_in = retention
             .map(time_check_interval)
             .chain(plan.check_in)
@@ -152,7 +172,9 @@ impl Job {
     ) -> Result<Facts, ArchiveError> {
         let (replica, environment) = (&leader.replica, leader.environment);
         let marks = replica.watermarks();
-        let copy = environment.controller.read(|it| it.storage().pending_copy_of(replica.id()));
+        let copy = environment
+            .controller
+            .read(|it| it.storage().pending_copy_of(replica.id()));
         let known = |index: u64| self.flush.filter(|(known, _)| *known == index);
         self.flush = copy.map(|index| known(index.0).unwrap_or((index.0, marks.last_stable())));
         let lag = Duration::from_millis(config.compaction.max_lag_ms.unsigned_abs());
@@ -186,8 +208,10 @@ impl Job {
             false => Offset(state.manifest.end),
         };
         let is_tiered = state.kind() == ArchiveKind::Tiered && config.tiering.is_enabled;
-        let tiering = Some(config.tiering.clone()).filter(|it| {
-            is_tiered && (it.local_ms.is_some() || it.local_bytes.is_some()) && start < marks.high_watermark
+        let tiering = Some(config.tiering).filter(|it| {
+            is_tiered
+                && (it.local_ms.is_some() || it.local_bytes.is_some())
+                && start < marks.high_watermark
         });
         if tiering.is_none() && next >= marks.high_watermark {
             return Ok(facts);
@@ -197,7 +221,9 @@ impl Job {
             facts.pending_bytes = pending.iter().map(|segment| segment.size_bytes).sum();
             if let Some(tiering) = tiering {
                 let now = Timestamp(facts.now);
-                let sealed_end = log.active_start().map_or(facts.last_stable, |(_, first)| first);
+                let sealed_end = log
+                    .active_start()
+                    .map_or(facts.last_stable, |(_, first)| first);
                 let sealed = start..sealed_end.min(facts.last_stable);
                 facts.evictable = local_limit(log, start..archived, &tiering, now)?;
                 facts.blocks_eviction = local_limit(log, sealed, &tiering, now)? > Some(next);
@@ -214,7 +240,9 @@ impl Job {
             Task::WritePage => return leader.write_page().await,
             Task::Rebuild => return leader.commit(ArchiveCommand::Rebuild(leader.now())).await,
             Task::Upload => return leader.upload(&mut self.markers).await,
-            Task::ConfirmFlush(index) => return leader.commit(ArchiveCommand::Flushed(index)).await,
+            Task::ConfirmFlush(index) => {
+                return leader.commit(ArchiveCommand::Flushed(index)).await;
+            }
             Task::Publish(local_start) => {
                 let Some(obsolete) = leader.publish(local_start).await? else {
                     return Ok(());
@@ -232,7 +260,9 @@ impl Job {
         }
         // Losing the leadership is not a problem of the store.
         if !matches!(deletion, Err(ArchiveError::Submit(_))) {
-            leader.environment.report("cleanup", deletion.map_err(|it| it.to_string()));
+            leader
+                .environment
+                .report("cleanup", deletion.map_err(|it| it.to_string()));
         }
         Ok(())
     }
@@ -251,7 +281,8 @@ fn wanted_kind(leader: &Leader<'_>, state: &ArchiveState, config: &TopicConfig) 
         }
     } else if config.tiering.is_enabled && !has_cleaned {
         return ArchiveKind::Tiered;
-    } else if config.is_backed_up && (config.compact || (has_cleaned && config.tiering.is_enabled)) {
+    } else if config.is_backed_up && (config.compact || (has_cleaned && config.tiering.is_enabled))
+    {
         ArchiveKind::Compacted
     } else {
         ArchiveKind::None
@@ -259,8 +290,12 @@ fn wanted_kind(leader: &Leader<'_>, state: &ArchiveState, config: &TopicConfig) 
     // A backup starts with the first record, in a cluster that owns a prefix.
     let may_begin = replica.watermarks().high_watermark > Offset(0)
         && environment.bucket().is_ok()
-        && environment.controller.read(|it| it.storage().claim().is_some());
-    let is_copied = environment.controller.read(|it| it.storage().pending_copy_of(replica.id()).is_some());
+        && environment
+            .controller
+            .read(|it| it.storage().claim().is_some());
+    let is_copied = environment
+        .controller
+        .read(|it| it.storage().pending_copy_of(replica.id()).is_some());
     match state.kind() == kind || may_begin || is_copied {
         true => kind,
         false => ArchiveKind::None,
@@ -279,9 +314,13 @@ async fn begin(leader: &Leader<'_>, kind: ArchiveKind) -> Result<(), ArchiveErro
             Some(controller.topic_config(metadata, &topic.configs))
         });
         if config.is_none_or(|config| wanted_kind(leader, &state, &config) != kind) {
-            return Err(ArchiveError::Other("the topic's configs are changing".to_owned()));
+            return Err(ArchiveError::Other(
+                "the topic's configs are changing".to_owned(),
+            ));
         }
     }
     let (kind, at) = (kind.into(), leader.now());
-    leader.commit(ArchiveCommand::Begin(Beginning { kind, at })).await
+    leader
+        .commit(ArchiveCommand::Begin(Beginning { kind, at }))
+        .await
 }

@@ -56,7 +56,9 @@ impl Leader<'_> {
 
     /// Commits a command in this term. It may use the reserve of a full disk, which it may free.
     pub(crate) async fn commit_command(&self, command: &Command) -> Result<(), ArchiveError> {
-        let commit = self.replica.command_in_term(self.term, Purpose::Commands, command.encode());
+        let commit = self
+            .replica
+            .command_in_term(self.term, Purpose::Commands, command.encode());
         let outcome = tokio::time::timeout(COMMIT_TIMEOUT, commit).await;
         Ok(outcome.unwrap_or(Err(SubmitError::Unknown))?)
     }

@@ -128,9 +128,15 @@ fn deletion(
     let has_objects = matches!(state.kind(), ArchiveKind::Tiered | ArchiveKind::Compacted);
     if facts.skips_deletions {
         None
-    } else if has_objects && state.published.is_some_and(|it| it.log_start > state.expired_to) {
+    } else if has_objects
+        && state
+            .published
+            .is_some_and(|it| it.log_start > state.expired_to)
+    {
         Some(Task::Expire)
-    } else if state.searches_due > 0 && timers.has_passed(state.searched_at, settings.cleanup_interval) {
+    } else if state.searches_due > 0
+        && timers.has_passed(state.searched_at, settings.cleanup_interval)
+    {
         Some(Task::SearchOrphans)
     } else {
         None
@@ -165,7 +171,7 @@ fn upload(
             || timers.has_passed(state.uploaded_at, settings.upload_interval));
     if state.kind() == ArchiveKind::Compacted {
         let is_unsafe = is_due && state.growing().may_miss_tombstones(facts.cleaned.horizon);
-        if is_unsafe || (flush.is_none() && is_outdated(state, facts, settings, timers)) {
+        if is_unsafe || (facts.flush.is_none() && is_outdated(state, facts, settings, timers)) {
             return Some(Task::Rebuild);
         }
     }
@@ -174,7 +180,12 @@ fn upload(
 }
 
 /// Returns whether the backup of a compacted log holds too much that compaction has removed.
-fn is_outdated(state: &ArchiveState, facts: &Facts, settings: &Settings, timers: &mut Timers) -> bool {
+fn is_outdated(
+    state: &ArchiveState,
+    facts: &Facts,
+    settings: &Settings,
+    timers: &mut Timers,
+) -> bool {
     let manifest = &state.manifest;
     let has_removed = manifest.compaction.is_some_and(|it| {
         facts.cleaned.end.0 > it.least_cleaned || facts.cleaned.horizon.0 > it.least_horizon
@@ -189,3 +200,6 @@ fn is_outdated(state: &ArchiveState, facts: &Facts, settings: &Settings, timers:
     };
     timers.has_passed(manifest.began_at, delay.max(settings.upload_interval))
 }
+
+#[cfg(test)]
+mod tests;

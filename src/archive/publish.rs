@@ -27,7 +27,9 @@ impl Leader<'_> {
         };
         if let Some(local_start) = local_start {
             let leaving = log_start.max(Offset(state.local_start))..local_start;
-            let newest = self.on_log(move |log: &Log| log.max_timestamp(leaving)).await;
+            let newest = self
+                .on_log(move |log: &Log| log.max_timestamp(leaving))
+                .await;
             publication.local_start = local_start.0;
             // Corruption must not keep files that the store has too.
             publication.max_timestamp = newest.map_or(state.manifest.max_timestamp(), |newest| {

@@ -197,9 +197,9 @@ async fn copy(
     };
 
     let (log_start, end) = (leader.state().1, log_end(leader));
-    let start = replay.first_visible(log_start..end).await?;
+    let start = log_start.max(replay.source_start).min(end);
     if !is_complete {
-        // Not left to the last step, when a tiered copy may no longer have its first batch on disk.
+        // Not left to the last step, because a tiered copy cannot upload a range without records.
         if start > log_start {
             leader.commit_command(&Command::LogStart(start)).await?;
         }

@@ -29,7 +29,8 @@ struct Limits {
 
 impl Limits {
     fn oldest_below(&self, end: Offset) -> Option<Timestamp> {
-        self.oldest.filter(|_| self.kept_from.is_none_or(|kept| end <= kept))
+        self.oldest
+            .filter(|_| self.kept_from.is_none_or(|kept| end <= kept))
     }
 }
 
@@ -47,7 +48,9 @@ pub(crate) fn local_limit(
     // The active segment is only deleted by age, so a limit of 0 bytes does not cause a roll for each
     // upload.
     let bytes = tiering.local_bytes.map(|bytes| bytes.max(1).unsigned_abs());
-    let oldest = tiering.local_ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
+    let oldest = tiering
+        .local_ms
+        .map(|ms| Timestamp(now.0.saturating_sub(ms)));
     // The file's time counts too, so that a timestamp in the future cannot keep it.
     let is_old = |segment: &SegmentInfo| match oldest {
         Some(oldest) if log.is_written_before(segment, oldest)? => Ok(true),
@@ -72,17 +75,23 @@ impl Leader<'_> {
             kept_from: environment.queues.retention_limit(&self.replica),
         };
         let (state, before) = self.state();
-        let Some(NewLogStart { log_start, by }) =
-            self.retention_due(self.view(state.manifest), before, limits).await?
+        let Some(NewLogStart { log_start, by }) = self
+            .retention_due(self.view(state.manifest), before, limits)
+            .await?
         else {
             return Ok(());
         };
 
-        let unfinished = environment.queues.unfinished_below(&self.replica, log_start);
+        let unfinished = environment
+            .queues
+            .unfinished_below(&self.replica, log_start);
         self.commit_command(&Command::LogStart(log_start)).await?;
         environment.metrics.log_start_moves.inc();
         let (partition, records) = (self.replica.id(), log_start.0 - before.0);
-        let topic = environment.controller.topic_name(partition.topic).unwrap_or_default();
+        let topic = environment
+            .controller
+            .topic_name(partition.topic)
+            .unwrap_or_default();
         tracing::info!(topic = &*topic, partitions = 1, records, %by, "retention has deleted records");
         for (group, records) in unfinished {
             tracing::warn!(%partition, ?group, records, %by, "retention deleted records that a share group had not finished");
@@ -105,7 +114,9 @@ impl Leader<'_> {
             true => before.max(self.replica.local_start()),
             false => archive_end,
         };
-        let local = self.on_log(move |log: &Log| log.segments_from_offset(counted_from)).await?;
+        let local = self
+            .on_log(move |log: &Log| log.segments_from_offset(counted_from))
+            .await?;
 
         // The rows that are kept, last first.
         let mut rows: Vec<Row> = view.manifest.rows.iter().rev().copied().collect();
@@ -114,7 +125,9 @@ impl Leader<'_> {
         while let Some(&row) = rows.last() {
             let end = Offset(row.end);
             let is_too_large = limits.bytes.is_some_and(|limit| bytes - row.bytes >= limit);
-            let is_old = limits.oldest_below(end).is_some_and(|it| row.retained_from < it.0);
+            let is_old = limits
+                .oldest_below(end)
+                .is_some_and(|it| row.retained_from < it.0);
             if end <= log_start || is_too_large || is_old {
                 by.size |= end > log_start && is_too_large;
                 by.time |= end > log_start && !is_too_large;
@@ -137,7 +150,8 @@ impl Leader<'_> {
         if rows.is_empty() {
             let (from, high_watermark) = (log_start, self.replica.watermarks().high_watermark);
             let check = move |log: &Log| {
-                let is_old = |segment: &SegmentInfo| match limits.oldest_below(segment.next_offset) {
+                let is_old = |segment: &SegmentInfo| match limits.oldest_below(segment.next_offset)
+                {
                     Some(oldest) => log.is_older(segment, oldest).map_err(to_read_error),
                     None => Ok(false),
                 };

@@ -79,7 +79,8 @@ impl Reports {
         self.pending_bytes -= pending;
         self.due.remove(&id);
         if let Some(report) = report {
-            self.sizes.insert(id, (report.stored_bytes, report.pending_bytes));
+            self.sizes
+                .insert(id, (report.stored_bytes, report.pending_bytes));
             self.stored_bytes += report.stored_bytes;
             self.pending_bytes += report.pending_bytes;
             self.due.extend(report.due.map(|due| (id, due)));
@@ -87,7 +88,10 @@ impl Reports {
     }
 
     pub(crate) fn status(&self, now: Instant) -> ArchiveStatus {
-        let delays = self.due.iter().map(|(id, (since, why))| (now - *since, *id, why));
+        let delays = self
+            .due
+            .iter()
+            .map(|(id, (since, why))| (now - *since, *id, why));
         let mut overdue: Vec<_> = delays.filter(|it| it.0 >= OVERDUE_AFTER).collect();
         overdue.sort_unstable_by_key(|(delay, id, _)| (std::cmp::Reverse(*delay), *id));
         let named = overdue.iter().take(NAMED_MAX);

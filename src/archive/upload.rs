@@ -24,7 +24,10 @@ impl Leader<'_> {
         let ((state, log_start), marks) = (self.state(), self.replica.watermarks());
         let manifest = state.growing();
         let from = manifest.next_offset(log_start);
-        let from_index = manifest.end_index.filter(|_| from.0 == manifest.end).map(RaftIndex);
+        let from_index = manifest
+            .end_index
+            .filter(|_| from.0 == manifest.end)
+            .map(RaftIndex);
         let limits = ExportLimits {
             object_bytes: environment.settings.object_bytes,
             chunk_bytes: environment.settings.chunk_bytes,
@@ -76,7 +79,12 @@ impl Leader<'_> {
         }
 
         let stored = self.put(&row, range.object).await;
-        stored.or_else(|error| flaws.has(Flaw::UploadCommittedEarly).then_some(()).ok_or(error))?;
+        stored.or_else(|error| {
+            flaws
+                .has(Flaw::UploadCommittedEarly)
+                .then_some(())
+                .ok_or(error)
+        })?;
         let upload = Upload {
             row,
             end_index: range.end_index.map(|index| index.0),
@@ -84,7 +92,10 @@ impl Leader<'_> {
             at,
         };
         self.commit(ArchiveCommand::Uploaded(upload)).await?;
-        let is_first_of_term = manifest.rows.last().is_some_and(|last| last.term != row.term);
+        let is_first_of_term = manifest
+            .rows
+            .last()
+            .is_some_and(|last| last.term != row.term);
         if flaws.has(Flaw::UploadUnchecked) && is_first_of_term {
             self.replica.machine().lock().add_unchecked_upload(upload);
         }
@@ -125,7 +136,11 @@ fn row_of(range: &ExportedRange, now: i64) -> Row {
         stored_end: range.end.0,
         bytes: range.entry_bytes,
         max_timestamp,
-        retained_from: if range.has_untimed { now.max(max_timestamp) } else { max_timestamp },
+        retained_from: if range.has_untimed {
+            now.max(max_timestamp)
+        } else {
+            max_timestamp
+        },
         index_bytes: range.object.len() as u64 - range.entry_bytes,
         index_crc: range.footer_crc,
         ..Row::default()

@@ -87,7 +87,12 @@ impl Broker {
         Box::pin(Self::assemble(config, env, tuning, store))
     }
 
-    async fn assemble(config: Config, env: Env, tuning: Tuning, store: Option<Arc<dyn ObjectStore>>) -> Result<Self, BrokerError> {
+    async fn assemble(
+        config: Config,
+        env: Env,
+        tuning: Tuning,
+        store: Option<Arc<dyn ObjectStore>>,
+    ) -> Result<Self, BrokerError> {
         let (stop, stopping) = watch::channel(false);
         let security = Arc::new(
             Security::open(&config, &env.network, &env.clock).map_err(BrokerError::Security)?,

@@ -209,12 +209,15 @@ fn azure(
     Ok(Arc::new(builder.build().map_err(problem)?))
 }
 
+/// The kind of credentials, and their settings.
+type AzureCredentials = (&'static str, Vec<(AzureConfigKey, String)>);
+
 /// Returns the library's name for the kind of credentials, and their settings. With a named kind,
 /// the library tries no other.
 fn azure_credentials(
     storage: &Storage,
     process: &BrokerProcess<'_>,
-) -> Result<(&'static str, Vec<(AzureConfigKey, String)>), String> {
+) -> Result<AzureCredentials, String> {
     use AzureConfigKey as Key;
     const SECRETS: [&str; 3] = [
         "AZURE_STORAGE_ACCOUNT_KEY",

@@ -357,6 +357,17 @@ pub(super) fn kind_of(header: &BatchHeader) -> Option<RaftEntryKind> {
     RaftEntryKind::from_attributes(header.attributes).filter(|_| header.magic == RAFT_MAGIC)
 }
 
+/// Returns whether the entry is an empty batch, with which a restore spans offsets that have no
+/// records. Reads skip it like a placeholder, because some clients cannot get past an empty batch.
+pub(super) const fn is_filler(header: &BatchHeader) -> bool {
+    header.magic == MAGIC && header.record_count == 0
+}
+
+/// Returns whether clients read the entry.
+pub(super) const fn is_served(header: &BatchHeader) -> bool {
+    header.magic == MAGIC && !is_filler(header)
+}
+
 /// Returns the size of an entry on disk, in bytes.
 pub(super) fn size_of(header: &BatchHeader) -> u64 {
     u64::try_from(header.size_bytes()).expect("a usize fits in u64")

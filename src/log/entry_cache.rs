@@ -262,6 +262,7 @@ impl EntryCache {
             match entry.raft_body {
                 Some((RaftEntryKind::Lost, _)) => return None,
                 Some(_) => continue,
+                None if crate::entry::is_filler(&entry.header) => return None,
                 None => {}
             }
             let size = entry.header.size_bytes();

@@ -9,7 +9,7 @@ use ottla_base::ids::{Offset, RaftIndex, Timestamp};
 use ottla_protocol::batch::{BatchHeader, crc32c};
 
 use crate::codec::{Malformed, Reader, put_count};
-use crate::entry::{RAFT_MAGIC, SegmentPoint};
+use crate::entry::{SegmentPoint, is_served};
 use crate::journal::frame::FORMAT_VERSION;
 use crate::name::SegmentName;
 
@@ -94,7 +94,7 @@ impl Index {
                 max_before: self.max_timestamp,
             });
         }
-        if header.magic == RAFT_MAGIC {
+        if !is_served(header) {
             match self.gaps.last_mut() {
                 Some(last) if last.to == at.pos => last.to = next.pos,
                 _ => self.gaps.push(ByteRange {

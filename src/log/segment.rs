@@ -23,7 +23,7 @@ use ottla_protocol::batch::BatchHeader;
 use crate::aborted_index::AbortedIndex;
 use crate::cleaned::manifest::CleanedFile;
 use crate::disk::{Disk, DiskFile, Open};
-use crate::entry::{EntryFault, RAFT_MAGIC, SegmentPoint, StampedEntry};
+use crate::entry::{EntryFault, SegmentPoint, StampedEntry, is_served};
 use crate::error::CorruptRange;
 use crate::index::{Index, NO_TIMESTAMP};
 use crate::name::{ABORTED, INDEX, LOG, SegmentName};
@@ -299,9 +299,7 @@ impl Segment {
                 break;
             }
             match walker.header(at)? {
-                Ok((header, next)) if header.magic == RAFT_MAGIC || is_untimed(&header) => {
-                    at = next
-                }
+                Ok((header, next)) if !is_served(&header) || is_untimed(&header) => at = next,
                 Ok((header, _)) => {
                     let first = Timestamp(header.max_timestamp);
                     self.lock().first_timestamp = Some(first);
@@ -468,7 +466,7 @@ impl State {
                 .expect("a stamped entry is valid at the end of the segment");
             index.add(at, &entry.header, next);
             if let Some(max) = &mut self.max_timestamp
-                && entry.header.magic != RAFT_MAGIC
+                && is_served(&entry.header)
             {
                 *max = Timestamp(entry.header.max_timestamp).max(*max);
             }
@@ -619,7 +617,7 @@ pub(super) fn read_index_file(disk: &dyn Disk, path: &str) -> io::Result<Option<
 
 /// Returns whether the entry is a record batch without a timestamp.
 fn is_untimed(header: &BatchHeader) -> bool {
-    header.magic != RAFT_MAGIC && header.max_timestamp <= NO_TIMESTAMP.0
+    is_served(header) && header.max_timestamp <= NO_TIMESTAMP.0
 }
 
 /// Returns the path of the segment's file with the given suffix.

@@ -79,7 +79,7 @@ pub(crate) enum ScanOutcome {
 }
 
 impl PartitionQueues {
-    /// Scans more of the log if `is_needed` still holds once it is this caller's turn. 
+    /// Scans more of the log if `is_needed` still holds once it is this caller's turn.
     pub(crate) async fn scan(
         &self,
         name: &Text,

@@ -33,7 +33,14 @@ impl OldestRecords {
             return Some(timestamp);
         }
 
-        let read = read_batch(replica, marks, offset, true, ottla_replica::RepairWait::default()).await;
+        let read = read_batch(
+            replica,
+            marks,
+            offset,
+            true,
+            ottla_replica::RepairWait::default(),
+        )
+        .await;
         replica.shrink_if_hibernating();
         let (header, _) = split_batches(read.ok()?.slices).next()?;
         let timestamp = match header.is_log_append_time() {

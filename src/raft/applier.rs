@@ -608,7 +608,9 @@ impl Applier {
             SnapshotSource::AtLogStart => {
                 let (log_start, _, archive) = self.machine.marks();
                 let (limit, purged) = (
-                    log_start.max(archive.local_start).max(self.log.cleaned().cut_limit),
+                    log_start
+                        .max(archive.local_start)
+                        .max(self.log.cleaned().cut_limit),
                     self.log.state().purged,
                 );
                 self.journal

@@ -43,7 +43,9 @@ impl Replica {
     fn if_tiered<T>(&self, read: impl FnOnce(&ArchiveState) -> T) -> Option<T> {
         let machine = self.machine.lock();
         let archive = machine.archive();
-        archive.filter(|it| it.kind() == ArchiveKind::Tiered).map(read)
+        archive
+            .filter(|it| it.kind() == ArchiveKind::Tiered)
+            .map(read)
     }
 
     /// Returns the offset after the last one in the store, if the partition is tiered.
@@ -95,7 +97,10 @@ impl Replica {
                 let read = reader.read(&view, from, max_bytes, visible_end).await?;
                 let next = read.fetched.next_offset;
                 // A repair may have left offsets without records.
-                if read.fetched.bytes > 0 || next <= from || next >= visible_end.min(Offset(view.manifest.end)) {
+                if read.fetched.bytes > 0
+                    || next <= from
+                    || next >= visible_end.min(Offset(view.manifest.end))
+                {
                     return Ok::<_, StoreError>(read);
                 }
                 from = next;
@@ -106,7 +111,9 @@ impl Replica {
             read.await
         } else if waits {
             let why = || StoreError::Unavailable("the object store is slow to respond".to_owned());
-            timeout(STORE_TIMEOUT, read).await.unwrap_or_else(|_| Err(why()))
+            timeout(STORE_TIMEOUT, read)
+                .await
+                .unwrap_or_else(|_| Err(why()))
         } else {
             let waker = Waker::from(Arc::clone(&self.published));
             match read.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -194,7 +201,8 @@ impl Replica {
                 }
                 found => found?,
             };
-            let Some((header, batch)) = batch.and_then(|it| Some((BatchHeader::parse(&it).ok()?, it)))
+            let Some((header, batch)) =
+                batch.and_then(|it| Some((BatchHeader::parse(&it).ok()?, it)))
             else {
                 return Ok(None);
             };
@@ -228,12 +236,14 @@ impl Replica {
             return Ok(local);
         };
         let highest = reader.max_timestamp(&view, start).await?;
-        Ok(match highest.filter(|highest| Some(*highest) >= local_max) {
-            Some(highest) => {
-                let found = self.find_archived(highest, start).await?;
-                found.filter(|found| found.offset < end).or(local)
-            }
-            None => local,
-        })
+        Ok(
+            match highest.filter(|highest| Some(*highest) >= local_max) {
+                Some(highest) => {
+                    let found = self.find_archived(highest, start).await?;
+                    found.filter(|found| found.offset < end).or(local)
+                }
+                None => local,
+            },
+        )
     }
 }

@@ -192,7 +192,10 @@ impl Replica {
         patience: &mut RepairWait,
     ) -> Result<(FetchedBatches, Vec<AbortedTxn>), ReadFailure> {
         if offset >= marks.local_start {
-            match self.read_local_committed(marks, offset, limit, patience).await {
+            match self
+                .read_local_committed(marks, offset, limit, patience)
+                .await
+            {
                 Err(failure) if self.is_archived(offset, &failure) => {}
                 read => return read,
             }

@@ -46,8 +46,18 @@ async fn run(replica: Arc<Replica>) {
                 propose_batch(&replica, &replica.proposals, submission, purpose, None).await;
             }
             Request::Restored(submission) => {
-                let (purpose, at) = (Purpose::Records, Some(Offset(submission.header.base_offset)));
-                Box::pin(propose_batch(&replica, &replica.proposals, submission, purpose, at)).await;
+                let (purpose, at) = (
+                    Purpose::Records,
+                    Some(Offset(submission.header.base_offset)),
+                );
+                Box::pin(propose_batch(
+                    &replica,
+                    &replica.proposals,
+                    submission,
+                    purpose,
+                    at,
+                ))
+                .await;
             }
             Request::Command(request) => {
                 propose_command(&replica, &replica.proposals, request).await
@@ -183,17 +193,19 @@ async fn propose_batch(
                 });
             };
 
+            let is_misplaced = required_offset.is_some_and(|it| it != place.base_offset);
+            let offset = if is_misplaced {
+                Offset(-1)
+            } else {
+                place.base_offset
+            };
             // The decision is only valid at the predicted position. At any other position, a blank
             // entry is stored instead of the batch.
             replica
                 .group
                 .propose(
                     term,
-                    Command::Conditional(
-                        place.index,
-                        required_offset.unwrap_or(place.base_offset),
-                        ConditionalPayload::Records(batch),
-                    ),
+                    Command::Conditional(place.index, offset, ConditionalPayload::Records(batch)),
                     ended,
                 )
                 .await;

@@ -11,7 +11,8 @@ mod state;
 mod tests;
 
 pub use command::{
-    Adoption, ArchiveCommand, ArchiveKind, Beginning, Cleanup, Publication, Restoration, Upload,
+    Adoption, ArchiveCommand, ArchiveKind, Beginning, Cleanup, Publication, Restoration,
+    RestoreTarget, Upload,
 };
 pub use head::Head;
 pub use manifest::{CompactionProgress, Manifest, Page, Row};

@@ -144,7 +144,10 @@ impl Bucket {
     /// Reads an object, or exactly the given range of it.
     pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
         let length = range.as_ref().map(|range| range.end - range.start);
-        let (size, request) = (length.unwrap_or(WHOLE_OBJECT_BYTES), self.store.get(name, range));
+        let (size, request) = (
+            length.unwrap_or(WHOLE_OBJECT_BYTES),
+            self.store.get(name, range),
+        );
         let bytes = self.request(size, |it| &mut it.gets, request).await?;
         self.state.lock().stats.downloaded_bytes += bytes.len() as u64;
         match length {
@@ -237,7 +240,10 @@ impl Bucket {
             cluster_id,
             token,
         };
-        let (name, object) = (owner_name(generation), envelope::seal(&owner.encode_to_vec()));
+        let (name, object) = (
+            owner_name(generation),
+            envelope::seal(&owner.encode_to_vec()),
+        );
         match self.send(&name, object, PutMode::Create).await {
             Ok(()) => Ok(owner),
             Err(StoreError::Exists(_)) => self.read_owner_of(generation).await,
@@ -306,3 +312,6 @@ impl Bucket {
         Err(StoreError::NotOwner(why))
     }
 }
+
+#[cfg(test)]
+mod tests;

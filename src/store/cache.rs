@@ -70,7 +70,10 @@ impl Item {
         // Decoded rows and transactions are less than twice as large as encoded ones.
         let index_bytes = 2 * bytes.len() as u64;
         Some(match kind {
-            PartKind::Page => (Self::Page(Page::decode(bytes).ok()?.rows.into()), index_bytes),
+            PartKind::Page => (
+                Self::Page(Page::decode(bytes).ok()?.rows.into()),
+                index_bytes,
+            ),
             PartKind::Footer => (Self::Footer(Footer::decode(bytes)?.into()), index_bytes),
             PartKind::Chunk { clears_epochs } => {
                 let batches = ChunkBatches::new(&bytes, clears_epochs)?;
@@ -182,7 +185,9 @@ impl Cache {
         loop {
             let (now, mut started) = (Instant::now(), Vec::new());
             let wake_at = {
-                let State { indexes, chunks, .. } = &mut *self.state.lock();
+                let State {
+                    indexes, chunks, ..
+                } = &mut *self.state.lock();
                 started.extend(std::iter::from_fn(|| indexes.start_next(now)));
                 started.extend(std::iter::from_fn(|| chunks.start_next(now)));
                 let times = [indexes.next_eviction(now), chunks.next_eviction(now)];

@@ -21,7 +21,10 @@ pub fn seal(body: &[u8]) -> Bytes {
 /// # Errors
 /// Returns [`StoreError::Corrupt`] if the object is not the output of [`seal`].
 pub fn open(name: &str, object: &Bytes) -> Result<Bytes, StoreError> {
-    match object.strip_prefix(&MAGIC).and_then(<[u8]>::split_first_chunk) {
+    match object
+        .strip_prefix(&MAGIC)
+        .and_then(<[u8]>::split_first_chunk)
+    {
         Some((crc, body)) if u32::from_be_bytes(*crc) == crc32c(&[body]) => {
             Ok(object.slice_ref(body))
         }

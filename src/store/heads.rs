@@ -19,7 +19,8 @@ pub async fn newest(bucket: &Bucket, id: PartitionId) -> Result<Option<Head>, St
     let (directory, mut attempts) = (partition_directory(id), 0);
     loop {
         let names = bucket.list_all(&directory, Some(HEAD)).await?;
-        let is_head = |name: &&String| matches!(ObjectName::parse(name), Some(ObjectName::Head(..)));
+        let is_head =
+            |name: &&String| matches!(ObjectName::parse(name), Some(ObjectName::Head(..)));
         let Some(name) = names.iter().rfind(is_head) else {
             return Ok(None);
         };

@@ -14,4 +14,4 @@ mod reader;
 pub use bucket::{Bucket, BucketStats, LIST_PAGE, OWNERSHIP_LEASE, Owner};
 pub use cache::CacheStats;
 pub use object_store::{ObjectStore, PutMode, StoreError, StoreFuture};
-pub use reader::{ArchiveReader, ArchivedBatches, ArchiveView};
+pub use reader::{ArchiveReader, ArchiveView, ArchivedBatches};

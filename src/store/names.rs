@@ -57,9 +57,10 @@ impl ObjectName {
             Some(Author { generation, term })
         };
         match name.split('-').collect::<Vec<_>>()[..] {
-            ["head", generation, term, revision] => {
-                Some(Self::Head(author(generation, term)?, revision.parse().ok()?))
-            }
+            ["head", generation, term, revision] => Some(Self::Head(
+                author(generation, term)?,
+                revision.parse().ok()?,
+            )),
             [end, _, generation, term, nonce] if u64::from_str_radix(nonce, 16).is_ok() => {
                 Some(Self::Row(author(generation, term)?, end.parse().ok()?))
             }
@@ -78,7 +79,10 @@ pub fn before_end(offset: i64) -> String {
 #[must_use]
 pub fn row_name(row: &Row) -> String {
     let (end, first, nonce) = (row.stored_end, row.first, row.nonce);
-    format!("{end:020}-{first}-{}-{}-{nonce:016x}", row.generation, row.term)
+    format!(
+        "{end:020}-{first}-{}-{}-{nonce:016x}",
+        row.generation, row.term
+    )
 }
 
 /// Returns the full name of a row's object.

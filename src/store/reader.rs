@@ -166,7 +166,9 @@ impl ArchiveReader {
         stack: &mut Vec<Row>,
         offset: Offset,
     ) -> Result<Row, StoreError> {
-        let row = self.next_object(view, stack, |row| row.end > offset.0).await?;
+        let row = self
+            .next_object(view, stack, |row| row.end > offset.0)
+            .await?;
         row.filter(|row| row.first <= offset.0).ok_or_else(|| {
             StoreError::Unavailable(format!("the manifest does not list offset {offset} yet"))
         })
@@ -206,7 +208,10 @@ impl ArchiveReader {
             self.read_ahead(view, &row, later, stack);
         }
         let (range, edge) = (offset..fetched.next_offset, view.manifest.edge_after(&row));
-        let started = footer.transactions.iter().take_while(|it| it.first < range.end);
+        let started = footer
+            .transactions
+            .iter()
+            .take_while(|it| it.first < range.end);
         let transactions = started.filter(|it| it.overlaps(&range));
         let transactions = transactions.map(|it| ObjectTransaction {
             commits: it.commits && edge.is_none_or(|edge| it.marker < edge),
@@ -300,8 +305,13 @@ impl ArchiveReader {
         let mut holding = None;
         while let Some(row) = self.next_object(view, &mut stack, is_wanted).await? {
             let footer = self.footer(view, &row).await?;
-            let after = footer.chunks.partition_point(|it| it.first_index <= indexes.start);
-            holding = after.checked_sub(1).map(|at| (row, footer.chunks[at])).or(holding);
+            let after = footer
+                .chunks
+                .partition_point(|it| it.first_index <= indexes.start);
+            holding = after
+                .checked_sub(1)
+                .map(|at| (row, footer.chunks[at]))
+                .or(holding);
             if after < footer.chunks.len() {
                 break;
             }
@@ -314,3 +324,6 @@ impl ArchiveReader {
         Ok(entries_by_index(&bytes, chunk.first_index, indexes))
     }
 }
+
+#[cfg(test)]
+mod tests;

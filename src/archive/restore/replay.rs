@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use ottla_base::ids::{Offset, Timestamp};
 use ottla_flush::blocking::on_disk;
-use ottla_log::Log;
 use ottla_log::disk::Lane;
 use ottla_log::object::find_record;
 use ottla_protocol::batch::BatchHeader;
@@ -15,7 +14,7 @@ use super::rewrite::Rewriter;
 use crate::error::ArchiveError;
 use crate::leader::Leader;
 
-/// A step ends once it has read this much and has appended something.
+/// A step ends once it has read this much.
 const STEP_BYTES: usize = 32 << 20;
 const READ_BYTES: usize = 1 << 20;
 
@@ -36,7 +35,7 @@ impl Replay<'_> {
         let (mut rewriter, mut end) = (Rewriter::new(offsets.start), offsets.end);
         let mut next = offsets.start.max(self.source_start);
         let (mut searched, mut bytes) = (next, 0);
-        while next < end && (bytes < STEP_BYTES || rewriter.emitted_to() == offsets.start) {
+        while next < end && bytes < STEP_BYTES {
             appender.check_term()?;
             let visible_end = Offset(self.view.manifest.end);
             let read = environment
@@ -75,10 +74,11 @@ impl Replay<'_> {
             tokio::task::coop::consume_budget().await;
         }
 
-        // Otherwise the next step reads the batch again that the rewriter holds back.
-        if next >= end {
-            appender.append(rewriter.finish(end)).await?;
-        }
+        let last = match next >= end {
+            true => rewriter.finish(end),
+            false => rewriter.skip_to(next),
+        };
+        appender.append(last).await?;
         appender.settle().await?;
         Ok(next >= end)
     }
@@ -112,35 +112,5 @@ impl Replay<'_> {
             }
         }
         Ok(None)
-    }
-
-    /// Returns the log start offset for a log that has `offsets`. It hides what the source has
-    /// deleted, and the empty batches before the first record.
-    pub(super) async fn first_visible(
-        &self,
-        offsets: Range<Offset>,
-    ) -> Result<Offset, ArchiveError> {
-        let end = offsets.end;
-        let mut start = offsets.start.max(self.source_start).min(end);
-        if start < self.leader.replica.local_start() {
-            return Ok(start);
-        }
-        let skip_empty = move |log: &Log| {
-            while start < end {
-                let read = log.read_copy(start, 1, end)?;
-                match read
-                    .slices
-                    .first()
-                    .and_then(|it| BatchHeader::parse(it).ok())
-                {
-                    Some(header) if header.record_count == 0 => {
-                        start = Offset(header.next_offset())
-                    }
-                    _ => break,
-                }
-            }
-            Ok(start)
-        };
-        self.leader.on_log(skip_empty).await
     }
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{Offset, ProducerIdentity, Timestamp};
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, MAGIC, assemble, crc_matches};
+use ottla_protocol::marker::Marker;
 use ottla_protocol::record::take_keyed;
 use ottla_store::ArchivedBatches;
 
@@ -15,6 +16,9 @@ const SPAN_MAX: i64 = i32::MAX as i64;
 const KEPT_ATTRIBUTES: i16 = 0x0f;
 /// The highest limit on a decompressed batch that Produce can allow.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
+
+/// A producer id that is never allocated.
+const UNUSED_PRODUCER: i64 = i64::MAX;
 
 const EMPTY: BatchHeader = BatchHeader {
     base_offset: 0,
@@ -32,33 +36,32 @@ const EMPTY: BatchHeader = BatchHeader {
     record_count: 0,
 };
 
-/// Builds a batch without a producer that reaches as close to `end` as it can. Also returns its end.
-fn spanning(header: &BatchHeader, records: &[u8], end: i64) -> (Bytes, i64) {
-    let span = (end - header.base_offset).min(SPAN_MAX);
+/// Builds a batch without a producer.
+fn anonymous(header: &BatchHeader, records: &[u8]) -> Bytes {
     let header = BatchHeader {
         base_offset: header.base_offset,
         attributes: header.attributes & KEPT_ATTRIBUTES,
-        last_offset_delta: i32::try_from(span - 1).expect("limited above"),
+        last_offset_delta: header.last_offset_delta,
         base_timestamp: header.base_timestamp,
         max_timestamp: header.max_timestamp,
         record_count: header.record_count,
         ..EMPTY
     };
-    let batch = assemble(&header, records).expect("the records come from one batch");
-    (batch, header.next_offset())
+    assemble(&header, records).expect("the records come from one batch")
 }
 
-/// Returns empty batches that cover `offsets`.
+/// Returns empty batches that cover `offsets`. The log does not serve them.
 pub(super) fn fillers(mut offsets: Range<i64>) -> Vec<Bytes> {
     let mut batches = Vec::new();
     while !offsets.is_empty() {
+        let span = (offsets.end - offsets.start).min(SPAN_MAX);
         let header = BatchHeader {
             base_offset: offsets.start,
+            last_offset_delta: i32::try_from(span - 1).expect("limited above"),
             ..EMPTY
         };
-        let (batch, end) = spanning(&header, &[], offsets.end);
-        batches.push(batch);
-        offsets.start = end;
+        batches.push(anonymous(&header, &[]));
+        offsets.start += span;
     }
     batches
 }
@@ -72,6 +75,7 @@ fn truncate(mut header: BatchHeader, packed: &Bytes, end: Offset) -> Option<(Bat
         && header.base_offset + i64::from(record.offset_delta) < end.0
     {
         count += 1;
+        header.last_offset_delta = record.offset_delta;
         kept_bytes += record.bytes.len();
         newest = newest.max(header.base_timestamp.saturating_add(record.timestamp_delta));
     }
@@ -85,8 +89,8 @@ fn truncate(mut header: BatchHeader, packed: &Bytes, end: Offset) -> Option<(Bat
 /// Rewrites the batches of an archive, which it must be given in order.
 pub(super) struct Rewriter {
     emitted_to: Offset,
-    /// The batch that starts at `emitted_to`. It will end where the next one starts.
-    held: Option<(BatchHeader, Bytes)>,
+    /// The highest timestamp of the last batch.
+    newest: Timestamp,
 }
 
 impl Rewriter {
@@ -94,16 +98,11 @@ impl Rewriter {
     pub(super) fn new(log_end: Offset) -> Self {
         Self {
             emitted_to: log_end,
-            held: None,
+            newest: Timestamp(-1),
         }
     }
 
-    /// Returns the offset after the last batch that was returned.
-    pub(super) fn emitted_to(&self) -> Offset {
-        self.emitted_to
-    }
-
-    /// Takes the next batches, and returns those that are complete. Records at or after `end` are
+    /// Rewrites the next batches. Records at or after `end` are
     /// dropped, and so are the transactions that have not committed before it.
     pub(super) fn push(
         &mut self,
@@ -138,35 +137,43 @@ impl Rewriter {
                     return Err(corrupt());
                 }
                 let records = batch.slice(HEADER_BYTES..);
-                let kept = match header.next_offset() > end.0 {
+                let (header, records) = match header.next_offset() > end.0 {
                     true => truncate(header, &records, end).ok_or_else(corrupt)?,
                     false => (header, records),
                 };
-                if kept.0.record_count > 0 {
-                    self.emit_to(Offset(offset), &mut out);
-                    self.held = Some(kept);
+                if header.record_count > 0 {
+                    out.extend(fillers(self.emitted_to.0..offset));
+                    out.push(anonymous(&header, &records));
+                    self.emitted_to = Offset(header.next_offset());
+                    self.newest = Timestamp(header.max_timestamp);
                 }
             }
         }
         Ok(out)
     }
 
-    /// Returns the last batches of a log that must end at `end`.
-    pub(super) fn finish(mut self, end: Offset) -> Vec<Bytes> {
-        let mut out = Vec::new();
-        self.emit_to(end, &mut out);
-        out
+    /// Returns the batches that continue the log up to `end`.
+    pub(super) fn skip_to(self, end: Offset) -> Vec<Bytes> {
+        fillers(self.emitted_to.0..end.0)
     }
 
-    fn emit_to(&mut self, end: Offset, out: &mut Vec<Bytes>) {
-        let mut next = self.emitted_to.0;
-        if let Some((header, records)) = self.held.take() {
-            let batch;
-            (batch, next) = spanning(&header, &records, end.0);
-            out.push(batch);
+    /// Returns the last batches of a log that must end at `end`. If the last offset has no record, it
+    /// gets a transaction marker, so that consumers reach the end.
+    pub(super) fn finish(self, end: Offset) -> Vec<Bytes> {
+        if self.emitted_to >= end {
+            return Vec::new();
         }
-        out.extend(fillers(next..end.0));
-        self.emitted_to = end;
+        let marker = Marker {
+            producer: ProducerIdentity::new(UNUSED_PRODUCER, 0),
+            commits: true,
+            number: None,
+            coordinator_epoch: 0,
+        };
+        let (marker, last) = (marker.encode(self.newest), end.plus(-1));
+        let mut out = self.skip_to(last);
+        // The CRC does not cover the base offset.
+        out.push([&last.0.to_be_bytes()[..], &marker[8..]].concat().into());
+        out
     }
 }
 

@@ -262,7 +262,9 @@ impl Source<'_> {
             Self::Archive(reader, view) => {
                 let from = gap.damage().offsets.start;
                 match reader.entries(view, from, gap.wanted()).await {
-                    Ok(entries) if entries.is_empty() => Err("the range is not uploaded yet".to_owned()),
+                    Ok(entries) if entries.is_empty() => {
+                        Err("the range is not uploaded yet".to_owned())
+                    }
                     entries => entries.map_err(|error| error.to_string()),
                 }
             }
@@ -280,8 +282,12 @@ async fn fill_gap(
 ) -> Result<String, String> {
     let archive = replica.filter(|it| Arc::ptr_eq(it.log(), log));
     let archive = archive.and_then(Replica::tiered_view);
-    let mut sources: Vec<_> = links.iter().map(|link| Source::Peer(link)).collect();
-    sources.extend(archive.iter().map(|(reader, view)| Source::Archive(reader, view)));
+    let mut sources: Vec<_> = links.iter().map(Source::Peer).collect();
+    sources.extend(
+        archive
+            .iter()
+            .map(|(reader, view)| Source::Archive(reader, view)),
+    );
 
     let mut refusals = Vec::new();
     for source in sources {

@@ -635,7 +635,10 @@ impl Partitions {
             Arc::clone(&self.wake_housekeeping),
             Arc::clone(&self.node),
         );
-        if self.controller.read(|it| it.storage().pending_restore(id).is_some()) {
+        if self
+            .controller
+            .read(|it| it.storage().pending_restore(id).is_some())
+        {
             published.expect_restore();
         }
         // A few new partitions are about to be used, but thousands of cores would exhaust memory.

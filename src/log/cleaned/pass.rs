@@ -16,7 +16,7 @@ use super::key_map::{KEY_BYTES, KeyMap};
 use super::set::CleanedState;
 use super::swap::SegmentSwap;
 use super::writer::SegmentWriter;
-use crate::entry::kind_of;
+use crate::entry::is_served;
 use crate::error::LogError;
 use crate::partition_log::Log;
 
@@ -375,7 +375,7 @@ impl AbortedTransactionFilter {
         header: &BatchHeader,
     ) -> Result<bool, CleanError> {
         let (producer, offset) = (ProducerId(header.producer_id), Offset(header.base_offset));
-        if kind_of(header).is_some() {
+        if !is_served(header) {
             return Ok(false);
         }
         if !header.is_transactional() || header.is_control() || !self.dirty.contains(&offset) {

@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_base::ids::{Offset, RaftIndex, Term, Timestamp};
-use ottla_protocol::batch::{BatchHeader, MAGIC};
+use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::record::read_records;
 
+use crate::entry::is_served;
 use crate::read::{FetchedBatches, TimedOffset};
 
 /// The position of the leader epoch in a batch header.
@@ -33,7 +34,9 @@ fn entries(bytes: &[u8]) -> impl Iterator<Item = Option<(BatchHeader, Range<usiz
 pub fn entries_by_index(chunk: &Bytes, first: RaftIndex, wanted: Range<RaftIndex>) -> Bytes {
     let numbered = (first.0..).zip(entries(chunk).flatten());
     let inside = numbered.filter(|(index, _)| wanted.contains(&RaftIndex(*index)));
-    let span = inside.map(|(_, (_, span))| span).reduce(|all, next| all.start..next.end);
+    let span = inside
+        .map(|(_, (_, span))| span)
+        .reduce(|all, next| all.start..next.end);
     span.filter(|_| first <= wanted.start)
         .map_or_else(Bytes::new, |span| chunk.slice(span))
 }
@@ -60,7 +63,7 @@ impl ChunkBatches {
         let (mut ends, mut position) = (Vec::new(), 0);
         for entry in entries(chunk) {
             let (header, span) = entry?;
-            if header.magic == MAGIC {
+            if is_served(&header) {
                 position += span.len();
                 ends.push(BatchEnd {
                     next_offset: Offset(header.next_offset()),
@@ -76,7 +79,7 @@ impl ChunkBatches {
         }
 
         let mut copy = Vec::with_capacity(position);
-        for (_, span) in entries(chunk).flatten().filter(|it| it.0.magic == MAGIC) {
+        for (_, span) in entries(chunk).flatten().filter(|it| is_served(&it.0)) {
             let start = copy.len();
             copy.extend_from_slice(&chunk[span]);
             if clears_epochs {
@@ -98,13 +101,17 @@ impl ChunkBatches {
     }
 
     fn position_of(&self, batch: usize) -> usize {
-        batch.checked_sub(1).map_or(0, |before| self.ends[before].position)
+        batch
+            .checked_sub(1)
+            .map_or(0, |before| self.ends[before].position)
     }
 
     /// Returns the offset after the batch that contains or follows `offset`, if there is one.
     #[must_use]
     pub fn batch_end(&self, offset: Offset) -> Option<Offset> {
-        self.ends.get(self.index_of(offset)).map(|it| it.next_offset)
+        self.ends
+            .get(self.index_of(offset))
+            .map(|it| it.next_offset)
     }
 
     /// Reads like [`crate::Log::read`]: at least the batch that contains or follows `offset`, unless

@@ -10,6 +10,7 @@ use ottla_protocol::batch::{BatchHeader, MAGIC, crc32c};
 use ottla_protocol::marker::Marker;
 
 use super::footer::{Chunk, Footer, ObjectTransaction};
+use crate::entry::is_served;
 use crate::error::{LogError, ReadError};
 use crate::index::NO_TIMESTAMP;
 use crate::partition_log::{Log, SegmentInfo};
@@ -139,7 +140,7 @@ impl Builder {
         let chunk = chunks.last_mut().expect("pushed above");
         chunk.bytes += u32::try_from(entry.len()).expect("an entry is at most 2 GiB");
         chunk.end = self.end;
-        if header.magic != MAGIC {
+        if !is_served(header) {
             return Ok(());
         }
 
@@ -239,7 +240,10 @@ impl Log {
         let batch = self.find_offset(segment, from)?;
         let (first_index, end_index) = {
             let shared = self.shared();
-            (shared.first_index(), shared.next_index().unwrap_or_default())
+            (
+                shared.first_index(),
+                shared.next_index().unwrap_or_default(),
+            )
         };
         let start = from_index.map_or(batch.index, |it| it.max(first_index).min(batch.index));
 
@@ -318,7 +322,8 @@ impl Log {
                 for batch in &read.slices {
                     let header = header_of(batch)?;
                     let key = (ProducerId(header.producer_id), Offset(header.base_offset));
-                    scan.markers.extend(marker_of(&header, batch)?.map(|it| (key, it)));
+                    scan.markers
+                        .extend(marker_of(&header, batch)?.map(|it| (key, it)));
                 }
                 if read.next_offset <= offset {
                     break;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_base::ids::Offset;
 
-use crate::entry::{RaftEntryKind, SegmentPoint, kind_of};
+use crate::entry::{RaftEntryKind, SegmentPoint, is_filler, is_served, kind_of};
 use crate::error::{CorruptRange, ReadError};
 use crate::index::ByteRange;
 use crate::partition_log::Log;
@@ -199,7 +199,7 @@ impl Log {
                             if full || next.offset > visible_end {
                                 return Ok(fetched);
                             }
-                            if kind_of(&header).is_none() {
+                            if is_served(&header) {
                                 fetched
                                     .slices
                                     .push(Bytes::copy_from_slice(walker.bytes(at.pos, size)?));
@@ -221,7 +221,7 @@ impl Log {
         Ok(fetched)
     }
 
-    pub(super) fn segments_from(
+    pub(crate) fn segments_from(
         &self,
         offset: Offset,
         visible_end: Offset,
@@ -419,13 +419,13 @@ impl HeaderScan<'_> {
             return Ok(HeaderScanStep::Cold);
         }
         match self.walker.header(at)? {
-            Ok((header, next)) if self.within(next.pos)? => {
-                Ok(if kind_of(&header) == Some(RaftEntryKind::Lost) {
+            Ok((header, next)) if self.within(next.pos)? => Ok(
+                if kind_of(&header) == Some(RaftEntryKind::Lost) || is_filler(&header) {
                     HeaderScanStep::Lost(next)
                 } else {
                     HeaderScanStep::To(next)
-                })
-            }
+                },
+            ),
             Ok(_) => Ok(HeaderScanStep::Cold),
             Err(fault) => Ok(HeaderScanStep::Bad(CorruptSpan {
                 from: at,

@@ -128,7 +128,11 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
             let lookup = look_up_offset(call, id, &asked, replica_id, read_committed);
             let found = timeout_at(deadline, lookup).await;
             let found = found.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
-            (place, at, partition_response(call, asked.partition_index, found))
+            (
+                place,
+                at,
+                partition_response(call, asked.partition_index, found),
+            )
         })
         .buffer_unordered(CONCURRENT_STORE_LOOKUPS);
     while let Some((place, at, response)) = lookups.next().await {
@@ -226,7 +230,10 @@ async fn look_up_offset(
             None => at(Offset(UNKNOWN), None),
         },
         OffsetQuery::EarliestPending if replica.config().tiering.is_enabled => {
-            let offset = replica.tiered_end().unwrap_or_default().max(marks.log_start);
+            let offset = replica
+                .tiered_end()
+                .unwrap_or_default()
+                .max(marks.log_start);
             at(offset, replica.epoch_at(offset))
         }
         OffsetQuery::EarliestPending => at(Offset(UNKNOWN), None),
@@ -258,10 +265,12 @@ async fn by_time(
 fn may_need_store(call: &Call, topic: Option<TopicId>, asked: &ListOffsetsPartition) -> bool {
     let query = OffsetQuery::from_wire(asked.timestamp, call.version());
     let partition = PartitionIndex(asked.partition_index);
-    matches!(query, Some(OffsetQuery::MaxTimestamp | OffsetQuery::Time(_)))
-        && topic
-            .and_then(|topic| call.context.replicas.get(PartitionId { topic, partition }))
-            .is_some_and(|replica| replica.local_start() > replica.log_start())
+    matches!(
+        query,
+        Some(OffsetQuery::MaxTimestamp | OffsetQuery::Time(_))
+    ) && topic
+        .and_then(|topic| call.context.replicas.get(PartitionId { topic, partition }))
+        .is_some_and(|replica| replica.local_start() > replica.log_start())
 }
 #[cfg(test)]
 mod tests {
@@ -281,14 +290,14 @@ mod tests {
         );
         assert_eq!(
             (OffsetQuery::from_wire(-5, 8), OffsetQuery::from_wire(-5, 9)),
-            (None, Some(OffsetQuery::Tiered))
+            (None, Some(OffsetQuery::LatestTiered))
         );
         assert_eq!(
             (
                 OffsetQuery::from_wire(-6, 10),
                 OffsetQuery::from_wire(-6, 11)
             ),
-            (None, Some(OffsetQuery::Tiered))
+            (None, Some(OffsetQuery::EarliestPending))
         );
         assert_eq!(OffsetQuery::from_wire(-7, 11), None);
         assert_eq!(

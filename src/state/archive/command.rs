@@ -99,6 +99,17 @@ pub struct Adoption {
     pub log_start: i64,
 }
 
+/// What a restore aims for. It is fixed at the start, because the source's head may change.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct RestoreTarget {
+    /// The end of the source.
+    #[prost(int64, tag = "1")]
+    pub end: i64,
+    /// Whether the records stay in the store, so that the log gets only empty batches.
+    #[prost(bool, tag = "2")]
+    pub is_tiered: bool,
+}
+
 /// The end of a partition's restore. [`super::Head::restoration`] creates it from a backup.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Restoration {
@@ -116,6 +127,12 @@ pub struct Restoration {
     pub manifest: Option<Manifest>,
     #[prost(message, repeated, tag = "5")]
     pub(crate) queues: Vec<StoredQueue>,
+    /// The highest timestamp, or -1.
+    #[prost(sint64, tag = "6")]
+    pub newest: i64,
+    /// The outcome that is reported to the controller.
+    #[prost(uint32, tag = "7")]
+    pub outcome: u32,
 }
 
 impl Restoration {
@@ -159,7 +176,7 @@ pub enum ArchiveCommand {
     Adopted(Adoption),
     /// Precedes the first batch of a restore, so that no replica serves it early.
     #[prost(message, tag = "9")]
-    RestoreStarted(()),
+    RestoreStarted(RestoreTarget),
     /// Ends a restore.
     #[prost(message, tag = "10")]
     Restored(Restoration),
@@ -179,6 +196,8 @@ impl ArchiveCommand {
 
     pub(crate) fn read(from: Reader<'_>) -> Result<Self, StateError> {
         let stored: StoredCommand = read_extensions(from)?;
-        stored.command.ok_or(StateError::CutShort("archive command"))
+        stored
+            .command
+            .ok_or(StateError::CutShort("archive command"))
     }
 }

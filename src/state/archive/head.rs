@@ -66,6 +66,7 @@ impl Head {
             kind: if adopts { self.kind } else { 0 },
             manifest: adopts.then(|| self.manifest.clone()),
             queues: self.queues.clone(),
+            ..Restoration::default()
         }
     }
 }

@@ -160,7 +160,9 @@ impl Manifest {
     /// Returns whether `row` continues the manifest, or restarts it at a later log start offset.
     pub(super) fn is_continued_by(&self, row: &Row, log_start: Offset) -> bool {
         let restarts = self.end <= log_start.0 && row.first <= log_start.0;
-        !row.is_page() && row.end > self.next_offset(log_start).0 && (row.first == self.end || restarts)
+        !row.is_page()
+            && row.end > self.next_offset(log_start).0
+            && (row.first == self.end || restarts)
     }
 
     /// Replaces the newest level with its page. Returns `false` if the page has other rows.

@@ -4,7 +4,8 @@ use ottla_base::ids::{Offset, Term};
 use prost::{Enumeration, Message};
 
 use super::command::{
-    Adoption, ArchiveCommand, ArchiveKind, Beginning, Cleanup, Publication, Restoration, Upload,
+    Adoption, ArchiveCommand, ArchiveKind, Beginning, Cleanup, Publication, Restoration,
+    RestoreTarget, Upload,
 };
 use super::manifest::{CompactionProgress, Manifest};
 
@@ -79,6 +80,12 @@ pub struct ArchiveState {
     /// How far the partition's restore has come.
     #[prost(enumeration = "RestorePhase", tag = "15")]
     pub restore: i32,
+    /// What the restore aims for, once it has started.
+    #[prost(message, optional, tag = "16")]
+    pub restore_target: Option<RestoreTarget>,
+    /// How the restore ended, without its manifest and share groups. Any leader can report it.
+    #[prost(message, optional, tag = "17")]
+    pub restored: Option<Restoration>,
 }
 
 impl ArchiveState {
@@ -121,7 +128,12 @@ impl ArchiveState {
     }
 
     /// Applies a command that was committed in `term`. Returns the new log start offset.
-    pub(crate) fn apply(&mut self, command: ArchiveCommand, term: Term, log_start: Offset) -> Offset {
+    pub(crate) fn apply(
+        &mut self,
+        command: ArchiveCommand,
+        term: Term,
+        log_start: Offset,
+    ) -> Offset {
         match command {
             ArchiveCommand::Begin(beginning) => return self.begin(beginning, log_start),
             // Without the term check, a later leader could delete the object as an orphan.
@@ -152,10 +164,13 @@ impl ArchiveState {
             }
             ArchiveCommand::Rebuild(_) => {}
             ArchiveCommand::Adopted(adoption) => return self.adopt(adoption, log_start),
-            ArchiveCommand::RestoreStarted(()) => {
+            ArchiveCommand::RestoreStarted(target) => {
+                self.restore_target.get_or_insert(target);
                 self.restore = self.restore.max(RestorePhase::Started.into());
             }
-            ArchiveCommand::Restored(restoration) => return self.end_restore(restoration, log_start),
+            ArchiveCommand::Restored(restoration) => {
+                return self.end_restore(restoration, log_start);
+            }
         }
         log_start
     }
@@ -189,7 +204,11 @@ impl ArchiveState {
             least_horizon: a.least_horizon.min(b.least_horizon),
             most_cleaned: a.most_cleaned.max(b.most_cleaned),
         };
-        manifest.compaction = manifest.compaction.into_iter().chain(upload.compaction).reduce(merge);
+        manifest.compaction = manifest
+            .compaction
+            .into_iter()
+            .chain(upload.compaction)
+            .reduce(merge);
         (self.uploaded_at, self.searches_due) = (upload.at, SEARCHES);
         self.finish_rebuild(log_start);
         self.touch();
@@ -211,7 +230,8 @@ impl ArchiveState {
 
     fn publish(&mut self, publication: Publication) {
         self.published = Some(publication);
-        let advances = (self.local_start + 1..=self.manifest.end).contains(&publication.local_start);
+        let advances =
+            (self.local_start + 1..=self.manifest.end).contains(&publication.local_start);
         if advances && self.kind() == ArchiveKind::Tiered {
             self.local_start = publication.local_start;
             self.remote_max_timestamp = self.remote_max_timestamp.max(publication.max_timestamp);
@@ -248,12 +268,12 @@ impl ArchiveState {
         log_start.max(Offset(adoption.log_start))
     }
 
-    fn end_restore(&mut self, restoration: Restoration, log_start: Offset) -> Offset {
+    fn end_restore(&mut self, mut restoration: Restoration, log_start: Offset) -> Offset {
         if self.restore() == RestorePhase::Finished {
             return log_start;
         }
         self.set_restore(RestorePhase::Finished);
-        if let Some(mut manifest) = restoration.manifest {
+        if let Some(mut manifest) = restoration.manifest.take() {
             self.kind = restoration.kind;
             if manifest.edges.last() != Some(&restoration.end) {
                 manifest.edges.push(restoration.end);
@@ -261,6 +281,8 @@ impl ArchiveState {
             self.take_manifest(manifest);
         }
         self.search_everything();
-        log_start.max(Offset(restoration.log_start))
+        let log_start = log_start.max(Offset(restoration.log_start));
+        self.restored = Some(restoration);
+        log_start
     }
 }

@@ -201,3 +201,6 @@ impl<K: Load, T: Clone> Pool<K, T> {
         wakers
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -622,7 +622,12 @@ pub const DIFFERENCES: &[Difference] = &[
         "*",
         "*",
     ),
-    differs("durability-config", "*[ottla.backup.enable]*", "absent", "*"),
+    differs(
+        "durability-config",
+        "*[ottla.backup.enable]*",
+        "absent",
+        "*",
+    ),
     differs("durability-config", "*[ottla.durability]*", "absent", "*"),
     differs(
         "durability-config",

@@ -1,9 +1,8 @@
-use ottla_base::ids::{ProducerId, ProducerIdentity, Timestamp};
+use ottla_base::ids::ProducerId;
 use ottla_log::FetchedBatches;
 use ottla_log::object::ObjectTransaction;
 use ottla_protocol::batch::Attributes;
 use ottla_protocol::compression::Compression;
-use ottla_protocol::marker::Marker;
 use ottla_protocol::record::{BatchBuilder, NewRecord, Producer, read_records};
 use proptest::prelude::*;
 
@@ -58,21 +57,23 @@ fn layout(batches: &[Bytes]) -> Vec<(Range<i64>, i32)> {
 }
 
 #[test]
-fn a_gap_that_no_batch_can_span_gets_empty_batches() {
+fn gaps_get_empty_batches_and_the_last_offset_a_marker() {
     let far = 2 * SPAN_MAX + 10;
     let source = [3..5, far..far + 1].map(|it| batch(it, None, Compression::None));
     let mut rewriter = Rewriter::new(Offset(0));
     let mut out = rewriter
         .push(&read_of(&source, &[]), Offset(far + 4))
         .unwrap();
-    assert_eq!(rewriter.emitted_to(), Offset(far));
     out.extend(rewriter.finish(Offset(far + 4)));
     let expected = [
         (0..3, 0),
-        (3..3 + SPAN_MAX, 2),
-        (3 + SPAN_MAX..3 + 2 * SPAN_MAX, 0),
-        (3 + 2 * SPAN_MAX..far, 0),
-        (far..far + 4, 1),
+        (3..5, 2),
+        (5..5 + SPAN_MAX, 0),
+        (5 + SPAN_MAX..5 + 2 * SPAN_MAX, 0),
+        (5 + 2 * SPAN_MAX..far, 0),
+        (far..far + 1, 1),
+        (far + 1..far + 3, 0),
+        (far + 3..far + 4, 1),
     ];
     assert_eq!(layout(&out), expected);
     assert!(out.iter().all(|it| crc_matches(it)));
@@ -182,7 +183,9 @@ proptest! {
             let mut rewriter = Rewriter::new(from);
             let first = source.batches.partition_point(|it| header(it).next_offset() <= from.0);
             for (number, read) in source.batches[first..].chunks(batches_per_read).enumerate() {
-                if number >= reads_per_step && rewriter.emitted_to() > from {
+                let next = Offset(header(&read[0]).base_offset);
+                if number >= reads_per_step && next < end {
+                    log.extend(rewriter.skip_to(next));
                     continue 'steps;
                 }
                 log.extend(rewriter.push(&read_of(read, &source.transactions), end).unwrap());
@@ -195,9 +198,14 @@ proptest! {
         for batch in &log {
             let header = header(batch);
             prop_assert_eq!(header.base_offset, next);
-            prop_assert!(crc_matches(batch) && !header.has_producer() && !header.is_transactional());
-            prop_assert!(header.record_count > 0 || next == 0, "only the first batch may be empty");
             next = header.next_offset();
+            prop_assert!(crc_matches(batch));
+            prop_assert!(header.record_count > 0 || next < end.0, "consumers reach the end");
+            if header.is_control() {
+                prop_assert_eq!(next, end.0);
+                continue;
+            }
+            prop_assert!(!header.has_producer() && !header.is_transactional());
             let mut newest = -1;
             for record in read_records(batch, 1 << 20).unwrap().map(Result::unwrap) {
                 prop_assert_eq!(record.value.unwrap().to_vec(), record.offset.to_be_bytes().to_vec());
@@ -206,6 +214,7 @@ proptest! {
                 offsets.push(record.offset);
             }
             prop_assert_eq!(header.max_timestamp, newest);
+            prop_assert!(header.record_count == 0 || newest == header.last_offset());
         }
         prop_assert_eq!(next, end.0);
         let visible = source.committed.iter().filter(|(_, since)| **since < end.0);
