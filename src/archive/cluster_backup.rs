@@ -9,6 +9,7 @@ use ottla_flush::blocking::on_disk;
 use ottla_log::disk::Lane;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::state_codec::{Reader, StateError, Writer};
+use ottla_state::topic_config::Values;
 use ottla_state::{MachineError, StateMachine};
 use ottla_store::names::CLUSTER;
 use ottla_store::{Bucket, StoreError, envelope};
@@ -20,8 +21,8 @@ use crate::error::ArchiveError;
 const TASK: &str = "cluster backup";
 /// The format of the header, which the controller's snapshot follows.
 const FORMAT: u8 = 1;
-/// The size of the header: the format and the time.
-const HEADER_BYTES: usize = 1 + 8;
+/// The defaults in the config file that the header holds, after the format and the time.
+const RETENTION_DEFAULTS: [&str; 2] = ["log.retention.bytes", "log.retention.ms"];
 /// How often a read starts again because the newest backup was replaced.
 const READ_ATTEMPTS: usize = 5;
 /// How often an elected controller leader checks whether it has its lease.
@@ -77,6 +78,8 @@ pub struct Backup {
     pub name: BackupName,
     /// When it was written.
     pub time: Timestamp,
+    /// The retention defaults that the writer's config file has set.
+    pub retention: Values,
     /// The state.
     pub metadata: Box<ClusterMetadata>,
 }
@@ -134,10 +137,17 @@ fn decode(name: BackupName, object: &bytes::Bytes) -> Result<Backup, &'static st
         return Err(NEWER);
     }
     let time = Timestamp(header.i64("time").map_err(|_| CORRUPT)?);
-    match ClusterMetadata::restore(&body[HEADER_BYTES..]) {
+    let (mut retention, mut header_bytes) = (Values::new(), 1 + 8);
+    for config in RETENTION_DEFAULTS {
+        let value = header.text("retention").map_err(|_| CORRUPT)?;
+        header_bytes += 4 + value.len();
+        retention.extend((!value.is_empty()).then(|| (config.to_owned(), value.to_owned())));
+    }
+    match ClusterMetadata::restore(&body[header_bytes..]) {
         Ok(metadata) if metadata.storage().claim().is_some() => Ok(Backup {
             name,
             time,
+            retention,
             metadata: Box::new(metadata),
         }),
         Err(MachineError::Snapshot(StateError::Newer { .. })) => Err(NEWER),
@@ -178,6 +188,10 @@ impl BackupWriter {
             let time = attempted.filter(|it| it.0 == name).map_or(now, |it| it.1);
             let mut body = Writer::tagged(FORMAT);
             body.i64(time.0);
+            let from_file = controller.read(|it| controller.broker_values(it).from_file.clone());
+            for config in RETENTION_DEFAULTS {
+                body.text(from_file.get(config).map_or("", String::as_str));
+            }
             body.raw(&finish());
             Some((name, time, envelope::seal(&body.finish())))
         };
@@ -284,7 +298,7 @@ mod tests {
     #[test]
     fn a_damaged_backup_is_distinguished_from_a_newer_one() {
         let error = |object: bytes::Bytes| decode(NAME, &object).err().unwrap();
-        let newer_snapshot = envelope::seal(&[FORMAT, 0, 0, 0, 0, 0, 0, 0, 0, 200]);
+        let newer_snapshot = envelope::seal(&[&[FORMAT][..], &[0; 16], &[200]].concat());
         assert!(error(newer_snapshot.slice(..12)).contains("truncated"));
         assert!(error(envelope::seal(&[FORMAT])).contains("truncated"));
         assert!(error(newer_snapshot).contains("newer release"));

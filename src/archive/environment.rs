@@ -21,6 +21,8 @@ use tokio::sync::{Notify, Semaphore};
 
 /// Each running upload holds its object in memory.
 const CONCURRENT_UPLOADS: usize = 4;
+/// The number of uploads that run or wait for their turn.
+const QUEUED_UPLOADS: usize = 24;
 
 /// The intervals and sizes of archives.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +47,7 @@ pub struct Shared {
     problems: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) claim_changed: Notify,
     pub(crate) uploads: Semaphore,
+    pub(crate) upload_queue: Semaphore,
 }
 
 impl Shared {
@@ -56,6 +59,7 @@ impl Shared {
             problems: Mutex::default(),
             claim_changed: Notify::new(),
             uploads: Semaphore::new(CONCURRENT_UPLOADS),
+            upload_queue: Semaphore::new(QUEUED_UPLOADS),
         }
     }
 }

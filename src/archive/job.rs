@@ -9,6 +9,7 @@ use ottla_log::Log;
 use ottla_log::object::MarkerScan;
 use ottla_state::archive::{ArchiveCommand, ArchiveKind, ArchiveState, Beginning};
 use ottla_state::metadata::CoordinatorKind;
+use ottla_state::partition::Command;
 use ottla_state::topic_config::TopicConfig;
 use tokio::time::Instant;
 
@@ -25,8 +26,9 @@ const ERASURE_DELAY_MAX: Duration = Duration::from_secs(24 * 3600);
 /// The bounds of the interval between checks of a retention time.
 const TIME_CHECK_MIN: Duration = Duration::from_secs(1);
 const TIME_CHECK_MAX: Duration = Duration::from_secs(300);
-/// The pause after a failed deletion, at most the cleanup interval.
+/// The first pause after a failed deletion. It doubles up to the cleanup interval.
 const DELETION_PAUSE: Duration = Duration::from_secs(60);
+const UPLOAD_POLL: Duration = Duration::from_secs(1);
 const RESTORE_POLL: Duration = Duration::from_secs(1);
 
 /// What a leader remembers about a partition between steps.
@@ -36,6 +38,8 @@ pub(crate) struct Job {
     markers: MarkerScan,
     flush: Option<(u64, Offset)>,
     checked_by_time: Option<Instant>,
+    has_checked_head: bool,
+    deletion_pause: Duration,
     deletions_paused_until: Option<Instant>,
     pub(crate) report: PartitionReport,
 }
@@ -132,8 +136,7 @@ impl Job {
         self.report.pending_bytes = facts.pending_bytes;
         if let Some(task) = plan.task {
             self.set_due("the uploads are slower than the writes".to_owned());
-            self.run(leader, task).await?;
-            return Ok(Next::After(Duration::ZERO));
+            return self.start(leader, task, state.kind()).await;
         }
         match plan.is_blocked {
             true => self.set_due("an open transaction precedes the new records".to_owned()),
@@ -233,6 +236,31 @@ impl Job {
         leader.on_log(inspect).await
     }
 
+    async fn start(
+        &mut self,
+        leader: &Leader<'_>,
+        task: Task,
+        kind: ArchiveKind,
+    ) -> Result<Next, ArchiveError> {
+        // Waiting uploads must leave jobs for the retention of other partitions.
+        let _permit = match task {
+            Task::Upload => match leader.environment.shared.upload_queue.try_acquire() {
+                Ok(permit) => Some(permit),
+                Err(_) => return Ok(Next::After(UPLOAD_POLL)),
+            },
+            _ => None,
+        };
+        let has_objects = matches!(kind, ArchiveKind::Tiered | ArchiveKind::Compacted);
+        if has_objects && !self.has_checked_head && !matches!(task, Task::Begin(_) | Task::FillGap)
+        {
+            leader.check_not_behind().await?;
+            self.has_checked_head = true;
+        } else {
+            self.run(leader, task).await?;
+        }
+        Ok(Next::After(Duration::ZERO))
+    }
+
     async fn run(&mut self, leader: &Leader<'_>, task: Task) -> Result<(), ArchiveError> {
         let deletion = match task {
             Task::Begin(kind) => return begin(leader, kind).await,
@@ -255,8 +283,11 @@ impl Job {
             Task::SearchOrphans => leader.search_orphans().await,
         };
         if deletion.is_err() {
-            let pause = DELETION_PAUSE.min(leader.environment.settings.cleanup_interval);
-            self.deletions_paused_until = Some(Instant::now() + pause);
+            let longest = leader.environment.settings.cleanup_interval;
+            self.deletion_pause = DELETION_PAUSE.max(2 * self.deletion_pause).min(longest);
+            self.deletions_paused_until = Some(Instant::now() + self.deletion_pause);
+        } else {
+            self.deletion_pause = Duration::ZERO;
         }
         // Losing the leadership is not a problem of the store.
         if !matches!(deletion, Err(ArchiveError::Submit(_))) {
@@ -281,8 +312,7 @@ fn wanted_kind(leader: &Leader<'_>, state: &ArchiveState, config: &TopicConfig) 
         }
     } else if config.tiering.is_enabled && !has_cleaned {
         return ArchiveKind::Tiered;
-    } else if config.is_backed_up && (config.compact || (has_cleaned && config.tiering.is_enabled))
-    {
+    } else if config.tiering.is_enabled || (config.compact && config.is_backed_up) {
         ArchiveKind::Compacted
     } else {
         ArchiveKind::None
@@ -318,6 +348,13 @@ async fn begin(leader: &Leader<'_>, kind: ArchiveKind) -> Result<(), ArchiveErro
                 "the topic's configs are changing".to_owned(),
             ));
         }
+    }
+    let first_local = leader.replica.log().local_log_start_offset();
+    if state.kind() == ArchiveKind::Tiered && first_local.0 > state.local_start {
+        // The manifest has a gap, whose records would otherwise be in neither tier.
+        leader
+            .commit_command(&Command::LogStart(first_local))
+            .await?;
     }
     let (kind, at) = (kind.into(), leader.now());
     leader

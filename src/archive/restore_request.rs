@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{ProducerId, Timestamp, TopicId};
+use ottla_base::ids::{PartitionId, PartitionIndex, ProducerId, Timestamp, TopicId};
 use ottla_base::printable::shown;
 use ottla_controller::handle::{ChangeError, Unavailable};
 use ottla_flush::blocking::on_disk;
@@ -13,10 +14,10 @@ use ottla_log::disk::Lane;
 use ottla_state::metadata::names::is_internal;
 use ottla_state::metadata::restore::TopicCopy;
 use ottla_state::metadata::storage::StorageChange;
-use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Topic};
+use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Resource, Topic};
 use ottla_state::topic_config::tiering::COPY_DISABLE;
 use ottla_state::topic_config::{BrokerValues, TopicConfig, Values};
-use ottla_store::{Bucket, OWNERSHIP_LEASE, Owner, StoreError};
+use ottla_store::{Bucket, OWNERSHIP_LEASE, Owner, StoreError, heads};
 
 use crate::cluster_backup::{Backup, BackupName, newest_name, read_newest, sync_claim};
 use crate::environment::Environment;
@@ -24,6 +25,7 @@ use crate::error::ArchiveError;
 
 /// How long a take-over waits beyond the previous owner's lease, for its requests in flight.
 const TAKE_OVER_MARGIN: Duration = Duration::from_secs(5);
+const CONCURRENT_CHECKS: usize = 32;
 
 /// What [`restore_cluster`] has done.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,12 +125,10 @@ pub async fn restore_cluster(
     let (owner, newest) = (bucket.read_owner().await?, newest_name(bucket).await?);
 
     if claim.is_some() && claim == owner.as_ref().map(|it| it.token) {
-        let version = environment.controller.read(ClusterMetadata::version);
-        let generation = owner.as_ref().map(|it| it.generation);
-        // The metadata was recovered from an older copy, whose backups need a new generation.
-        let is_behind =
-            newest.is_some_and(|it| Some(it.generation) == generation && it.version > version);
-        return if take_over && is_behind {
+        // After a recovery from older state, the cluster's objects need a new generation.
+        let is_unfinished =
+            |it: &ClusterMetadata| it.storage().restores().any(|it| !it.1.is_finished());
+        return if take_over && !is_empty && !environment.controller.read(is_unfinished) {
             change_owner(environment, bucket, owner, newest).await
         } else if restored_from.is_some() || (take_over && !is_empty) {
             Ok(ClusterRestore::Unchanged)
@@ -143,6 +143,9 @@ pub async fn restore_cluster(
     let has_lost_prefix = owner.is_none() && newest.is_none() && claim.is_some();
     if take_over && !is_restoring && (!is_empty || has_lost_prefix) {
         check_may_own(environment, bucket, owner.as_ref()).await?;
+        if claim.is_none() && restored_from.is_some() && newest.is_some() {
+            check_drill_is_current(environment, bucket).await?;
+        }
         return change_owner(environment, bucket, owner, newest).await;
     }
 
@@ -195,6 +198,52 @@ async fn check_may_own(
         bucket.location(),
         shown(&other)
     ))
+}
+
+/// Checks that the store has no topics or records that this cluster has not restored, because its
+/// own backups would discard them.
+async fn check_drill_is_current(
+    environment: &Environment,
+    bucket: &Bucket,
+) -> Result<(), ArchiveError> {
+    let backup = require_backup(environment).await?;
+    let mut ends = Vec::new();
+    environment.controller.read(|controller| {
+        for topic in backup
+            .metadata
+            .restorable_topics()
+            .filter(|it| !is_internal(&it.name))
+        {
+            for partition in (0..).map(PartitionIndex).take(topic.partitions.len()) {
+                let id = PartitionId {
+                    topic: topic.id,
+                    partition,
+                };
+                ends.push((id, controller.storage().restored(id).map(|it| it.end.0)));
+            }
+        }
+    });
+    let mut checks = futures::stream::iter(ends)
+        .map(|(id, end)| async move {
+            let head = heads::newest(bucket, id).await?;
+            let is_current = end >= Some(head.map_or(0, |head| head.end()));
+            Ok::<_, ArchiveError>((!is_current).then_some(id))
+        })
+        .buffer_unordered(CONCURRENT_CHECKS);
+    while let Some(outdated) = checks.next().await {
+        if let Some(id) = outdated? {
+            let topic = backup
+                .metadata
+                .topic_by_id(id.topic)
+                .map_or("", |it| &it.name);
+            return refused(format!(
+                "{} has more of topic {topic} than this cluster has restored, which a take-over \
+                 would discard: run `ottla cluster restore --take-over` on a new cluster",
+                bucket.location()
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Makes this cluster the owner without changing its topics.
@@ -260,9 +309,22 @@ async fn restore_metadata(
     backup: Backup,
     token: Option<u64>,
 ) -> Result<RestoredMetadata, ArchiveError> {
-    let Backup { time, metadata, .. } = backup;
+    let Backup {
+        time,
+        metadata,
+        retention,
+        ..
+    } = backup;
     let split = move || (metadata.restore_entries(), metadata);
-    let (entries, metadata) = on_disk(&environment.disk, Lane::Background, split).await?;
+    let (mut entries, metadata) = on_disk(&environment.disk, Lane::Background, split).await?;
+    // Otherwise a shorter default in the new brokers' files would delete the restored records. These
+    // come first, so that the backup's dynamic defaults override them.
+    let pin = |(name, value)| Record::ConfigSet {
+        resource: Resource::AllBrokers,
+        name,
+        value,
+    };
+    entries.insert(0, retention.into_iter().map(pin).collect());
     let (old, attempt) = (&*metadata, environment.random_u64());
 
     let begun = Record::Storage(StorageChange::RestoreBegun {

@@ -18,8 +18,8 @@ use tokio::time::{Duration, timeout};
 use crate::read_failure::ReadFailure;
 use crate::state::Replica;
 
-/// How long a read that cannot be repeated later waits for the store.
-const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a read that cannot be repeated later waits for the store. The load goes on afterward.
+const STORE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Replica {
     /// Sets the reader for the offsets below the local start offset. Only the first call counts.

@@ -58,7 +58,7 @@ pub struct RepairWait {
 }
 
 impl RepairWait {
-    /// Also waits a few seconds for the object store, instead of returning no batches.
+    /// Also waits briefly for the object store, instead of returning no batches.
     #[must_use]
     pub const fn with_store() -> Self {
         Self {

@@ -12,7 +12,9 @@ use ottla_protocol::marker::Marker;
 use ottla_protocol::record::read_records;
 use prost::Message;
 
-use crate::archive::{ArchiveCommand, ArchiveMarks, ArchiveState, Head, RestorePhase, Upload};
+use crate::archive::{
+    ArchiveCommand, ArchiveKind, ArchiveMarks, ArchiveState, Head, RestorePhase, Upload,
+};
 use crate::compaction::{
     CompactionState, read_compaction_pass, read_completed_pass, write_compaction_pass,
 };
@@ -361,6 +363,11 @@ impl StateMachine for PartitionState {
                     Command::ExpireProducers(expired) => {
                         expired.into_iter().for_each(|it| self.expire(it))
                     }
+                    // A leader with stale configs must not compact what is partly in the store.
+                    Command::Clean(_)
+                        if self
+                            .archive()
+                            .is_some_and(|it| it.kind() == ArchiveKind::Tiered) => {}
                     Command::Clean(cleaning) => self.compaction.schedule_pass(cleaning),
                     Command::Cleaned(upto, at) => self.compaction.record_completed_pass(upto, at),
                 }

@@ -171,7 +171,7 @@ impl Cache {
     /// Allows the eviction of a part that its reader has finished.
     pub(crate) fn release(&self, part: &Part) {
         let mut state = self.state.lock();
-        state.pool(part).keep_until(part, Instant::now());
+        state.pool(part).release(part);
         let has_queue = state.pool(part).queued() > 0;
         drop(state);
         if has_queue {

@@ -129,8 +129,13 @@ impl ChunkBatches {
                 ..FetchedBatches::default()
             };
         };
+        let mut slice = self.bytes.slice(start..last.position);
+        // A small slice would keep the whole chunk in memory after its eviction.
+        if slice.len() < self.bytes.len() / 8 {
+            slice = Bytes::copy_from_slice(&slice);
+        }
         FetchedBatches {
-            slices: vec![self.bytes.slice(start..last.position)],
+            slices: vec![slice],
             bytes: last.position - start,
             next_offset: last.next_offset,
         }

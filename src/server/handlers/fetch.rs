@@ -743,11 +743,13 @@ impl Fetch {
                 // The read may have waited for the disk.
                 self.now = Instant::now();
                 read.map(|fetched| (fetched, EpochEndOffset::default()))
-                    .map_err(|failure| read_error_code(&self.call, replica, &failure))
-                    // The leader may be able to read what a follower cannot.
-                    .map_err(|code| match part.is_followed {
-                        true => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-                        false => code,
+                    .map_err(|failure| {
+                        let code = read_error_code(&self.call, replica, &failure);
+                        // The leader may be able to read what a follower cannot.
+                        match part.is_followed && !matches!(failure, ReadFailure::Store(_)) {
+                            true => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                            false => code,
+                        }
                     })
             }
             Ok(Some(diverging)) => Ok((FetchedBatches::default(), diverging)),
@@ -778,6 +780,10 @@ impl Fetch {
         self.has_failure |= part.data.error_code != ErrorCode::NONE
             || part.data.diverging_epoch.epoch >= 0
             || redirect.is_some();
+        // A read from the object store ends with its chunk, so waiting would not add to it.
+        if part.bytes > 0 && offset < marks.local_start {
+            self.min_bytes = 0;
+        }
     }
 }
 

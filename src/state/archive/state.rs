@@ -215,7 +215,13 @@ impl ArchiveState {
     }
 
     fn finish_rebuild(&mut self, log_start: Offset) {
-        let end = Offset(self.manifest.end);
+        // Compaction may have removed a key's value in favor of one below `most_cleaned`.
+        let compaction = self.rebuild.as_ref().and_then(|it| it.compaction);
+        let end = Offset(
+            self.manifest
+                .end
+                .max(compaction.map_or(0, |it| it.most_cleaned)),
+        );
         if let Some(rebuilt) = self.rebuild.take_if(|it| it.next_offset(log_start) >= end) {
             self.manifest = rebuilt;
             self.search_everything();
@@ -229,6 +235,8 @@ impl ArchiveState {
     }
 
     fn publish(&mut self, publication: Publication) {
+        // The leader may fail to delete the previous head.
+        self.searches_due = self.searches_due.max(1);
         self.published = Some(publication);
         let advances =
             (self.local_start + 1..=self.manifest.end).contains(&publication.local_start);
@@ -256,7 +264,6 @@ impl ArchiveState {
             end_index: None,
             ..manifest
         };
-        self.published = None;
     }
 
     fn adopt(&mut self, adoption: Adoption, log_start: Offset) -> Offset {
@@ -264,6 +271,7 @@ impl ArchiveState {
             return log_start;
         }
         self.take_manifest(adoption.manifest);
+        self.touch();
         self.search_everything();
         log_start.max(Offset(adoption.log_start))
     }

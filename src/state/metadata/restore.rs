@@ -164,6 +164,12 @@ impl ClusterMetadata {
                  new cluster, keep clients away and leave audit.topic unset until it is restored."
             )));
         }
+        // Brokers may still have the files of topics that would be created with the same ids.
+        if self.storage.restored_from().is_some() && !is_resuming {
+            return Err(refused(
+                "This cluster has been restored before. Use a new cluster.",
+            ));
+        }
         if self.schemas.subject_count() > 0 && self.storage.restored_from().is_none() {
             return Err(refused(
                 "A restore replaces the schema registry, but this cluster has schemas. Delete \

@@ -12,6 +12,8 @@ use crate::object_store::StoreError;
 const UNREAD_FOR: Duration = Duration::from_secs(5);
 /// How long an item is kept after a read that has not finished it.
 const IN_USE_FOR: Duration = Duration::from_millis(500);
+/// Read-ahead only displaces an unfinished item once nobody has read it for this long.
+const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 /// How long readers get the error of a failed load before it is repeated.
 const FAILED_FOR: Duration = Duration::from_secs(2);
 /// The memory that any item is assumed to take besides its contents.
@@ -24,11 +26,14 @@ pub(crate) trait Load: Clone + Ord {
     fn bytes(&self) -> u64;
 }
 
+/// The time from which an item may be evicted, or `None` once it is released, and a serial number.
+type Place = (Option<Instant>, u64);
+
 enum Contents<T> {
     /// The load is queued or running. It is read-ahead as long as no reader waits for it.
     Pending(Vec<Waker>),
     /// The outcome, and its place in the eviction order.
-    Loaded(Result<T, StoreError>, (Instant, u64)),
+    Loaded(Result<T, StoreError>, Place),
 }
 
 struct Slot<T> {
@@ -45,7 +50,7 @@ pub(crate) struct Pool<K, T> {
     queue: VecDeque<(K, Instant)>,
     running: usize,
     /// The loaded items, by the time from which they may be evicted.
-    evictable: BTreeMap<(Instant, u64), K>,
+    evictable: BTreeMap<Place, K>,
     sequence: u64,
 }
 
@@ -91,7 +96,7 @@ impl<K: Load, T: Clone> Pool<K, T> {
                 }
                 return Poll::Ready(Ok(item));
             }
-            Some(Contents::Loaded(Err(error), (until, _))) if now < *until => {
+            Some(Contents::Loaded(Err(error), (until, _))) if Some(now) < *until => {
                 return Poll::Ready(Err(error.clone()));
             }
             Some(Contents::Loaded(Err(_), _)) => self.remove(key),
@@ -108,7 +113,16 @@ impl<K: Load, T: Clone> Pool<K, T> {
     }
 
     /// Sets the time from which a loaded item may be evicted.
-    pub(crate) fn keep_until(&mut self, key: &K, until: Instant) {
+    fn keep_until(&mut self, key: &K, until: Instant) {
+        self.set_place(key, Some(until));
+    }
+
+    /// Makes an item that its reader has finished the first to be evicted.
+    pub(crate) fn release(&mut self, key: &K) {
+        self.set_place(key, None);
+    }
+
+    fn set_place(&mut self, key: &K, until: Option<Instant>) {
         let contents = self.slots.get_mut(key).map(|slot| &mut slot.contents);
         if let Some(Contents::Loaded(Ok(_), place)) = contents {
             self.evictable.remove(place);
@@ -129,10 +143,12 @@ impl<K: Load, T: Clone> Pool<K, T> {
     }
 
     /// Evicts items until `bytes` fit. An item that exceeds the budget fits into an empty pool.
-    fn make_space(&mut self, bytes: u64, now: Instant) -> bool {
+    fn make_space(&mut self, bytes: u64, idle_for: Duration, now: Instant) -> bool {
         while self.used > 0 && self.used + bytes > self.budget {
             match self.evictable.first_key_value() {
-                Some(((from, _), key)) if *from <= now => self.remove(&key.clone()),
+                Some(((from, _), key)) if from.is_none_or(|it| it + idle_for <= now) => {
+                    self.remove(&key.clone())
+                }
                 _ => return false,
             }
         }
@@ -147,11 +163,11 @@ impl<K: Load, T: Clone> Pool<K, T> {
             let contents = self.slots.get(&key).map(|slot| &slot.contents);
             let is_needed = matches!(contents, Some(Contents::Pending(it)) if !it.is_empty());
             // Read-ahead leaves space for one more load of its size.
-            let (space, loads_max) = match is_needed {
-                true => (bytes, LOADS_MAX),
-                false => (2 * bytes, LOADS_MAX / 2),
+            let (space, idle_for, loads_max) = match is_needed {
+                true => (bytes, Duration::ZERO, LOADS_MAX),
+                false => (2 * bytes, ABANDONED_AFTER, LOADS_MAX / 2),
             };
-            if self.running < loads_max && self.make_space(space, now) {
+            if self.running < loads_max && self.make_space(space, idle_for, now) {
                 self.queue.pop_front();
                 self.slots.get_mut(&key)?.bytes = bytes;
                 self.used += bytes;
@@ -169,7 +185,7 @@ impl<K: Load, T: Clone> Pool<K, T> {
     /// Returns when a queued load may get its memory, unless it must wait for a running one.
     pub(crate) fn next_eviction(&self, now: Instant) -> Option<Instant> {
         let ((from, _), _) = self.evictable.first_key_value()?;
-        (!self.queue.is_empty() && *from > now).then_some(*from)
+        from.filter(|from| !self.queue.is_empty() && *from > now)
     }
 
     /// Stores the outcome of a load, with the item's size. Returns the readers to wake.
@@ -193,7 +209,7 @@ impl<K: Load, T: Clone> Pool<K, T> {
             Ok((_, bytes)) => (*bytes, UNREAD_FOR),
             Err(_) => (0, FAILED_FOR),
         };
-        let place = (now + kept_for, self.sequence);
+        let place = (Some(now + kept_for), self.sequence);
         self.used = self.used - slot.bytes + bytes + OVERHEAD_BYTES;
         slot.bytes = bytes + OVERHEAD_BYTES;
         slot.contents = Contents::Loaded(outcome.map(|(item, _)| item), place);

@@ -50,7 +50,7 @@ fn a_load_waits_until_an_item_is_released_or_was_left_unread() {
     finish(&mut pool, 1, now);
     assert!(start_all(&mut pool, now).is_empty());
 
-    pool.keep_until(&Key(1), now);
+    pool.release(&Key(1));
     assert_eq!(start_all(&mut pool, now), [2]);
     assert_eq!(pool.next_eviction(now), Some(now + UNREAD_FOR));
     assert_eq!(start_all(&mut pool, now + UNREAD_FOR), [3]);
