@@ -160,6 +160,12 @@ async function member({ bootstrap, group, topic, assignor, instance, sessionTime
     fallbackMode: MessagesStreamFallbackModes.EARLIEST,
     autocommit: false
   })
+  // The client reports a request that its own close interrupts, such as a rejoin, as an error event.
+  const failUnlessClosing = error => {
+    if (!seat.leaving || error.code !== 'PLT_KFK_NETWORK') throw error
+  }
+  consumer.on('error', failUnlessClosing)
+  stream.on('error', failUnlessClosing)
   seat.left.then(() => stream.close())
   for await (const message of stream) {
     look(false)
