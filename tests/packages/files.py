@@ -51,6 +51,10 @@ def the_bill_of_materials_names_what_is_linked(made: Made, home: Path, _after: E
     )
     listed = {f"{entry['name']}-{entry['version']}" for entry in bom["components"]}
     seen = {name.decode() for name in SOURCE_OF_A_CRATE.findall(binary)}
+    if any(name.startswith("shuttle-") for name in seen):
+        # The binary of `cargo test` also links the interleaving scheduler.
+        tree = run("env", "-C", ROOT, "cargo", "tree", "--locked", "--prefix=none", "--edges=normal", "-p", "shuttle")
+        seen -= {"{}-{}".format(*found) for found in re.findall(r"^(\S+) v(\S+)", tree, re.MULTILINE)} - listed
     expect("tokio shows in the binary", any(name.startswith("tokio-1.") for name in seen), True)
     expect("crates in the binary that are not listed", seen - listed, set())
     names = {entry["name"] for entry in bom["components"]}
