@@ -27,7 +27,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 ///
 /// The command waits until every partition is restored, and reports how far each one reaches. The
 /// restore continues if the command is interrupted. Run the same command again to resume waiting,
-/// or to see the report.
+/// or without --take-over to see the report.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla cluster restore\n  ottla cluster restore --take-over\n  \
@@ -38,6 +38,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Args {
     /// Make this cluster the owner of the prefix, so that the previous owner stops writing to it.
     /// Without this flag the restored cluster only reads the prefix, which is safe for a drill.
+    /// Also resumes the uploads of a cluster that was recovered from older data.
     #[arg(long, conflicts_with_all = ["topic", "name", "until"])]
     take_over: bool,
     /// The topic to copy.
