@@ -1,12 +1,13 @@
 //! Starts a cluster restore, a take-over or a topic copy. This commits the metadata, and the
 //! partitions' leaders then fill their logs. A request that was interrupted can be repeated.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{PartitionId, PartitionIndex, ProducerId, Timestamp, TopicId};
+use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, ProducerId, Timestamp, TopicId};
 use ottla_base::printable::shown;
 use ottla_controller::handle::{ChangeError, Unavailable};
 use ottla_flush::blocking::on_disk;
@@ -60,6 +61,12 @@ pub struct RestoredMetadata {
 
 fn refused<T>(why: impl Into<String>) -> Result<T, ArchiveError> {
     Err(ArchiveError::Other(why.into()))
+}
+
+fn live_brokers(environment: &Environment) -> BTreeSet<BrokerId> {
+    let mut brokers = environment.node.reported_alive();
+    brokers.insert(environment.node.me());
+    brokers
 }
 
 fn message(error: ControllerError) -> String {
@@ -153,7 +160,7 @@ pub async fn restore_cluster(
     if !is_empty && !is_restoring && restored_from == backup.metadata.storage().claim() {
         return Ok(ClusterRestore::Unchanged);
     }
-    let alive = environment.node.alive();
+    let alive = live_brokers(environment);
     let checked = environment.controller.read(|it| {
         it.check_restore(&backup.metadata)?;
         it.check_restore_capacity(&backup.metadata, &|broker| alive.contains(&broker))
@@ -355,7 +362,7 @@ async fn restore_metadata(
     let topics: Vec<&Topic> = old.restorable_topics().collect();
     let mut created = 0;
     while created < topics.len() {
-        let (rest, alive) = (&topics[created..], environment.node.alive());
+        let (rest, alive) = (&topics[created..], live_brokers(environment));
         let start = random_start(environment);
         created += commit(environment, |it| {
             check_attempt(it)?;
@@ -531,7 +538,7 @@ pub async fn copy_topic(
         flushes: source.is_live && !is_paused,
         start: random_start(environment),
     };
-    let alive = environment.node.alive();
+    let alive = live_brokers(environment);
     commit(environment, |it| {
         if source.is_live && it.topic_by_id(source.topic.id).is_none() {
             return Err(format!("topic {topic} has just been deleted"));

@@ -98,7 +98,8 @@ async fn check_copy(client: &mut Client, source: &[Fetched]) {
     let has = |log: &[Fetched], read: &Fetched| {
         (log.iter()).any(|it| it.is_visible && it.offset == read.offset && it.entry == read.entry)
     };
-    for read in &copy {
+    // A marker ends a copy whose last offset has no record.
+    for read in copy.iter().filter(|it| !it.entry.is_marker) {
         let is_wanted = has(source, read) && read.entry.timestamp <= until + JITTER_MS;
         world.check(is_wanted, &format!("copy-differs: it has {read:?}"));
     }
