@@ -22,7 +22,8 @@ FAST = {f"storage_{task}_interval_seconds": "1" for task in ("upload", "backup",
 """Broker settings with the shortest intervals."""
 QUIET_SECONDS = 4.0
 """Several of those intervals."""
-PAGE_MAGIC, PAGE_BYTES_MAX = b"OTE1", 16_384
+# A page starts with the Protobuf tag of its first row, and records with the zero byte of an offset.
+PAGE_MAGIC, PAGE_BYTES_MAX = b"\x0a", 16_384
 
 
 def wait_owned(bootstrap: str, binary: Path | None = None) -> None:

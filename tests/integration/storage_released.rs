@@ -25,7 +25,7 @@ fn with_golden_store(data: Option<&Path>, test: impl FnOnce(&Process)) {
     let url = format!("file://{}", store.path().display());
     let settings = [
         ("STORAGE_URL", url.as_str()),
-        ("GROUPS_OFFSETS_RETENTION_MINUTES", "4294967295"),
+        ("GROUPS_OFFSETS_RETENTION_MINUTES", "52560000"),
     ];
     test(&match data {
         Some(data) => Process::start_on_copy(data, &settings),
