@@ -32,6 +32,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 const BAD_OBJECT_ATTEMPTS: u32 = 3;
 /// Pages and footers get this fraction of the memory, so that chunks never displace them.
 const INDEX_SHARE: u64 = 8;
+/// Enough for the pages above one footer, which a read needs at the same time.
+const PAGES_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PartKind {
@@ -121,7 +123,7 @@ pub(crate) struct Cache {
 impl Cache {
     pub(crate) fn new(bytes: u64, flaws: Flaws) -> Self {
         let state = State {
-            indexes: Pool::new(bytes / INDEX_SHARE),
+            indexes: Pool::new(bytes / INDEX_SHARE).with_floor(PAGES_BYTES),
             chunks: Pool::new(bytes - bytes / INDEX_SHARE),
             stats: CacheStats::default(),
         };
@@ -142,14 +144,16 @@ impl Cache {
 
     fn poll(&self, part: &Part, waker: Option<&Waker>) -> Poll<Result<Item, StoreError>> {
         let mut state = self.state.lock();
+        let queued = state.pool(part).queued();
         let polled = state.pool(part).poll(part, waker, Instant::now());
         if waker.is_some() && matches!(part.kind, PartKind::Chunk { .. }) {
             state.stats.hits += u64::from(matches!(polled, Poll::Ready(Ok(_))));
             state.stats.misses += u64::from(polled.is_pending());
         }
-        let has_queue = state.pool(part).queued() > 0;
+        // A hit may allow an earlier eviction than the loads are waiting for.
+        let is_news = state.pool(part).queued() > queued || (queued > 0 && polled.is_ready());
         drop(state);
-        if has_queue {
+        if is_news {
             self.queued.notify_one();
         }
         polled

@@ -45,6 +45,7 @@ struct Slot<T> {
 /// A cache with a memory budget that covers running loads.
 pub(crate) struct Pool<K, T> {
     budget: u64,
+    floor: u64,
     used: u64,
     slots: BTreeMap<K, Slot<T>>,
     queue: VecDeque<(K, Instant)>,
@@ -58,6 +59,7 @@ impl<K: Load, T: Clone> Pool<K, T> {
     pub(crate) fn new(budget: u64) -> Self {
         Self {
             budget,
+            floor: 0,
             used: 0,
             slots: BTreeMap::new(),
             queue: VecDeque::new(),
@@ -65,6 +67,11 @@ impl<K: Load, T: Clone> Pool<K, T> {
             evictable: BTreeMap::new(),
             sequence: 0,
         }
+    }
+
+    /// Lets an item that exceeds the budget be loaded beside `floor` bytes of others.
+    pub(crate) fn with_floor(self, floor: u64) -> Self {
+        Self { floor, ..self }
     }
 
     pub(crate) fn used(&self) -> u64 {
@@ -144,7 +151,7 @@ impl<K: Load, T: Clone> Pool<K, T> {
 
     /// Evicts items until `bytes` fit. An item that exceeds the budget fits into an empty pool.
     fn make_space(&mut self, bytes: u64, idle_for: Duration, now: Instant) -> bool {
-        while self.used > 0 && self.used + bytes > self.budget {
+        while self.used > self.floor && self.used + bytes > self.budget {
             match self.evictable.first_key_value() {
                 Some(((from, _), key)) if from.is_none_or(|it| it + idle_for <= now) => {
                     self.remove(&key.clone())
