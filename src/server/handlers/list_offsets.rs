@@ -286,7 +286,7 @@ mod tests {
         );
         assert_eq!(
             (OffsetQuery::from_wire(-4, 7), OffsetQuery::from_wire(-4, 8)),
-            (None, Some(OffsetQuery::Earliest))
+            (None, Some(OffsetQuery::EarliestLocal))
         );
         assert_eq!(
             (OffsetQuery::from_wire(-5, 8), OffsetQuery::from_wire(-5, 9)),

@@ -304,6 +304,7 @@ fn every_config() -> impl Iterator<Item = (&'static Definition, &'static str)> {
         "2000000",
         "0.25",
         "true",
+        "false",
         "compact",
         "gzip",
         "LogAppendTime",

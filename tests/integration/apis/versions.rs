@@ -57,16 +57,16 @@ fn reported_features_depend_on_the_api_versions_request_version() {
     let turned_on = vec![
         (group.clone(), 1..=1),
         (metadata.clone(), 33..=33),
-        (level.clone(), 8..=8),
+        (level.clone(), 9..=9),
         (share.clone(), 2..=2),
         (transaction.clone(), 2..=2),
     ];
     assert_eq!(
         told(3),
         (
-            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=8)],
+            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=9)],
             turned_on.clone(),
-            9
+            10
         ),
         "old clients fail on a level of 0"
     );
@@ -76,7 +76,7 @@ fn reported_features_depend_on_the_api_versions_request_version() {
             vec![
                 (group, 0..=1),
                 (metadata, 7..=33),
-                (level, 1..=8),
+                (level, 1..=9),
                 (share, 0..=2),
                 (transaction, 0..=2)
             ],

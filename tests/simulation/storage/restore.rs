@@ -60,6 +60,7 @@ async fn check_offsets(client: &mut Client, backup: &Objects, topic: &'static st
 }
 
 async fn check_group(client: &mut Client, end: i64) {
+    let start = client.offsets(TIERED).await.start;
     let request = OffsetFetchRequest {
         group_id: GROUP.into(),
         topics: Some(vec![OffsetFetchRequestTopic {
@@ -81,7 +82,7 @@ async fn check_group(client: &mut Client, end: i64) {
     world.check(offset <= end, &violation);
     let was_committed = world.model().group_offsets.contains(&offset);
     let violation = format!("backup-differs: the group never committed {offset}");
-    world.check(was_committed || offset == end, &violation);
+    world.check(was_committed || offset == start || offset == end, &violation);
 }
 
 /// Copies the topic up to the time of one of its records.

@@ -273,18 +273,17 @@ fn an_interrupted_restore_can_be_repeated_and_takes_effect_with_its_last_entry()
 }
 
 #[test]
-fn restoring_a_deleted_topic_again_removes_its_tombstone() {
+fn a_cluster_is_restored_only_once() {
     let mut backup = owner();
     create(&mut backup, 1, "a", &[TIERED]).unwrap();
     let mut state = cluster(1, ClusterVersion::STORAGE);
-    for _ in 0..2 {
-        begin(&mut state, &backup);
-        finish(&mut state, &backup, None);
-        assert!(!state.storage().is_deleted(id(1)));
-        apply(&mut state, &[Record::TopicDeleted { topic: id(1) }]);
-        assert!(state.storage().is_deleted(id(1)));
-        assert_eq!(state.storage().restores().len(), 0);
-    }
+    begin(&mut state, &backup);
+    finish(&mut state, &backup, None);
+    apply(&mut state, &[Record::TopicDeleted { topic: id(1) }]);
+    assert!(state.storage().is_deleted(id(1)));
+    assert_eq!(state.storage().restores().len(), 0);
+    let refusal = state.check_restore(&backup).unwrap_err();
+    assert!(refusal.message.contains("restored before"), "{refusal:?}");
 }
 
 #[test]

@@ -840,10 +840,10 @@ fn data_from_a_newer_version_is_rejected_and_leaves_the_state_unchanged() {
         Err(MachineError::Records)
     );
     assert_eq!(
-        ClusterMetadata::restore(&[9]),
+        ClusterMetadata::restore(&[10]),
         Err(MachineError::Snapshot(StateError::Newer {
             what: "version",
-            number: 9
+            number: 10
         }))
     );
 }
