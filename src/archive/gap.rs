@@ -2,7 +2,7 @@
 //! old copy of its data directory, with what the lost leaders have left in the store.
 
 use ottla_base::ids::Offset;
-use ottla_state::archive::{Adoption, ArchiveCommand, ArchiveKind};
+use ottla_state::archive::{Adoption, ArchiveCommand, ArchiveKind, Manifest, Row};
 use ottla_state::partition::Command;
 use ottla_store::heads;
 
@@ -63,25 +63,11 @@ impl Leader<'_> {
         // What follows the snapshot may differ between the store and the recovered log.
         let view = self.view(head.manifest.clone());
         let mut manifest = head.manifest;
-        loop {
-            manifest
-                .rows
-                .retain(|row| row.first < first_local && row.end > head.log_start);
-            let Some(page) = manifest
-                .rows
-                .pop_if(|row| row.is_page() && row.end > first_local)
-            else {
-                break;
-            };
+        while let Some(page) = cut(&mut manifest, head.log_start, first_local) {
             manifest
                 .rows
                 .extend(self.environment.reader.page(&view, &page).await?.iter());
         }
-        manifest
-            .rows
-            .iter_mut()
-            .for_each(|row| row.end = row.end.min(first_local));
-        manifest.end = first_local;
 
         let log_start = head.log_start.min(first_local);
         self.commit(ArchiveCommand::Adopted(Adoption {
@@ -89,5 +75,78 @@ impl Leader<'_> {
             log_start,
         }))
         .await
+    }
+}
+
+/// Cuts a manifest down to the rows with offsets in `start..end`. If `end` is inside a page, removes
+/// and returns that page: the caller must append its rows and call this again.
+fn cut(manifest: &mut Manifest, start: i64, end: i64) -> Option<Row> {
+    let rows = &mut manifest.rows;
+    rows.retain(|row| row.first < end && row.end > start);
+    let page = rows.pop_if(|row| row.is_page() && row.end > end);
+    if page.is_none() {
+        rows.iter_mut().for_each(|row| row.end = row.end.min(end));
+        manifest.end = end;
+    }
+    page
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Manifest, Row, cut};
+
+    /// Returns a row of objects with ten offsets each, in pages of two rows.
+    fn row(level: u32, first: i64) -> Row {
+        let end = first + (10_i64 << level);
+        Row {
+            level,
+            first,
+            end,
+            stored_end: end,
+            ..Row::default()
+        }
+    }
+
+    fn rows_of(page: Row) -> [Row; 2] {
+        let left = row(page.level - 1, page.first);
+        [left, row(left.level, left.end)]
+    }
+
+    fn cut_at(start: i64, end: i64) -> Manifest {
+        let mut manifest = Manifest {
+            rows: vec![row(2, 0), row(1, 40), row(0, 60)],
+            end: 70,
+            ..Manifest::default()
+        };
+        while let Some(page) = cut(&mut manifest, start, end) {
+            manifest.rows.extend(rows_of(page));
+        }
+        manifest
+    }
+
+    #[test]
+    fn a_cut_opens_only_the_pages_that_it_crosses_and_keeps_the_names_of_objects() {
+        let shortened = Row {
+            end: 35,
+            ..row(0, 30)
+        };
+        assert_eq!(cut_at(0, 35).rows, [row(1, 0), row(0, 20), shortened]);
+        assert_eq!(cut_at(20, 35).rows, [row(0, 20), shortened]);
+        assert_eq!(cut_at(0, 60).rows, [row(2, 0), row(1, 40)]);
+        assert!(cut_at(60, 35).rows.is_empty());
+    }
+
+    #[test]
+    fn any_cut_covers_the_offsets_below_it_without_gaps() {
+        for (start, end) in (1..=70).flat_map(|end| (0..end).map(move |start| (start, end))) {
+            let manifest = cut_at(start, end);
+            let rows = &manifest.rows;
+            let last = rows[rows.len() - 1];
+            assert_eq!((manifest.end, last.end), (end, end));
+            assert!((rows[0].first..rows[0].end).contains(&start), "{rows:?}");
+            assert!(!last.is_page() || last.end == last.stored_end, "{rows:?}");
+            let follows = |it: &[Row]| it[0].end == it[1].first && it[0].level >= it[1].level;
+            assert!(rows.windows(2).all(follows), "{rows:?}");
+        }
     }
 }

@@ -17,6 +17,8 @@
 mod copy;
 mod dirty;
 mod error;
+#[cfg(test)]
+mod filler_tests;
 mod filter;
 mod key_map;
 pub(super) mod manifest;

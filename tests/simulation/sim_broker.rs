@@ -148,6 +148,15 @@ impl Deeds {
     }
 }
 
+/// What happens to a copy of the disk between two processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskCopy {
+    /// The copy is taken. The process must end with a power cut.
+    Take,
+    /// The copy replaces the disk.
+    Restore,
+}
+
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessEnd {
@@ -177,6 +186,9 @@ struct State {
     clusters: BTreeSet<String>,
     store: Option<Arc<dyn ObjectStore>>,
     disk: MemDisk,
+    /// An earlier copy of the disk.
+    old_disk: Option<MemDisk>,
+    at_restart: Option<DiskCopy>,
     /// The disk's latency settings, which survive a disk replacement.
     device: Device,
     bug: Option<Bug>,
@@ -250,6 +262,8 @@ impl SimBroker {
             clusters: BTreeSet::new(),
             store: None,
             disk: device.empty_disk(seed),
+            old_disk: None,
+            at_restart: None,
             device,
             bug: None,
             flaws: Flaws::NONE,
@@ -398,6 +412,11 @@ impl SimBroker {
             .empty_disk(state.seed.rotate_left(7) ^ state.lives);
     }
 
+    /// Takes or restores a copy of the disk when the current process ends.
+    pub fn at_restart(&self, copy: DiskCopy) {
+        self.lock().at_restart = Some(copy);
+    }
+
     /// Plans these faults, one for each process.
     pub fn plan(&self, faults: &[FaultAt]) {
         let mut state = self.lock();
@@ -449,6 +468,14 @@ impl SimBroker {
         let mut state = self.lock();
         (state.fatal, state.running, state.sync_fails) = (None, None, false);
         (state.stop, state.has_stopped, state.deeds) = (Arc::default(), false, Arc::default());
+        match state.at_restart.take() {
+            Some(DiskCopy::Take) => state.old_disk = Some(state.disk.after_power_cut()),
+            Some(DiskCopy::Restore) => {
+                state.disk.cut_power_now();
+                state.disk = state.old_disk.take().expect("a copy was taken");
+            }
+            None => {}
+        }
         match end {
             ProcessEnd::Power => {
                 state.disk = state.disk.after_power_cut();

@@ -11,6 +11,7 @@ mod gate;
 mod model;
 mod monitor;
 mod random;
+mod recovery;
 mod restore;
 mod workload;
 mod world;

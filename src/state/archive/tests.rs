@@ -1,4 +1,5 @@
 use ottla_base::ids::{LogId, Offset, RaftIndex, Term};
+use ottla_log::cleaned::CompactionTarget;
 use prost::Message;
 
 use super::*;
@@ -162,6 +163,44 @@ fn a_rebuild_replaces_the_manifest_once_it_reaches_as_far() {
         (state(&machine).manifest.began_at, &state(&machine).rebuild),
         (5, &None)
     );
+}
+
+#[test]
+fn a_rebuild_waits_for_the_records_that_compaction_has_kept_instead() {
+    let mut machine = archived(ArchiveKind::Compacted);
+    apply(&mut machine, ArchiveCommand::Rebuild(5));
+    let upload = Upload {
+        row: row(0, 25),
+        compaction: Some(CompactionProgress {
+            most_cleaned: 30,
+            ..CompactionProgress::default()
+        }),
+        ..Upload::default()
+    };
+    for command in [ArchiveCommand::Uploaded(upload), uploaded(row(25, 29))] {
+        apply(&mut machine, command);
+        assert_eq!(state(&machine).manifest.rows, [row(0, 10), row(10, 20)]);
+    }
+    apply(&mut machine, uploaded(row(29, 30)));
+    assert_eq!(
+        state(&machine).manifest.rows,
+        [row(0, 25), row(25, 29), row(29, 30)]
+    );
+    assert_eq!(state(&machine).rebuild, None);
+}
+
+#[test]
+fn a_tiered_partition_is_never_compacted() {
+    let clean = Command::Clean(CompactionTarget {
+        upto: Offset(20),
+        horizon: Offset(10),
+        high_watermark: Offset(20),
+    });
+    for (kind, is_ignored) in [(ArchiveKind::Tiered, true), (ArchiveKind::Compacted, false)] {
+        let mut machine = archived(kind);
+        apply_command(&mut machine, &clean);
+        assert_eq!(machine == archived(kind), is_ignored, "{kind:?}");
+    }
 }
 
 #[test]
