@@ -1,5 +1,7 @@
 //! Tests that readers never see the empty batches with which a restore spans unused offsets.
 
+use std::sync::Arc;
+
 use ottla_base::ids::Offset;
 use ottla_protocol::batch::{BatchHeader, assemble};
 
@@ -54,7 +56,7 @@ fn reads_by_offset_skip_a_filler() {
 
 #[test]
 fn a_compaction_pass_skips_a_filler() {
-    let (kit, served) = with_filler();
+    let (mut kit, served) = with_filler();
     kit.log.roll().unwrap();
     kit.flush();
     let target = CompactionTarget {
@@ -62,16 +64,19 @@ fn a_compaction_pass_skips_a_filler() {
         horizon: Offset(0),
         high_watermark: END,
     };
-    let mut pass = CleanerPass::begin(&kit.log, target, OPTIONS).unwrap();
+    let log = Arc::new(kit.log);
+    let mut pass = CleanerPass::begin(&log, target, OPTIONS).unwrap();
     loop {
         let step = pass.step().unwrap();
         if let Some(swap) = step.swap {
-            kit.log.swap(swap, Box::new(|done| done.unwrap()));
+            log.swap(swap, Box::new(|done| done.unwrap()));
         }
         if step.is_last {
             break;
         }
     }
+    drop(pass);
+    kit.log = Arc::into_inner(log).unwrap();
     assert_eq!(kit.log.cleaned().end, END);
     assert_skips_filler(&kit, &served);
 }
