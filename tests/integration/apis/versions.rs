@@ -81,7 +81,7 @@ fn reported_features_depend_on_the_api_versions_request_version() {
                 (transaction, 0..=2)
             ],
             turned_on,
-            9
+            10
         )
     );
 }

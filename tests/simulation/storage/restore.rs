@@ -82,7 +82,10 @@ async fn check_group(client: &mut Client, end: i64) {
     world.check(offset <= end, &violation);
     let was_committed = world.model().group_offsets.contains(&offset);
     let violation = format!("backup-differs: the group never committed {offset}");
-    world.check(was_committed || offset == start || offset == end, &violation);
+    world.check(
+        was_committed || offset == start || offset == end,
+        &violation,
+    );
 }
 
 /// Copies the topic up to the time of one of its records.
