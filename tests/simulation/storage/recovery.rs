@@ -24,7 +24,7 @@ async fn write(client: &mut Client, records: usize) {
 }
 
 async fn restart_all(world: &World, copy: DiskCopy) {
-    for broker in &world.cluster().brokers {
+    for broker in world.cluster().brokers.iter() {
         broker.at_restart(copy);
     }
     world.context.next_step().await;
