@@ -20,24 +20,25 @@ impl Leader<'_> {
             Err(error) if error.is_bad_object() => None,
             newest => newest?,
         };
-        let known = state.published.map_or(state.revision, |it| it.revision);
-        let Some((author, head)) = newest.filter(|(_, head)| {
-            head.kind == state.kind
-                && head.revision > known
-                && head.manifest.end > state.manifest.end
-        }) else {
+        let Some((author, head)) = newest.filter(|(_, head)| head.kind == state.kind) else {
             return Ok(());
         };
+        let known = state.published.map_or(state.revision, |it| it.revision);
+        let is_ahead = head.revision > known && head.manifest.end > state.manifest.end;
 
+        // The previous owner may have deleted objects that this manifest lists.
+        let is_rebuilt = head.manifest.began_at != state.manifest.began_at;
         let expired = Offset(head.log_start.min(state.manifest.end));
-        if author.generation == generation {
+        if author.generation == generation && !is_ahead {
+            Ok(())
+        } else if author.generation == generation {
             Err(ArchiveError::Other(format!(
                 "the object store has records up to offset {} that this log has lost, so uploads \
                  are paused: restore them into another cluster if you need them, and then run \
                  `ottla cluster restore --take-over` here",
                 head.manifest.end
             )))
-        } else if state.kind() == ArchiveKind::Compacted {
+        } else if state.kind() == ArchiveKind::Compacted && (is_ahead || is_rebuilt) {
             self.commit(ArchiveCommand::Rebuild(self.now())).await
         } else if expired > log_start {
             self.commit_command(&Command::LogStart(expired)).await

@@ -80,9 +80,11 @@ impl Timers {
 pub(crate) fn plan(state: &ArchiveState, facts: &Facts, settings: &Settings) -> Plan {
     let (now, mut is_blocked) = (facts.now, false);
     let mut timers = Timers { now, next: None };
+    // The previous owner's backup stays in place until its replacement is complete.
+    let is_replacing = state.rebuild.is_some() && state.published.is_none();
     let task = repair(state, facts, settings)
-        .or_else(|| publication(state, facts, settings, &mut timers))
-        .or_else(|| deletion(state, facts, settings, &mut timers))
+        .or_else(|| publication(state, facts, settings, &mut timers).filter(|_| !is_replacing))
+        .or_else(|| deletion(state, facts, settings, &mut timers).filter(|_| !is_replacing))
         .or_else(|| upload(state, facts, settings, &mut timers, &mut is_blocked));
     Plan {
         task,

@@ -133,8 +133,10 @@ pub async fn restore_cluster(
 
     if claim.is_some() && claim == owner.as_ref().map(|it| it.token) {
         // After a recovery from older state, the cluster's objects need a new generation.
-        let is_unfinished =
-            |it: &ClusterMetadata| it.storage().restores().any(|it| !it.1.is_finished());
+        let is_unfinished = |it: &ClusterMetadata| {
+            let mut restores = it.storage().restores();
+            restores.any(|(id, restore)| restore.source.topic == id && !restore.is_finished())
+        };
         return if take_over && !is_empty && !environment.controller.read(is_unfinished) {
             change_owner(environment, bucket, owner, newest).await
         } else if restored_from.is_some() || (take_over && !is_empty) {
@@ -150,9 +152,6 @@ pub async fn restore_cluster(
     let has_lost_prefix = owner.is_none() && newest.is_none() && claim.is_some();
     if take_over && !is_restoring && (!is_empty || has_lost_prefix) {
         check_may_own(environment, bucket, owner.as_ref()).await?;
-        if claim.is_none() && restored_from.is_some() && newest.is_some() {
-            check_drill_is_current(environment, bucket).await?;
-        }
         return change_owner(environment, bucket, owner, newest).await;
     }
 
@@ -213,6 +212,14 @@ async fn check_drill_is_current(
     environment: &Environment,
     bucket: &Bucket,
 ) -> Result<(), ArchiveError> {
+    if environment
+        .controller
+        .read(|it| it.storage().has_pending_except(TopicId::ZERO))
+    {
+        return refused(
+            "the restore has not finished: run `ottla cluster restore` to wait for it, and then take over",
+        );
+    }
     let backup = require_backup(environment).await?;
     let mut ends = Vec::new();
     environment.controller.read(|controller| {
@@ -264,7 +271,18 @@ async fn change_owner(
         Some(_) => ClusterRestore::TookOver,
         None => ClusterRestore::ClaimedUnowned,
     };
+    let is_drill = newest.is_some()
+        && environment
+            .controller
+            .read(|it| it.storage().claim().is_none() && it.storage().restored_from().is_some());
+    if is_drill {
+        check_drill_is_current(environment, bucket).await?;
+    }
     let token = fence(environment, bucket, owner, newest).await?;
+    // The previous owner may have written until its lease ended.
+    if is_drill {
+        check_drill_is_current(environment, bucket).await?;
+    }
     commit(environment, |controller| {
         if controller.storage().is_restoring_metadata() {
             return Err("a restore has started in the meantime".to_owned());
