@@ -27,6 +27,7 @@ from harness.wire import Wire, batch_of
 PROTOCOLS = ("classic", "consumer")
 """The group protocols that the broker speaks; "consumer" is that of KIP-848."""
 
+RESOURCE_GROUP = 32
 WAIT_SECONDS = 60.0
 FEED_SECONDS = 0.02
 """The time between two records of a feeder: slow enough for members that commit each record."""
@@ -287,6 +288,10 @@ def killed(group: Group) -> None:
 
 def static(group: Group) -> None:
     """A static member that ends and comes back has its partition at once, and the other member sees no rebalance."""
+    if group.way.protocol == "consumer":
+        # The broker's short session could end while a JVM restarts on a busy machine.
+        code = group.wire.set_config(RESOURCE_GROUP, f"{group.topic}-g", "consumer.session.timeout.ms", "60000")
+        expect("setting the group's session timeout", code, 0)
     one, other = group.join("one"), group.join("other")
     group.shared(one, other)
     partitions = one.partitions

@@ -270,8 +270,11 @@ class Wire:
         return answer.string()
 
     def set_topic_config(self, topic: str, key: str, value: str) -> int:
+        return self.set_config(RESOURCE_TOPIC, topic, key, value)
+
+    def set_config(self, resource: int, name: str, key: str, value: str) -> int:
         entry = string(key) + struct.pack(">b", SET) + string(value)
-        body = struct.pack(">ib", 1, RESOURCE_TOPIC) + string(topic) + struct.pack(">i", 1) + entry + b"\0"
+        body = struct.pack(">ib", 1, resource) + string(name) + struct.pack(">i", 1) + entry + b"\0"
         answer = self.request(INCREMENTAL_ALTER_CONFIGS, 0, body)
         return answer.take("iih")[2]
 
