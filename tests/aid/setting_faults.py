@@ -91,4 +91,14 @@ def certificates_and_secrets(machine: Machine) -> None:
     machine.doctor(machine.node({"admin.token": "env:NOT_SET"})).has("security-files", "skipped", "admin.token")
 
 
-TESTS = (values_that_hurt, mistakes, open_ports, closed_broker, certificates_and_secrets)
+def object_store(machine: Machine) -> None:
+    store = machine.home / "store"
+    node = machine.node({"storage.url": f"file://{store}"})
+    store.write_text("")
+    machine.doctor(node).names("a file in place of the directory", "object-store", "problem", str(store), "[storage]")
+    store.unlink()
+    store.mkdir()
+    machine.doctor(node).has("object-store", "ok", "supports writes")
+
+
+TESTS = (values_that_hurt, mistakes, open_ports, closed_broker, certificates_and_secrets, object_store)
