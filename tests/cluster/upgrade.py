@@ -141,8 +141,6 @@ class Upgrade(Rounds):
             level.has_no_queues(broker)
         if not broker.binary and self.level < registry.SCHEMAS_FROM:
             registry.has_closed_ports(broker)
-        if not broker.binary and self.level < tiering.STORAGE_FROM:
-            tiering.is_refused(broker)
         is_mixed = any(other.binary for other in self.cluster.brokers.values())
         if not broker.binary and is_mixed and self.level < level.NEWEST:
             too_old = f"which supports cluster versions up to {self.level}: upgrade it first"
