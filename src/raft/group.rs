@@ -849,6 +849,14 @@ impl Group {
         self.parts.store.await_flushed().await
     }
 
+    /// Returns whether this replica leads, and has postponed a purge of entries that it is sending
+    /// to a follower.
+    #[must_use]
+    pub fn is_purge_postponed(&self) -> bool {
+        self.core
+            .metrics(|it| it.replication.is_some() && it.snapshot > it.purged)
+    }
+
     /// Asks openraft to purge the log up to the log start offset, or up to the newest checkpoint
     /// for [`SnapshotSource::Latest`]. Wakes the core only if there is something to purge.
     pub fn purge(&self) -> BoxFuture<'_, ()> {
@@ -864,6 +872,10 @@ impl Group {
                 let present = raft.metrics().borrow_watched().snapshot;
                 if let Some(present) = present {
                     raft.trigger().purge_log(present.index()).await?;
+                }
+                // Entries count as in flight to a follower that is down until its backoff ends.
+                if self.is_purge_postponed() {
+                    raft.trigger().reset_backoff([]).await?;
                 }
                 raft.trigger().snapshot().await
             };

@@ -117,6 +117,12 @@ pub(crate) async fn run(
 
 /// Returns the partition's id if it now hibernates.
 async fn try_hibernate(replica: Arc<Replica>) -> Option<PartitionId> {
+    // A hibernating leader would keep the obsolete files until the next retention sweep.
+    if replica.group().is_purge_postponed() {
+        replica.group().purge().await;
+        return None;
+    }
+
     // Skip a leader that is not serving. It may be transferring leadership, and a restarted core
     // would lose that state.
     let hibernates = replica.group().term() == replica.term() && replica.hibernate().await;

@@ -186,7 +186,7 @@ impl RetentionSweep {
             by_time: true,
         };
         run_jobs(partitions, due.into_iter().map(job).collect(), look).await;
-        // A leader postpones a purge for a lagging follower, and forgets it when it hibernates.
+        // A restart may have interrupted a purge.
         for replica in idle {
             if has_removed_prefix(&replica) {
                 replica.group().purge().await;
@@ -398,6 +398,8 @@ async fn apply_retention(
                 .sync(Box::new(move |outcome| drop(done.send(outcome))));
             drop(tokio::time::timeout(STEP_TIMEOUT, synced).await);
         }
+        replica.group().purge().await;
+    } else if !replica.group().is_hibernating() && replica.group().is_purge_postponed() {
         replica.group().purge().await;
     }
 

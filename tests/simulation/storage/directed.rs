@@ -118,6 +118,38 @@ fn a_replaced_replica_copies_only_the_tail_and_serves_everything() {
     check(Some(Fault::Wipe(0)), |it| Box::pin(replace_a_replica(it)));
 }
 
+async fn lose_a_follower(world: World) {
+    let (mut client, _monitor) = fill(&world, 3, EVICTED).await;
+    world.lead(TIERED, 1).await;
+    let is_offline = || world.cluster().brokers[0].running().is_none();
+    let write_meanwhile = async {
+        world.until("the follower still runs", &is_offline).await;
+        // The leader backs off once it considers the broker down.
+        write(&mut client, RECORDS).await;
+        sleep(ms(3_000)).await;
+        write(&mut client, RECORDS).await;
+        sleep(ms(8_000)).await;
+        assert!(is_offline(), "the step is too short");
+        world.leader(TIERED).map(|(_, it)| it.log().size_bytes())
+    };
+    let ((), bytes) = tokio::join!(world.context.next_step(), write_meanwhile);
+    let is_tail = bytes.is_some_and(|it| it < (RECORDS * VALUE_BYTES / 2) as u64);
+    let violation = format!("retention-stuck: the leader has {bytes:?} bytes");
+    world.check(is_tail, &violation);
+    assert_eq!(client.check_tiered().await.len(), 3 * RECORDS, "lost-write");
+}
+
+#[test]
+fn a_leader_deletes_local_files_while_a_follower_is_offline() {
+    own_process!();
+    for seed in crate::seeds(1) {
+        let kill = vec![(Duration::ZERO, Fault::Kill(vec![0]))];
+        let plan = Plan::new(seed, vec![Step::new(kill, ms(30_000), ms(500)).waits()]);
+        let outcome = plan.run(|it| Box::pin(lose_a_follower(it)));
+        outcome.assert_clean(seed);
+    }
+}
+
 async fn flip_a_bit(world: World) {
     let (mut client, _monitor) = fill(&world, 1, ARCHIVED).await;
     let (broker, replica) = world.leader(TIERED).expect("it was written to");
