@@ -284,6 +284,13 @@ impl ObjectStore for DirectoryStore {
         &self.root.url
     }
 
+    fn compute(&self, work: Box<dyn FnOnce() + Send>) -> StoreFuture<'_, ()> {
+        Box::pin(self.executor.run(async move {
+            work();
+            Ok(())
+        }))
+    }
+
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes, mode: PutMode) -> StoreFuture<'a, ()> {
         let name = name.to_owned();
         self.run(move |root| root.put(&name, &bytes, mode))

@@ -171,6 +171,13 @@ impl ObjectStore for RemoteStore {
         &self.prefix.url
     }
 
+    fn compute(&self, work: Box<dyn FnOnce() + Send>) -> StoreFuture<'_, ()> {
+        Box::pin(self.executor.run(async move {
+            work();
+            Ok(())
+        }))
+    }
+
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes, mode: PutMode) -> StoreFuture<'a, ()> {
         let (prefix, name) = (Arc::clone(&self.prefix), name.to_owned());
         Box::pin(

@@ -158,6 +158,18 @@ impl Bucket {
         }
     }
 
+    /// Runs work that would delay the partitions if it ran on the broker's own threads.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let (done, outcome) = tokio::sync::oneshot::channel();
+        let work = Box::new(move || drop(done.send(work())));
+        self.store.compute(work).await?;
+        let dropped = || StoreError::Unavailable("the object store is shutting down".to_owned());
+        outcome.await.map_err(|_| dropped())?
+    }
+
     /// Returns up to [`LIST_PAGE`] names under `directory` that sort after `after`.
     pub async fn list(
         &self,

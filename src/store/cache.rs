@@ -228,9 +228,9 @@ impl Cache {
     ) -> Result<(Item, u64), StoreError> {
         let (mut backoff, mut bad_attempts) = (BACKOFF_MIN, 0);
         loop {
-            let corrupt = || StoreError::Corrupt(part.name.to_string());
-            let bytes = self.download(bucket, part).await;
-            let error = match bytes.and_then(|it| Item::decode(part.kind, it).ok_or_else(corrupt)) {
+            let kind = part.kind;
+            let decode = move |bytes| Item::decode(kind, bytes);
+            let error = match self.download(bucket, part, decode).await {
                 Ok(item) => return Ok(item),
                 Err(error) => error,
             };
@@ -243,15 +243,23 @@ impl Cache {
         }
     }
 
-    /// Downloads and verifies a part, without caching it.
-    pub(crate) async fn download(&self, bucket: &Bucket, part: &Part) -> Result<Bytes, StoreError> {
+    /// Downloads, verifies and decodes a part, without caching it.
+    pub(crate) async fn download<T: Send + 'static>(
+        &self,
+        bucket: &Bucket,
+        part: &Part,
+        decode: impl FnOnce(Bytes) -> Option<T> + Send + 'static,
+    ) -> Result<T, StoreError> {
         let range = part.position..part.position + part.bytes;
         let bytes = bucket.get(&part.name, Some(range)).await?;
         let is_chunk = matches!(part.kind, PartKind::Chunk { .. });
-        if crc32c(&[&bytes]) == part.crc || (is_chunk && self.flaws.has(Flaw::ChunkCrcUnchecked)) {
-            Ok(bytes)
-        } else {
-            Err(StoreError::Corrupt(part.name.to_string()))
-        }
+        let skips_crc = is_chunk && self.flaws.has(Flaw::ChunkCrcUnchecked);
+        let (name, crc) = (Arc::clone(&part.name), part.crc);
+        let verify = move || {
+            let intact = Some(bytes).filter(|it| skips_crc || crc32c(&[it]) == crc);
+            let decoded = intact.and_then(decode);
+            decoded.ok_or_else(|| StoreError::Corrupt(name.to_string()))
+        };
+        bucket.compute(verify).await
     }
 }

@@ -70,4 +70,10 @@ pub trait ObjectStore: Send + Sync + 'static {
 
     /// Deletes objects. A missing object is not an error.
     fn delete<'a>(&'a self, names: &'a [String]) -> StoreFuture<'a, ()>;
+
+    /// Runs CPU-intensive work on downloaded data, on the store's own threads if it has any.
+    fn compute(&self, work: Box<dyn FnOnce() + Send>) -> StoreFuture<'_, ()> {
+        work();
+        Box::pin(std::future::ready(Ok(())))
+    }
 }

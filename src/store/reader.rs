@@ -320,7 +320,7 @@ impl ArchiveReader {
             return Ok(Bytes::new());
         };
         let part = view.chunk_part(&row, &chunk);
-        let bytes = self.cache.download(self.bucket()?, &part).await?;
+        let bytes = self.cache.download(self.bucket()?, &part, Some).await?;
         Ok(entries_by_index(&bytes, chunk.first_index, indexes))
     }
 }
