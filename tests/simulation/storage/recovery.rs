@@ -1,14 +1,17 @@
 //! A cluster that comes back with older data than its object store has.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use ottla_store::names::partition_directory;
 use tokio::time::sleep;
 
 use super::clients::{Client, EVICTED};
-use super::model::TIERED;
+use super::model::{COMPACTED, TIERED};
+use super::monitor::newest_head;
 use super::random::check_uploads;
-use super::world::{Plan, World, ms};
+use super::workload::delete_records;
+use super::world::{Plan, Script, World, ms};
 use crate::cluster::clients::pause;
 use crate::cluster::schedule::{BROKERS, Fault, Step};
 use crate::sim_broker::{BrokerAction, DiskCopy};
@@ -21,6 +24,25 @@ async fn write(client: &mut Client, records: usize) {
         client.write(TIERED, "plain", &[2_000]).await;
         pause().await;
     }
+}
+
+async fn write_both(client: &mut Client, keys: Range<usize>) {
+    for key in keys {
+        client.write(COMPACTED, &key.to_string(), &[100]).await;
+        write(client, 1).await;
+    }
+}
+
+async fn settle(client: &mut Client) {
+    check_uploads(client).await;
+    sleep(SETTLE).await;
+}
+
+async fn take_over(world: &World) {
+    let broker = &world.cluster().brokers[0];
+    broker.order(BrokerAction::RestoreCluster { take_over: true });
+    let violation = "restore-stuck: the take-over keeps failing";
+    world.until(violation, &|| broker.deeds_done() > 0).await;
 }
 
 async fn restart_all(world: &World, copy: DiskCopy) {
@@ -69,10 +91,7 @@ async fn roll_back(world: World) {
     assert_eq!(changed, Vec::<String>::new(), "archive-hole");
     assert_eq!(client.check_tiered().await.len(), 15, "lost-write");
 
-    let broker = &world.cluster().brokers[0];
-    broker.order(BrokerAction::RestoreCluster { take_over: true });
-    let violation = "restore-stuck: the take-over keeps failing";
-    world.until(violation, &|| broker.deeds_done() > 0).await;
+    take_over(&world).await;
     write(&mut client, 5).await;
     let tiered_end = || world.leader(TIERED).and_then(|(_, it)| it.tiered_end());
     let is_resumed = || tiered_end().is_some_and(|it| it.0 == 20) && !reports_lost_records(&world);
@@ -83,15 +102,64 @@ async fn roll_back(world: World) {
     assert_eq!(client.check_tiered().await.len(), 20, "lost-write");
 }
 
-#[test]
-fn a_cluster_on_old_disks_leaves_the_archive_alone_until_a_take_over() {
-    own_process!();
+/// The lost run has deleted objects that the old manifests list, and has uploaded other keys.
+async fn roll_back_past_deletions(world: World) {
+    let (mut client, store) = (Client::new(&world), &world.plan.store);
+    client.create(TIERED, 3, EVICTED).await;
+    let compacts = [("cleanup.policy", "compact")];
+    client.create(COMPACTED, 3, &compacts).await;
+    world.cluster().begin();
+    write_both(&mut client, 0..10).await;
+    settle(&mut client).await;
+    restart_all(&world, DiskCopy::Take).await;
+    write_both(&mut client, 10..30).await;
+    settle(&mut client).await;
+    delete_records(&mut client, 25).await;
+    sleep(SETTLE).await;
+
+    restart_all(&world, DiskCopy::Restore).await;
+    let mut client = Client::new(&world);
+    assert_eq!(client.offsets(TIERED).await, 0..10, "the disks are old");
+    world.model().entries.retain(|&(_, offset), _| offset < 10);
+    world.model().trimmed = 10;
+    let id = world.partition(COMPACTED).expect("it was created");
+    let manifest = || newest_head(&store.objects(), id).map(|it| it.manifest);
+    let lost = manifest().expect("it was backed up");
+    assert_eq!(lost.end, 30);
+    // An idle leader does not look at the store.
+    write_both(&mut client, 30..35).await;
+    take_over(&world).await;
+
+    let log_start = || world.leader(TIERED).map(|(_, it)| it.log_start().0);
+    let violation = "archive-hole: the log starts with deleted objects";
+    world.until(violation, &|| log_start() == Some(10)).await;
+    let is_rebuilt = || manifest().is_some_and(|it| it.end == 15 && it.began_at != lost.began_at);
+    let violation = "upload-stuck: the backup is not rebuilt";
+    world.until(violation, &is_rebuilt).await;
+    settle(&mut client).await;
+    assert_eq!(client.offsets(TIERED).await, 10..15);
+    assert_eq!(client.check_tiered().await.len(), 5, "lost-write");
+}
+
+fn check(script: Script) {
     let step = || {
         let faults = (0..BROKERS).map(|it| (Duration::ZERO, Fault::PowerCycle(it)));
         Step::new(faults.collect(), ms(500), ms(500)).waits()
     };
     for seed in crate::seeds(1) {
         let plan = Plan::new(seed, vec![step(), step()]);
-        plan.run(|it| Box::pin(roll_back(it))).assert_clean(seed);
+        plan.run(script).assert_clean(seed);
     }
+}
+
+#[test]
+fn a_cluster_on_old_disks_leaves_the_archive_alone_until_a_take_over() {
+    own_process!();
+    check(|it| Box::pin(roll_back(it)));
+}
+
+#[test]
+fn a_take_over_skips_deleted_objects_and_rebuilds_backups() {
+    own_process!();
+    check(|it| Box::pin(roll_back_past_deletions(it)));
 }

@@ -73,26 +73,31 @@ pub async fn update_keys(world: World) {
 }
 
 pub async fn trim(world: World, pause_ms: u64) {
-    let (mut client, leader) = (Client::new(&world), Target::Leader(TIERED, 0));
+    let mut client = Client::new(&world);
     while !world.cluster().is_over() {
         let offset = client.look_up(TIERED, LATEST).await.0 / 2;
-        world.model().trimmed = offset;
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic {
-                name: TIERED.into(),
-                partitions: vec![DeleteRecordsPartition {
-                    partition_index: 0,
-                    offset,
-                }],
-            }],
-            timeout_ms: 500,
-        };
-        let call = client.connections.call(&leader, 1, &request, |it| {
-            it.topics[0].partitions[0].error_code
-        });
-        call.await.expect("the offset is within the log");
+        delete_records(&mut client, offset).await;
         rest(&world, pause_ms).await;
     }
+}
+
+pub async fn delete_records(client: &mut Client, offset: i64) {
+    client.world.model().trimmed = offset;
+    let request = DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: TIERED.into(),
+            partitions: vec![DeleteRecordsPartition {
+                partition_index: 0,
+                offset,
+            }],
+        }],
+        timeout_ms: 500,
+    };
+    let leader = Target::Leader(TIERED, 0);
+    let call = client.connections.call(&leader, 1, &request, |it| {
+        it.topics[0].partitions[0].error_code
+    });
+    call.await.expect("the offset is within the log");
 }
 
 /// Follows the end of the log forever, and commits its position, which is ahead of the archive.
