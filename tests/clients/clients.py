@@ -99,7 +99,7 @@ def python_client(package: str, kind: type[scenarios.Client], ways: tuple[Way, .
 
 def java_client(name: str, version: str, ways: tuple[Way, ...]) -> Client:
     def command() -> list[str]:
-        options = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+        options = ["-Xmx512m", *programs.QUICK_JVM]
         return ["java", *options, "-cp", programs.java_client(version), "ottla.ClientTest"]
 
     def install() -> str:

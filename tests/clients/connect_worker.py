@@ -68,7 +68,7 @@ class Worker:
         self.process: subprocess.Popen[bytes] | None = None
 
     def __enter__(self) -> Worker:
-        command = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", programs.connect()]
+        command = ["java", "-Xmx512m", *programs.QUICK_JVM, "-cp", programs.connect()]
         with open(self.log, "ab") as log:
             started = [*command, "org.apache.kafka.connect.cli.ConnectStandalone", *self.files]
             self.process = subprocess.Popen(started, stdin=subprocess.DEVNULL, stdout=log, stderr=log)

@@ -23,7 +23,7 @@ from harness.wire import LATEST
 WAIT_SECONDS = 180.0
 FIRST_LINES, FEED_SECONDS = 2000, 0.05
 """So many lines at once, and then one at a time: slowly, so that a busy machine keeps up too."""
-JAVA = ("java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.showDateTime=true")
+JAVA = ("java", "-Xmx512m", *programs.QUICK_JVM, "-Dorg.slf4j.simpleLogger.showDateTime=true")
 
 
 def compiled(name: str) -> str:

@@ -327,7 +327,7 @@ def class_path() -> str:
 
 
 def ask_java(pairs: list[Pair]) -> list[dict[str, Any]]:
-    command = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", class_path(), "AvroOracle"]
+    command = ["java", *programs.QUICK_JVM, "-cp", class_path(), "AvroOracle"]
     # A damaged schema may have no values, such as an enum without symbols.
     requests = [[*it.texts, not (it.reader.is_damaged or it.writer.is_damaged)] for it in pairs]
     lines = "".join(json.dumps(request) + "\n" for request in requests)

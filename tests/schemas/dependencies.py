@@ -39,7 +39,7 @@ def node(script: str) -> list[str]:
 
 
 def java() -> list[str]:
-    options = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+    options = ["-Xmx256m", *programs.QUICK_JVM]
     log = "-Dorg.slf4j.simpleLogger.defaultLogLevel=off"
     return ["java", *options, log, "-cp", programs.maven_project(HERE / "java"), "Serializers"]
 

@@ -39,7 +39,7 @@ def java() -> list[str]:
             sources = map(str, (HERE / "java").glob("*.java"))
             programs.loud("javac", "-proc:none", "-cp", jars, "-d", f"{build}.new", *sources)
             Path(f"{build}.new").rename(build)
-    options = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+    options = ["-Xmx512m", *programs.QUICK_JVM]
     return ["java", *options, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{build}:{jars}"]
 
 
