@@ -140,10 +140,10 @@ impl EntityArgs {
 #[group(required = true, multiple = true)]
 struct RateArgs {
     /// The maximum bytes produced per second.
-    #[arg(long, value_name = "BYTES", value_parser = value::number(1, BYTES_MAX))]
+    #[arg(long, value_name = "BYTES", value_parser = ottla_command::quantity::size(1, BYTES_MAX))]
     producer_byte_rate: Option<u64>,
     /// The maximum bytes fetched per second.
-    #[arg(long, value_name = "BYTES", value_parser = value::number(1, BYTES_MAX))]
+    #[arg(long, value_name = "BYTES", value_parser = ottla_command::quantity::size(1, BYTES_MAX))]
     consumer_byte_rate: Option<u64>,
     /// The maximum request processing time, as a percentage of one core.
     #[arg(long, value_name = "PERCENT", value_parser = rate)]

@@ -1,5 +1,5 @@
 //! A position in a partition, as a user writes it: `start`, `end`, `47`, `+5`, `-5`,
-//! `@1700000000000`.
+//! `@1700000000000`, `-1h`, `2026-01-31 14:00`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,6 +8,10 @@ use std::str::FromStr;
 use ottla_client::{Client, ClientError, OffsetSpec};
 use ottla_config::lenient;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
+
+use crate::host::units::now_ms;
+use crate::quantity::parse_duration;
+use crate::times::parse_time;
 
 /// Unix timestamps in seconds for the years 2001 to 2286. Read as milliseconds they would predate
 /// any record, so the user must have meant seconds.
@@ -40,10 +44,16 @@ impl FromStr for Position {
                 Ok(number)
             }
             _ => Err(format!(
-                "{text:?} is not one of start, end, OFFSET, +N, -N, @MILLISECONDS"
+                "{text:?} is not one of start, end, OFFSET, +N, -N, @MILLISECONDS, a time ago like \
+                 -1h, or a time like '2026-01-31 14:00'"
             )),
         };
-        let text = lenient::normalize_dashes(text).to_lowercase();
+        let text = lenient::normalize_dashes(text);
+        // rpk writes `@` before every kind of time.
+        if let Some(time) = written_time(text.strip_prefix('@').unwrap_or(&text)) {
+            return time.map(Self::Time);
+        }
+        let text = text.to_lowercase();
         match &*text {
             "start" | "beginning" | "earliest" | "oldest" => Ok(Self::Start),
             "end" | "latest" | "newest" => Ok(Self::End),
@@ -59,6 +69,29 @@ impl FromStr for Position {
                 _ => Ok(Self::Offset(number(&text)?)),
             },
         }
+    }
+}
+
+/// Parses a date, `now`, `-1h` or `1h ago`. Returns `None` if the text has none of these shapes.
+fn written_time(text: &str) -> Option<Result<i64, String>> {
+    let starts_with_digit = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
+    let ago = text.strip_prefix('-').or_else(|| text.strip_suffix("ago"));
+    match ago {
+        Some(span) if starts_with_digit(span) && span.contains(char::is_alphabetic) => {
+            Some(parse_duration(span).map(|ms| now_ms().saturating_sub(ms).max(0)))
+        }
+        _ if text.eq_ignore_ascii_case("now") => Some(Ok(now_ms())),
+        _ if starts_with_digit(text) && text.contains(['-', ':', '/']) => {
+            Some(parse_time(text).ok_or_else(|| {
+                "expected a valid time since 1970, like '2026-01-31 14:00' (UTC) or \
+                 '2026-01-31 14:00 +01:00'; names of time zones are not supported"
+                    .to_owned()
+            }))
+        }
+        _ if parse_duration(text).is_ok() => {
+            Some(Err(format!("for the time {text} ago, use -{text}")))
+        }
+        _ => None,
     }
 }
 
@@ -117,6 +150,55 @@ impl Position {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_is_in_utc_unless_it_has_an_offset() {
+        for text in [
+            "2026-01-31 13:00",
+            "2026-01-31 13:00 utc",
+            "@2026-01-31T13:00:00.000000000Z",
+            "2026-01-31T14:00:00+01:00",
+            "2026-01-31 14:00 UTC+1",
+            "2026-01-31 07:30 -0530",
+        ] {
+            assert_eq!(
+                text.parse(),
+                Ok(Position::Time(1_769_864_400_000)),
+                "{text}"
+            );
+        }
+        for bad in [
+            "2026-02-30",
+            "2026-01-31 24:00",
+            "2026-01-31 14:00 CET",
+            "2026-01-31 14:00 +25:00",
+            "2026-01-31 14:00 +",
+            "2026-01-31 14:00 +1ö1",
+            "2026-01-31-14:00",
+            "1969-12-31",
+            "31/01/2026",
+            "14:00",
+        ] {
+            assert!(
+                bad.parse::<Position>().unwrap_err().contains("valid time"),
+                "{bad}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_negative_number_with_a_unit_is_a_time_ago() {
+        for text in ["-1h", "@-60m", "1 hour ago"] {
+            let before = now_ms();
+            let Ok(Position::Time(time)) = text.parse() else {
+                panic!("{text}");
+            };
+            assert!((before..=now_ms()).contains(&(time + 3_600_000)), "{text}");
+        }
+        assert_eq!("-99999d".parse(), Ok(Position::Time(0)));
+        assert!("1h".parse::<Position>().unwrap_err().ends_with("use -1h"));
+        assert!("-1M".parse::<Position>().unwrap_err().contains("months"));
+    }
 
     #[test]
     fn positions_are_parsed_from_keywords_offsets_and_timestamps() {

@@ -1,4 +1,4 @@
-//! Formats and parses times, which are always in UTC.
+//! Formats and parses times. They are in UTC unless the input has an offset.
 
 use time::{Date, Month, OffsetDateTime};
 
@@ -35,12 +35,49 @@ pub fn format_time(ms: i64) -> String {
     )
 }
 
-/// Parses a time in the format of [`format_time`], or in RFC 3339 with the offset `Z`. Trailing
-/// parts of the time may be omitted.
+/// Parses a time in the format of [`format_time`] or in RFC 3339. Trailing parts of the time may be
+/// omitted. A time without an offset is in UTC.
 pub fn parse_time(text: &str) -> Option<i64> {
-    let text = text
+    let (local, offset_minutes) = split_zone(text)?;
+    let ms = parse_utc(local)? - offset_minutes.unwrap_or(0) * 60_000;
+    (ms >= 0).then_some(ms)
+}
+
+/// Returns whether `text` is a date or time that does not specify its time zone.
+pub fn lacks_zone(text: &str) -> bool {
+    parse_time(text).is_some() && matches!(split_zone(text), Some((_, None)))
+}
+
+/// Splits off a trailing `Z`, `UTC`, `+01:00`, `-0500` or `+01`, and returns it in minutes east of
+/// UTC. Returns `None` if the offset is malformed.
+fn split_zone(text: &str) -> Option<(&str, Option<i64>)> {
+    let text = text.trim_end();
+    // The first two hyphens belong to the date.
+    let mut signs = text.match_indices(['+', '-']).skip(2);
+    let (local, offset) = text.split_at(signs.next().map_or(text.len(), |(at, _)| at));
+    let bare = local
+        .trim_end()
         .trim_end_matches("UTC")
-        .trim_end_matches(['Z', 'z', ' ']);
+        .trim_end_matches("utc");
+    let bare = bare.trim_end_matches(['Z', 'z', ' ']);
+    let Some((sign, digits)) = offset.split_at_checked(1) else {
+        return Some((bare, (bare != local).then_some(0)));
+    };
+
+    let (hours, minutes) = match digits.split_once(':') {
+        Some(parts) => parts,
+        None if digits.len() == 4 => digits.split_at_checked(2)?,
+        None => (digits, "0"),
+    };
+    let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
+    let east = i64::from(hours) * 60 + i64::from(minutes);
+    // In `2026-01-31-14:00`, the last part is more likely a time of day than an offset.
+    let is_valid =
+        hours < 24 && minutes < 60 && !digits.contains('+') && local.contains([' ', ':']);
+    is_valid.then_some((bare, Some(if sign == "-" { -east } else { east })))
+}
+
+fn parse_utc(text: &str) -> Option<i64> {
     let (text, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let (date, of_day) = text.split_once([' ', 'T', 't']).unwrap_or((text, "0:0"));
     let digits = |part: &str| part.parse::<u32>().ok().filter(|_| !part.starts_with('+'));
@@ -72,5 +109,5 @@ pub fn parse_time(text: &str) -> Option<i64> {
 
     digits(fraction)?;
     let ms = digits(&format!("{fraction:0<3}")[..3])?;
-    Some(at.assume_utc().unix_timestamp() * 1000 + i64::from(ms)).filter(|ms| *ms >= 0)
+    Some(at.assume_utc().unix_timestamp() * 1000 + i64::from(ms))
 }

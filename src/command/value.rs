@@ -44,6 +44,11 @@ pub fn with_lenient_parsing(argument: Arg) -> Arg {
     }
 }
 
+/// Returns a parser for the variants of an enum that ignores case, quotes and whitespace.
+pub fn keyword<T: ValueEnum + Clone + Send + Sync + 'static>() -> impl TypedValueParser<Value = T> {
+    KeywordParser(EnumValueParser::new())
+}
+
 /// A case-insensitive parser for a fixed set of keywords.
 #[derive(Clone)]
 struct KeywordParser<T: ValueEnum + Clone + Send + Sync + 'static>(EnumValueParser<T>);

@@ -9,7 +9,6 @@ use ottla_base::printable::shown;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use ottla_command::position::Position;
-use ottla_command::times::parse_time;
 use ottla_command::value;
 use ottla_config::lenient;
 use ottla_protocol::messages::admin::restore_state;
@@ -47,9 +46,9 @@ pub struct Args {
     /// The name of the copy, which must be a new topic.
     #[arg(long = "as", value_name = "NEW", requires = "topic", value_parser = value::topic)]
     name: Option<String>,
-    /// Copy only the records before this time: @MILLISECONDS, or a time in UTC like '2026-01-31
-    /// 14:00'.
-    #[arg(long, value_name = "TIME", requires = "topic", value_parser = until)]
+    /// Copy only the records before this time: @MILLISECONDS, a time ago like -1h, or a time like
+    /// '2026-01-31 14:00', which is in UTC unless it ends with an offset like +01:00.
+    #[arg(long, value_name = "TIME", requires = "topic", value_parser = until, allow_hyphen_values = true)]
     until: Option<i64>,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
@@ -63,9 +62,9 @@ fn until(text: &str) -> Result<i64, String> {
     match text.parse::<Position>() {
         Ok(Position::Time(time)) => Ok(time),
         Err(why) if text.starts_with('@') && why.starts_with('@') => Err(why),
-        _ => parse_time(text).ok_or_else(|| {
-            "expected @MILLISECONDS, or a time in UTC like '2026-01-31 14:00'".to_owned()
-        }),
+        _ => Err(
+            "expected @MILLISECONDS, or a time in UTC like '2026-01-31 14:00', or -1h".to_owned(),
+        ),
     }
 }
 
@@ -285,10 +284,11 @@ mod tests {
             "@1700000000000",
             "2023-11-14 22:13:20",
             "'2023-11-14T22:13:20Z'",
+            "2023-11-14T23:13:20+01:00",
         ] {
             assert_eq!(until(text), Ok(1_700_000_000_000), "{text}");
         }
-        for text in ["47", "end", "-5", "@-5", "", "2023-11-14T22:13:20+01:00"] {
+        for text in ["47", "end", "-5", "@-5", "", "2023-11-14 22:13 CET"] {
             assert!(until(text).unwrap_err().starts_with("expected @"), "{text}");
         }
         let seconds = until("@1700000000").unwrap_err();

@@ -19,8 +19,8 @@ const SUBTRACT: i8 = 3;
 #[derive(Debug, clap::Args)]
 #[command(
     visible_alias = "alter-config",
-    after_help = "Examples:\n  ottla topic alter orders --set retention.ms=3600000 --set \
-                  segment.bytes=16777216\n  ottla topic alter orders --unset retention.ms\n  \
+    after_help = "Examples:\n  ottla topic alter orders --set retention.ms=1h --set \
+                  segment.bytes=16MiB\n  ottla topic alter orders --unset retention.ms\n  \
                   ottla topic alter orders --append cleanup.policy=compact"
 )]
 #[command(group(clap::ArgGroup::new("change").required(true).multiple(true).args(["set", "unset", "append", "subtract"])))]
@@ -28,11 +28,11 @@ pub struct Args {
     /// The topics.
     #[arg(required = true, value_name = "TOPIC", value_parser = value::topic)]
     topics: Vec<String>,
-    /// Set a config; may be repeated.
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = config)]
+    /// Set a config; may be repeated. Times and sizes may have a unit, like 7d or 1GiB.
+    #[arg(short, long, aliases = ["config", "add-config"], value_name = "KEY=VALUE", value_parser = config)]
     set: Vec<(String, String)>,
     /// Reset configs to their defaults; may be repeated.
-    #[arg(short, long, value_delimiter = ',', value_name = "KEY,...", alias = "delete", value_parser = value::name)]
+    #[arg(short, long, value_delimiter = ',', value_name = "KEY,...", aliases = ["delete", "delete-config"], value_parser = value::name)]
     unset: Vec<String>,
     /// Add an element to a list config; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = config)]

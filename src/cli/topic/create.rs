@@ -19,7 +19,7 @@ const TWO_REPLICAS: &str = "with two replicas, writes are rejected while either 
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla topic create orders\n  ottla topic create orders payments \
-                  --partitions 12 --config retention.ms=86400000 --config cleanup.policy=delete\n  \
+                  --partitions 12 --config retention.ms=7d --config cleanup.policy=delete\n  \
                   ottla topic create orders --if-not-exists --format json"
 )]
 pub struct Args {
@@ -32,7 +32,7 @@ pub struct Args {
     /// The number of replicas per partition (default: the broker's setting).
     #[arg(short, long, default_value_t = -1, value_parser = value::number(-1, i16::MAX), hide_default_value = true, alias = "replicas")]
     replication_factor: i16,
-    /// A topic config to set; may be repeated.
+    /// A topic config to set; may be repeated. Times and sizes may have a unit, like 7d or 1GiB.
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = config)]
     config: Vec<(String, String)>,
     /// Do not fail if a topic already exists.

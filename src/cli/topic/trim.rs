@@ -17,7 +17,8 @@ use serde_json::json;
 #[command(
     after_help = "Positions:\n  1000                    that offset\n  end                     \
                   all records\n  @1700000000000          the first record at or after that time \
-                  (milliseconds)\n  -100                    all but the last 100\n\nExamples:\n  \
+                  (milliseconds)\n  '2026-01-31 14:00'      the same, in UTC unless it ends with an \
+                  offset like +01:00\n  -7d                     all but the last 7 days\n  -100                    all but the last 100\n\nExamples:\n  \
                   ottla topic trim orders --before 1000 --partitions 0\n  ottla topic trim orders \
                   --before end"
 )]
