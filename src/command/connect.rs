@@ -5,6 +5,7 @@ use std::future::Future;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -14,7 +15,8 @@ use ottla_config::{HostPort, Protocol, lenient};
 use ottla_protocol::error_code::ErrorCode;
 
 use crate::exit::Exit;
-use crate::login::{Login, Profile};
+use crate::login::{Login, Profile, ProfileName, Profiles};
+use crate::{config_value, quantity};
 
 /// The default time to wait for a broker's response.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,6 +30,11 @@ const AUTHORIZATION_ERRORS: [ErrorCode; 4] = [
     ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
     ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
 ];
+
+/// The current profile, if this process has read it. No argument mentions it, so errors do.
+static CURRENT_PROFILE: OnceLock<ProfileName> = OnceLock::new();
+/// Set once a bootstrap broker has responded. Later connection errors concern other brokers.
+static HAS_CONNECTED: OnceLock<()> = OnceLock::new();
 
 /// The flags for connecting to a cluster.
 #[derive(Clone, Debug, clap::Args)]
@@ -58,12 +65,47 @@ impl Connect {
     /// Fails if a credentials file cannot be used, no broker responds, or a broker rejects the
     /// client.
     pub async fn client(&self) -> Result<Client, Failure> {
-        self.client_with_profile(&self.login.profile().map_err(Failure::Usage)?)
-            .await
+        self.client_with_profile(&self.profile()?).await
+    }
+
+    /// Reads the specified profile, or else the current one. The current profile does not apply if
+    /// brokers are specified, so that its credentials are not sent to another cluster.
+    pub fn profile(&self) -> Result<Profile, Failure> {
+        let read = || {
+            if self.brokers.is_empty()
+                && let Some(name) = self.login.current_profile()?
+            {
+                let name = CURRENT_PROFILE.get_or_init(|| name);
+                return Profile::read(&Profiles::of_user()?.find(name)?);
+            }
+            self.login.profile()
+        };
+        read().map_err(Failure::Usage)
+    }
+
+    /// Returns the contents of a profile that connects like these flags.
+    pub fn to_properties(&self) -> Result<String, Failure> {
+        let base = self.login.profile().map_err(Failure::Usage)?;
+        let (addresses, scheme) = self.addresses(&base)?;
+        let mut profile = self.login.merged(&base, scheme).map_err(Failure::Usage)?;
+        profile.brokers = Some(addresses.join(","));
+        profile.to_properties().map_err(Failure::Usage)
     }
 
     /// Connects to the cluster with a profile that the caller has already read.
     pub async fn client_with_profile(&self, profile: &Profile) -> Result<Client, Failure> {
+        let (addresses, scheme) = self.addresses(profile)?;
+        let credentials = self
+            .login
+            .credentials(profile, scheme)
+            .map_err(Failure::Usage)?;
+        let client = Client::connect(&addresses, credentials, self.timeout).await?;
+        HAS_CONNECTED.get_or_init(|| ());
+        Ok(client)
+    }
+
+    /// Returns the bootstrap addresses and their protocol prefix.
+    fn addresses(&self, profile: &Profile) -> Result<(Vec<String>, Option<Protocol>), Failure> {
         let mut all = self.brokers.clone();
         if all.is_empty() {
             let named = brokers(profile.brokers.as_deref().unwrap_or("127.0.0.1"));
@@ -80,12 +122,7 @@ impl Connect {
                 "the broker addresses have different protocol prefixes".to_owned(),
             ));
         }
-
-        let credentials = self
-            .login
-            .credentials(profile, scheme)
-            .map_err(Failure::Usage)?;
-        Ok(Client::connect(&addresses, credentials, self.timeout).await?)
+        Ok((addresses, scheme))
     }
 }
 
@@ -243,7 +280,26 @@ pub fn finish(result: Result<(), Failure>) -> Exit {
              acl why`"
         );
     }
+    match CURRENT_PROFILE.get() {
+        _ if exit == Exit::Done => {}
+        Some(name) => eprintln!(
+            "ottla: the current profile is {name}; see `ottla profile show` and `ottla profile use`"
+        ),
+        None if HAS_CONNECTED.get().is_some() => {}
+        None if matches!(&failure, Failure::Client(error) if is_not_listening(error)) => eprintln!(
+            "ottla: start a broker with `ottla serve`, or specify one with --brokers HOST:PORT"
+        ),
+        None => {}
+    }
     exit
+}
+
+/// Returns whether no bootstrap broker accepted a connection.
+fn is_not_listening(error: &ClientError) -> bool {
+    match error {
+        ClientError::NoBroker(errors) => errors.iter().all(is_not_listening),
+        error => matches!(error, ClientError::Connect { .. }),
+    }
 }
 
 /// Prints text verbatim. The caller must escape any names chosen by clients.
@@ -298,12 +354,13 @@ fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
             .max()
             .unwrap_or(0)
     };
+    let widths: [usize; N] = std::array::from_fn(width);
 
     let mut text = String::new();
     for row in std::iter::once(&header).chain(&rows) {
         let mut line = String::new();
         for (at, cell) in row.iter().enumerate() {
-            let pad = width(at) - cell.chars().count();
+            let pad = widths[at] - cell.chars().count();
             line.push_str(cell);
             line.extend(std::iter::repeat_n(' ', pad + 2));
         }
@@ -355,12 +412,13 @@ fn address(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses a duration in seconds, which may be fractional.
+/// Parses a duration with a unit, or a number of seconds, which may be fractional.
 pub fn seconds(text: &str) -> Result<Duration, String> {
     let number = lenient::unquoted(text).trim_end_matches('s').trim_end();
-    let number: f64 = number
-        .parse()
-        .map_err(|_| "expected a number of seconds, with no other unit".to_owned())?;
+    let number: f64 = match number.parse() {
+        Ok(number) => number,
+        Err(_) => quantity::parse_duration(text)? as f64 / 1000.0,
+    };
     match Duration::try_from_secs_f64(number) {
         Ok(duration) if !duration.is_zero() && duration <= Duration::from_secs(86_400) => {
             Ok(duration)
@@ -371,7 +429,8 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
 
 /// Parses a topic config given as `KEY=VALUE`, and strips spaces and quotes around both parts.
 ///
-/// A list value may be enclosed in brackets, as in Kafka's tools.
+/// A list value may be enclosed in brackets, as in Kafka's tools. A value with a unit, like `7d`,
+/// is converted to a number.
 pub fn config(text: &str) -> Result<(String, String), String> {
     let (key, value) = setting(lenient::unquoted(text))?;
     let value = lenient::unquoted(&value);
@@ -379,7 +438,8 @@ pub fn config(text: &str) -> Result<(String, String), String> {
         .strip_prefix('[')
         .and_then(|inner| inner.strip_suffix(']'))
         .unwrap_or(value);
-    Ok((lenient::unquoted(&key).to_owned(), value.to_owned()))
+    let key = lenient::unquoted(&key);
+    Ok((key.to_owned(), config_value::parse_value(key, value)?))
 }
 
 /// Parses `KEY=VALUE` without trimming either part.
@@ -391,100 +451,4 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_without_a_port_defaults_to_9092() {
-        assert_eq!(address("kafka-1").unwrap(), "kafka-1:9092");
-        assert_eq!(address("127.0.0.1:19092").unwrap(), "127.0.0.1:19092");
-        assert_eq!(address("::1").unwrap(), "[::1]:9092");
-        assert_eq!(address("[::1]").unwrap(), "[::1]:9092");
-        assert_eq!(address("[::1]:1").unwrap(), "[::1]:1");
-        assert!(address("host:port").is_err());
-        assert!(address("").is_err());
-    }
-
-    #[test]
-    fn broker_lists_are_accepted_in_the_formats_of_other_clients() {
-        let clean = brokers("a:1,b:9092").unwrap();
-        for typed in [
-            "a:1, b",
-            "PLAINTEXT://a:1,PLAINTEXT://b:9092",
-            r#""a:1","b""#,
-            "a:1;b:9092,",
-            "a:1 b\r",
-        ] {
-            assert_eq!(brokers(typed).unwrap(), clean, "{typed:?}");
-        }
-        assert_eq!(
-            brokers("sasl_ssl://b").unwrap().0,
-            [("b:9092".to_owned(), Some(Protocol::SaslSsl))]
-        );
-        assert!(
-            brokers("a:1,https://b:2")
-                .unwrap_err()
-                .starts_with("https://b:2: https:// implies TLS")
-        );
-        assert!(brokers("a:1,b:x").unwrap_err().starts_with("b:x: the port"));
-        assert!(brokers(" ").is_err());
-    }
-
-    #[test]
-    fn a_topic_config_tolerates_whitespace_quotes_and_brackets() {
-        let clean = |key: &str, value: &str| Ok((key.to_owned(), value.to_owned()));
-        assert_eq!(
-            config("retention.ms = 1000 "),
-            clean("retention.ms", "1000")
-        );
-        assert_eq!(
-            config(r#"cleanup.policy="delete""#),
-            clean("cleanup.policy", "delete")
-        );
-        assert_eq!(
-            config("cleanup.policy=[compact,delete]"),
-            clean("cleanup.policy", "compact,delete")
-        );
-        assert_eq!(config("retention.ms="), clean("retention.ms", ""));
-        assert!(config("retention.ms").is_err());
-    }
-
-    #[test]
-    fn table_columns_fit_their_cells_without_trailing_spaces() {
-        let rows = [
-            ["a".to_owned(), "1".to_owned()],
-            ["längst".to_owned(), String::new()],
-        ];
-        assert_eq!(
-            table(["NAME", "N"], &rows),
-            "NAME    N\na       1\nlängst\n"
-        );
-    }
-
-    #[test]
-    fn control_characters_in_table_cells_are_escaped() {
-        assert_eq!(
-            table(["ID"], &[["x\x1b[2K\ny\u{9b}".to_owned()]]),
-            "ID\nx\\u{1b}[2K\\ny\\u{9b}\n"
-        );
-    }
-
-    #[test]
-    fn a_broken_pipe_on_stdout_exits_successfully() {
-        let closed = Failure::stdout(io::Error::from(io::ErrorKind::BrokenPipe));
-        assert_eq!(closed.exit(), Exit::Done);
-        assert_eq!(Failure::Usage(String::new()).exit(), Exit::Usage);
-    }
-
-    #[test]
-    fn a_duration_in_seconds_must_be_positive_and_within_the_limit() {
-        assert_eq!(seconds("0.5").unwrap(), Duration::from_millis(500));
-        assert_eq!(seconds("3s").unwrap(), Duration::from_secs(3));
-        assert!(
-            seconds("0").is_err()
-                && seconds("-1").is_err()
-                && seconds("1e9").is_err()
-                && seconds("x").is_err()
-        );
-    }
-}
+mod tests;

@@ -2,9 +2,11 @@
 //! that order of precedence.
 
 mod flags;
+mod named;
 mod profile;
 mod properties;
 
 pub use flags::Login;
-pub(super) use profile::Profile;
+pub use named::{ProfileName, Profiles};
+pub use profile::Profile;
 pub use properties::escaped;

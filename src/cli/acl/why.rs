@@ -151,7 +151,7 @@ impl AccessRequest<'_> {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let (resources, mut connect) = (args.resources.require_any()?, args.connect.clone());
-    let profile = connect.login.profile().map_err(Failure::Usage)?;
+    let profile = connect.profile()?;
     let user = args
         .principal
         .clone()

@@ -8,6 +8,7 @@ use ottla_client::{Credentials, read_secret};
 use ottla_config::{Mechanism, Protocol};
 use ottla_security::tls::profile_config;
 
+use super::named::{self, ProfileName, Profiles};
 use super::profile::Profile;
 use crate::value;
 use crate::value::normalize_path;
@@ -21,9 +22,10 @@ const PROFILE: &str = "OTTLA_PROFILE";
 /// The TLS and authentication flags of a command.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Login {
-    /// A Java or librdkafka client properties file. Flags override its settings. Defaults to the
-    /// file in OTTLA_PROFILE.
-    #[arg(long, value_name = "FILE", alias = "command-config", help_heading = HEADING)]
+    /// A profile saved with `ottla profile create`, or a Java or librdkafka client properties file.
+    /// Flags override its settings. Defaults to OTTLA_PROFILE, or else to the current profile if no
+    /// brokers are specified.
+    #[arg(long, value_name = "NAME|FILE", alias = "command-config", help_heading = HEADING)]
     profile: Option<PathBuf>,
     /// Use TLS, and trust the CAs in this PEM file instead of the system's CAs.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
@@ -62,6 +64,12 @@ fn variable(name: &str) -> Option<String> {
         .map(|value| value.to_string_lossy().into_owned())
 }
 
+/// Returns whether a path is a pipe or a device, which can be read only once.
+fn is_stream(path: &Path) -> bool {
+    path.metadata()
+        .is_ok_and(|it| !it.is_file() && !it.is_dir())
+}
+
 impl Login {
     /// Returns the login for a command's second cluster, which must not be sent the first one's
     /// credentials.
@@ -78,17 +86,75 @@ impl Login {
         variable(name).filter(|_| !self.ignores_environment)
     }
 
-    /// Reads the profile, or returns an empty profile if none is specified.
-    pub fn profile(&self) -> Result<Profile, String> {
+    /// Returns the value of `--profile` or `OTTLA_PROFILE`.
+    fn given_profile(&self) -> Option<PathBuf> {
         let home = variable("HOME").map(PathBuf::from);
-        let named = || {
+        self.profile.clone().or_else(|| {
             self.own_variable(PROFILE)
                 .map(|path| normalize_path(Path::new(&path), home.as_deref()))
+        })
+    }
+
+    /// Reads the profile in `--profile` or `OTTLA_PROFILE`, or returns an empty profile if there is
+    /// none.
+    pub fn profile(&self) -> Result<Profile, String> {
+        match self.given_profile() {
+            Some(given) => Profile::read(&named::file_of(&given)?),
+            None => Ok(Profile::default()),
+        }
+    }
+
+    /// Returns the name of the current profile, unless another profile is specified.
+    pub(crate) fn current_profile(&self) -> Result<Option<ProfileName>, String> {
+        match Profiles::of_user() {
+            Ok(all) if self.given_profile().is_none() && !self.ignores_environment => all.current(),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns whether the credentials can be read again, which those in a pipe cannot.
+    #[must_use]
+    pub fn is_repeatable(&self) -> bool {
+        let profile = self.given_profile();
+        let files = [
+            &profile,
+            &self.tls_ca,
+            &self.cert,
+            &self.tls_key,
+            &self.password_file,
+            &self.token_file,
+        ];
+        !files.into_iter().flatten().any(|file| is_stream(file))
+    }
+
+    /// Returns `profile` with the flags and the environment applied to it. Fails if the result
+    /// could not be used to connect.
+    pub(crate) fn merged(
+        &self,
+        profile: &Profile,
+        scheme: Option<Protocol>,
+    ) -> Result<Profile, String> {
+        let Credentials { tls, login } = self.credentials(profile, scheme)?;
+        let layers = (tls.is_some(), login.is_some());
+        let mut protocols = Protocol::WORDS.iter().map(|(_, protocol)| *protocol);
+        let mut merged = Profile {
+            protocol: protocols.find(|it| (it.has_tls(), it.has_sasl()) == layers),
+            ..Profile::default()
         };
-        self.profile
-            .clone()
-            .or_else(named)
-            .map_or_else(|| Ok(Profile::default()), |file| Profile::read(&file))
+        if tls.is_some() {
+            merged.ca = self.tls_ca.clone().or_else(|| profile.ca.clone());
+            merged.cert = self.cert.clone().or_else(|| profile.cert.clone());
+            merged.key = self.tls_key.clone().or_else(|| profile.key.clone());
+            merged.skips_host_check = profile.skips_host_check;
+        }
+        if let Some(login) = login {
+            merged.mechanism = Some(login.mechanism);
+            merged.token_file = login.token_file;
+            if merged.token_file.is_none() {
+                (merged.user, merged.password) = (Some(login.user), Some(login.secret));
+            }
+        }
+        Ok(merged)
     }
 
     /// Returns `--user` as the user that the command operates on. The command also authenticates as
@@ -136,7 +202,7 @@ impl Login {
         let profile = self
             .profile
             .as_ref()
-            .is_none_or(|it| it.is_file())
+            .is_none_or(|it| !is_stream(it))
             .then(|| self.profile().ok());
         let Profile {
             password,

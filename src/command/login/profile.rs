@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_config::{Mechanism, Protocol, lenient};
 
-use super::properties::{jaas_options, properties, unescaped};
+use super::properties::{escaped, jaas_options, properties, unescaped};
 use crate::value;
 use crate::value::normalize_path;
 
@@ -36,7 +36,7 @@ pub struct Profile {
 
 impl Profile {
     /// Reads a profile from a file. Errors never quote a value that may be a secret.
-    pub(super) fn read(file: &Path) -> Result<Self, String> {
+    pub fn read(file: &Path) -> Result<Self, String> {
         let within = |why: String| format!("profile {}: {why}", file.display());
         let bytes = std::fs::read(file).map_err(|error| within(error.to_string()))?;
         Self::parse(&bytes, file.parent().unwrap_or(Path::new(""))).map_err(within)
@@ -103,6 +103,91 @@ impl Profile {
             unusable_cert,
         })
     }
+}
+
+impl Profile {
+    /// Returns the settings that are present, by the names of their flags. The password is masked.
+    #[must_use]
+    pub fn settings(&self) -> Vec<(&'static str, String)> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|it| it.display().to_string());
+        let all = [
+            ("brokers", self.brokers.clone()),
+            (
+                "security-protocol",
+                self.protocol.map(|it| it.name().to_owned()),
+            ),
+            ("mechanism", self.mechanism.map(|it| it.name().to_owned())),
+            ("user", self.user.clone()),
+            (
+                "password",
+                self.password.as_ref().map(|_| "(hidden)".to_owned()),
+            ),
+            ("token-file", path(&self.token_file)),
+            ("tls-ca", path(&self.ca)),
+            ("cert", path(&self.cert)),
+            ("tls-key", path(&self.key)),
+        ];
+        all.into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect()
+    }
+
+    /// Returns the profile as a properties file with absolute paths, including the password.
+    pub(crate) fn to_properties(&self) -> Result<String, String> {
+        let mut text = String::new();
+        let mut set = |key: &str, value: &str| text.push_str(&format!("{key}={value}\n"));
+        if let Some(brokers) = &self.brokers {
+            set("bootstrap.servers", &escaped(brokers));
+        }
+        if let Some(protocol) = self.protocol {
+            set("security.protocol", protocol.name());
+        }
+        if let Some(mechanism) = self.mechanism {
+            set("sasl.mechanism", mechanism.name());
+        }
+        if let (Some(user), Some(password)) = (&self.user, &self.password) {
+            let module = match self.mechanism {
+                Some(Mechanism::Plain) => "plain.PlainLoginModule",
+                _ => "scram.ScramLoginModule",
+            };
+            let [user, password] =
+                [user, password].map(|it| it.replace('\\', r"\\").replace('"', r#"\""#));
+            let jaas = format!(
+                "org.apache.kafka.common.security.{module} required username=\"{user}\" password=\"{password}\";"
+            );
+            set("sasl.jaas.config", &escaped(&jaas));
+        }
+        if let Some(file) = &self.token_file {
+            let url = format!("file://{}", storable_path(file)?);
+            set("sasl.oauthbearer.token.endpoint.url", &escaped(&url));
+        }
+        if let Some(ca) = &self.ca {
+            set("ssl.truststore.type", "PEM");
+            set("ssl.truststore.location", &escaped(&storable_path(ca)?));
+        }
+        // Only librdkafka has keys for a certificate and a private key in separate files.
+        if let (Some(cert), Some(key)) = (&self.cert, &self.key) {
+            set("ssl.certificate.location", &storable_path(cert)?);
+            set("ssl.key.location", &storable_path(key)?);
+        }
+        if self.skips_host_check {
+            set("ssl.endpoint.identification.algorithm", "");
+        }
+        Ok(text)
+    }
+}
+
+/// Returns the absolute path of a regular file, if a properties file can hold it without escapes.
+fn storable_path(file: &Path) -> Result<String, String> {
+    let absolute = std::path::absolute(file).ok().filter(|it| it.is_file());
+    let text = absolute.as_deref().and_then(Path::to_str);
+    let text = text.filter(|it| !it.contains(char::is_control) && !it.ends_with([' ', '\\']));
+    text.map(str::to_owned).ok_or_else(|| {
+        format!(
+            "{}: a profile saves the path, so it must be a regular file with a printable name",
+            file.display()
+        )
+    })
 }
 
 struct ProfileProperties<'a> {
@@ -240,6 +325,17 @@ mod tests {
             [profile.ca, profile.cert, profile.key],
             ["/a/ca.pem", "/a/both.pem", "/a/both.pem"].map(|it| Some(it.into()))
         );
+    }
+
+    #[test]
+    fn a_saved_password_survives_any_characters() {
+        let saved = Profile {
+            user: Some("a=n'n".to_owned()),
+            password: Some(" p\\n\"; x=é\n#\\".to_owned()),
+            ..Profile::default()
+        };
+        let read = parse(&saved.to_properties().unwrap()).unwrap();
+        assert_eq!((read.user, read.password), (saved.user, saved.password));
     }
 
     #[test]

@@ -9,7 +9,10 @@ pub fn command(broker: SocketAddr, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command
         .args(arguments)
-        .env("OTTLA_BROKERS", broker.to_string());
+        .env("OTTLA_BROKERS", broker.to_string())
+        // The profiles of whoever runs the tests must have no effect.
+        .env("XDG_CONFIG_HOME", "/nonexistent")
+        .env_remove("OTTLA_PROFILE");
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
