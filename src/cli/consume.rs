@@ -1,15 +1,17 @@
 //! `ottla consume`: fetches partitions by offset, validates the batches and prints the records.
 
 mod args;
+mod assignor;
 mod decoder;
 mod member;
 mod output;
 mod queue;
 mod reader;
+mod selection;
 mod template;
+mod topics;
 
 pub use args::Args;
-use args::TopicSelection;
 use decoder::Decoder;
 use member::Member;
 use ottla_command::connect;
@@ -17,6 +19,7 @@ use ottla_command::connect::Failure;
 use ottla_command::exit::Exit;
 use output::Output;
 use reader::Reader;
+use topics::Topics;
 
 use crate::stop::StopSignals;
 
@@ -26,54 +29,43 @@ pub fn run(args: &Args) -> Exit {
 }
 
 async fn consume(args: &Args) -> Result<(), Failure> {
-    let TopicSelection {
-        topic: name,
-        partitions: chosen,
-    } = &args.topic;
-    if args.num == Some(0) {
+    let selection = args.selection().map_err(Failure::Usage)?;
+    let usage = |why: &str| Err(Failure::Usage(why.to_owned()));
+    let only_topic = selection.only_topic().map(str::to_owned);
+    if args.queue.is_some() && only_topic.is_none() {
+        return usage("--queue takes one topic");
+    } else if args.queue.is_some() && selection.lists_partitions() {
+        return usage("partitions cannot be specified with --queue: the group assigns them");
+    } else if args.group.is_some() && selection.lists_partitions() {
+        return usage("partitions cannot be specified with --group: the group assigns them");
+    } else if args.num == Some(0) {
         return Ok(());
     }
 
     let decoder = Decoder::new(args)?;
     let mut client = args.connect.client().await?;
     client.set_reads_committed(args.read_committed);
-    let topic = client.topic(name, false).await?;
-    let is_whole = chosen.is_empty();
-    let partitions = match is_whole {
-        true => topic
-            .partitions
-            .iter()
-            .map(|partition| partition.partition_index)
-            .collect(),
-        false => chosen.clone(),
-    };
-    let out = Output::start().map_err(Failure::stdout)?;
-    if let Some(group) = &args.queue {
-        if !is_whole {
-            let why = "partitions cannot be specified with --queue: the group assigns them";
-            return Err(Failure::Usage(why.to_owned()));
+    let mut topics = Topics::new(selection);
+    topics.refresh(&mut client, args.start()).await?;
+    if topics.names().is_empty() {
+        let why = "no topic matches the pattern, which must match the whole name";
+        if args.exit_at_end {
+            return Err(Failure::NotFound(why.to_owned()));
         }
-        return queue::run(args, client, group, decoder, out).await;
-    }
-    let Some(group) = &args.group else {
-        let offsets = args
-            .offset
-            .resolve(&mut client, &topic, &partitions)
-            .await?;
-        return Reader::new(args, client, topic, decoder, out)
-            .begin_at(offsets)
-            .run()
-            .await;
-    };
-    if !is_whole {
-        return Err(Failure::Usage(
-            "partitions cannot be specified with --group: the group assigns them".to_owned(),
-        ));
+        eprintln!("ottla: {why}; waiting for one to be created");
     }
 
+    let out = Output::start().map_err(Failure::stdout)?;
+    if let (Some(group), Some(topic)) = (&args.queue, &only_topic) {
+        return queue::run(args, client, (group, topic), decoder, out).await;
+    }
+    let mut reader = Reader::new(args, client, topics, decoder, out);
+    let Some(group) = &args.group else {
+        return reader.run().await;
+    };
+
     let mut stop = StopSignals::new()?;
-    let member = Member::new(group, name, partitions);
-    let mut reader = Reader::new(args, client, topic, decoder, out).for_member(member);
+    let mut reader = reader.for_member(Member::new(group));
     let outcome = tokio::select! {
         biased;
         () = stop.requested() => Ok(()),

@@ -33,7 +33,6 @@ struct Lookups {
 }
 
 pub(super) struct Decoder {
-    topic: String,
     /// The registry of `--schema-registry`. Without it, the cluster's registry is used.
     other: Option<Retrying<HttpRegistry>>,
     cache: SchemaCache,
@@ -54,7 +53,8 @@ fn named_schema(record: &Record, part: Part) -> Option<SchemaRef> {
 impl Decoder {
     pub(super) fn new(args: &Args) -> Result<Self, Failure> {
         let open = |url| args.registry_login.open(url, args.connect.timeout);
-        let is_wanted = |part: &Part| !args.no_decode && args.format.shows_decoded(*part);
+        let template = args.template();
+        let is_wanted = |part: &Part| !args.no_decode && template.shows_decoded(*part);
         let lookups = |part| Lookups {
             part,
             known: BTreeSet::new(),
@@ -63,7 +63,6 @@ impl Decoder {
             has_warned: false,
         };
         Ok(Self {
-            topic: args.topic.topic.clone(),
             other: args.registry_url.as_ref().map(open).transpose()?,
             cache: SchemaCache::default(),
             parts: [Part::Key, Part::Value]
@@ -81,7 +80,7 @@ impl Decoder {
     pub(super) async fn decode(
         &mut self,
         client: &mut Client,
-        partition: i32,
+        (topic, partition): (&str, i32),
         record: &Record,
     ) -> Result<DecodedParts, Failure> {
         let mut decoded = DecodedParts::default();
@@ -90,7 +89,8 @@ impl Decoder {
             let Some(schema) = named_schema(record, part) else {
                 continue;
             };
-            let json = Box::pin(self.decode_part(at, schema, client, (partition, record))).await?;
+            let json =
+                Box::pin(self.decode_part(at, schema, client, (topic, partition, record))).await?;
             match part {
                 Part::Key => decoded.key = json,
                 Part::Value => decoded.value = json,
@@ -104,7 +104,7 @@ impl Decoder {
         at: usize,
         schema: SchemaRef,
         client: &mut Client,
-        (partition, record): (i32, &Record),
+        (topic, partition, record): (&str, i32, &Record),
     ) -> Result<Option<String>, Failure> {
         let (lookups, is_other) = (&mut self.parts[at], self.other.is_some());
         if !lookups.known.contains(&schema)
@@ -118,13 +118,13 @@ impl Decoder {
         };
         let mut outcome = self
             .cache
-            .decode(registry, &self.topic, record, lookups.part)
+            .decode(registry, topic, record, lookups.part)
             .await;
         if outcome.is_err() && !is_other {
             // The broker may have closed the idle connection, which the second attempt replaces.
             outcome = self
                 .cache
-                .decode(registry, &self.topic, record, lookups.part)
+                .decode(registry, topic, record, lookups.part)
                 .await;
         }
 
@@ -158,7 +158,7 @@ impl Decoder {
         {
             let (part, offset) = (lookups.part.name(), record.offset);
             eprintln!(
-                "ottla: the {part} at offset {offset} of partition {partition} is not decoded (reported only once): {}",
+                "ottla: topic {topic}: the {part} at offset {offset} of partition {partition} is not decoded (reported only once): {}",
                 shown(&problem)
             );
         }

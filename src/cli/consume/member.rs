@@ -1,9 +1,9 @@
-//! A member of a consumer group, for `ottla consume --group`: classic protocol, one topic, range
-//! assignor.
+//! A member of a consumer group, for `ottla consume --group`: classic protocol, range assignor.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ottla_admin::group_offsets::Partition;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_protocol::consumer_protocol::{Assignment, CONSUMER, Subscription, TopicPartitions};
@@ -21,6 +21,9 @@ use ottla_protocol::messages::{
 use ottla_protocol::value::Text;
 use tokio::time::{Duration, Instant};
 
+use super::assignor::assign_ranges;
+use super::topics::by_topic;
+
 /// The only assignor that this member offers. Every consumer supports it.
 const RANGE: &str = "range";
 /// The session timeout.
@@ -33,8 +36,6 @@ const COMMIT: Duration = Duration::from_secs(5);
 
 pub(super) struct Member {
     group: String,
-    topic: String,
-    partitions: Vec<i32>,
     id: Text,
     generation: i32,
     has_share: bool,
@@ -43,13 +44,11 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Creates a member that has not joined yet. `partitions` lists all partitions of the topic.
-    pub(super) fn new(group: &str, topic: &str, partitions: Vec<i32>) -> Self {
+    /// Creates a member that has not joined yet.
+    pub(super) fn new(group: &str) -> Self {
         let now = Instant::now();
         Self {
             group: group.to_owned(),
-            topic: topic.to_owned(),
-            partitions,
             id: Text::default(),
             generation: -1,
             has_share: false,
@@ -72,10 +71,19 @@ impl Member {
         self.has_share = true;
     }
 
-    /// Joins the group, and returns this member's partitions.
-    pub(super) async fn join(&mut self, client: &mut Client) -> Result<Vec<i32>, Failure> {
+    /// Makes the member rejoin, because its topics or their partitions have changed.
+    pub(super) fn request_rebalance(&mut self) {
+        self.has_share = false;
+    }
+
+    /// Joins the group with a subscription to `topics`, and returns this member's partitions.
+    pub(super) async fn join(
+        &mut self,
+        client: &mut Client,
+        topics: &[String],
+    ) -> Result<Vec<Partition>, Failure> {
         loop {
-            let joined = self.send_join_group(client).await?;
+            let joined = self.send_join_group(client, topics).await?;
             match joined.error_code {
                 ErrorCode::NONE => {}
                 ErrorCode::MEMBER_ID_REQUIRED => {
@@ -91,7 +99,7 @@ impl Member {
 
             (self.id, self.generation) = (joined.member_id.clone(), joined.generation_id);
             let assignments = if joined.leader == joined.member_id {
-                self.assign_partitions(&joined)?
+                self.assign_partitions(client, &joined).await?
             } else {
                 Vec::new()
             };
@@ -125,7 +133,11 @@ impl Member {
         }
     }
 
-    async fn send_join_group(&self, client: &mut Client) -> Result<JoinGroupResponse, ClientError> {
+    async fn send_join_group(
+        &self,
+        client: &mut Client,
+        topics: &[String],
+    ) -> Result<JoinGroupResponse, ClientError> {
         let ms = |time: Duration| {
             i32::try_from(time.as_millis()).expect("the timeout is at most a minute")
         };
@@ -137,7 +149,7 @@ impl Member {
             protocol_type: CONSUMER.into(),
             protocols: vec![JoinGroupRequestProtocol {
                 name: RANGE.into(),
-                metadata: subscription(&self.topic),
+                metadata: subscription(topics),
             }],
             ..JoinGroupRequest::default()
         };
@@ -149,17 +161,15 @@ impl Member {
             .await
     }
 
-    /// Computes the range assignment as the group leader, in member id order.
-    ///
-    /// Fails if a member also subscribes to another topic, because this leader only knows the
-    /// partitions of its own topic.
-    fn assign_partitions(
+    /// Computes the assignments of all members, as the group leader.
+    async fn assign_partitions(
         &self,
+        client: &mut Client,
         joined: &JoinGroupResponse,
     ) -> Result<Vec<SyncGroupRequestAssignment>, Failure> {
-        let mut readers = Vec::new();
+        let mut subscriptions = BTreeMap::new();
         for member in &joined.members {
-            let says =
+            let subscription =
                 Subscription::decode(member.metadata.clone()).map_err(|error| Failure::Data {
                     what: format!(
                         "the subscription of member {} of group {}",
@@ -167,60 +177,60 @@ impl Member {
                     ),
                     problem: error.to_string(),
                 })?;
-            let topics = says.topics;
-            if topics.iter().any(|topic| topic == self.topic.as_str()) {
-                readers.push(member.member_id.clone());
-            }
-            if let Some(other) = topics.iter().find(|topic| **topic != self.topic.as_str()) {
-                let message = format!(
-                    "group {} also subscribes to topic {other}, which this command cannot assign",
-                    self.group
-                );
-                return Err(Failure::Usage(message));
-            }
+            subscriptions.insert(member.member_id.clone(), subscription.topics);
         }
 
-        readers.sort_unstable();
-        let (each, more) = (
-            self.partitions.len() / readers.len().max(1),
-            self.partitions.len() % readers.len().max(1),
-        );
-        let mut left = self.partitions.as_slice();
-        let mut shares = Vec::with_capacity(readers.len());
-        for (at, member_id) in readers.into_iter().enumerate() {
-            let (mine, rest) = left.split_at(each + usize::from(at < more));
-            left = rest;
-            shares.push(SyncGroupRequestAssignment {
-                member_id,
-                assignment: assignment(&self.topic, mine),
-            });
+        let names: BTreeSet<&str> = subscriptions.values().flatten().map(|it| &**it).collect();
+        let names: Vec<&str> = names.into_iter().collect();
+        let mut counts = BTreeMap::new();
+        for topic in client.metadata(Some(&names), false).await?.topics {
+            let name = topic.name.unwrap_or_default();
+            // Any other error would leave a topic that exists without consumers.
+            if topic.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+                let what = format!("assigning topic {name} in group {}", self.group);
+                ClientError::check(&what, topic.error_code, None)?;
+            }
+            counts.insert(name, topic.partitions.len());
         }
-        Ok(shares)
+        let encode = |(member_id, topics)| SyncGroupRequestAssignment {
+            member_id,
+            assignment: Assignment {
+                topics,
+                user_data: None,
+            }
+            .encode(0),
+        };
+        Ok(assign_ranges(&subscriptions, &counts)
+            .into_iter()
+            .map(encode)
+            .collect())
     }
 
-    /// Returns the partitions of this member's topic in an assignment.
-    fn decode_assignment(&self, share: Bytes) -> Result<Vec<i32>, Failure> {
-        let share = Assignment::decode(share).map_err(|error| Failure::Data {
+    fn decode_assignment(&self, assignment: Bytes) -> Result<Vec<Partition>, Failure> {
+        let assignment = Assignment::decode(assignment).map_err(|error| Failure::Data {
             what: format!("the assignment of group {}", self.group),
             problem: error.to_string(),
         })?;
-        let of_topic = share
-            .topics
-            .into_iter()
-            .filter(|share| share.topic == self.topic.as_str());
-        Ok(of_topic.flat_map(|share| share.partitions).collect())
+        let partitions = |TopicPartitions { topic, partitions }| {
+            partitions
+                .into_iter()
+                .map(move |index| (topic.to_string(), index))
+        };
+        Ok(assignment.topics.into_iter().flat_map(partitions).collect())
     }
 
-    /// Commits offsets and sends a heartbeat, if they are due.
+    /// Returns whether it is time for [`Member::commit_and_heartbeat`].
+    pub(super) fn is_heartbeat_due(&self) -> bool {
+        self.has_share && Instant::now() >= self.heartbeat_at
+    }
+
+    /// Sends a heartbeat, and commits offsets if that is due.
     pub(super) async fn commit_and_heartbeat(
         &mut self,
         client: &mut Client,
-        offsets: &BTreeMap<i32, i64>,
+        offsets: &BTreeMap<Partition, i64>,
     ) -> Result<(), Failure> {
         let now = Instant::now();
-        if !self.has_share || now < self.heartbeat_at {
-            return Ok(());
-        }
         if now >= self.commit_at {
             self.commit(client, offsets).await?;
             self.commit_at = now + COMMIT;
@@ -247,26 +257,29 @@ impl Member {
     pub(super) async fn commit(
         &mut self,
         client: &mut Client,
-        offsets: &BTreeMap<i32, i64>,
+        offsets: &BTreeMap<Partition, i64>,
     ) -> Result<(), Failure> {
         if offsets.is_empty() {
             return Ok(());
         }
-        let partition = |(index, next): (&i32, &i64)| OffsetCommitRequestPartition {
-            partition_index: *index,
-            committed_offset: *next,
-            ..OffsetCommitRequestPartition::default()
-        };
-        let topic = OffsetCommitRequestTopic {
-            name: self.topic.as_str().into(),
-            partitions: offsets.iter().map(partition).collect(),
+        let partitions = offsets.iter().map(|((topic, index), next)| {
+            let partition = OffsetCommitRequestPartition {
+                partition_index: *index,
+                committed_offset: *next,
+                ..OffsetCommitRequestPartition::default()
+            };
+            (topic.as_str(), partition)
+        });
+        let topic = |(name, partitions): (&str, _)| OffsetCommitRequestTopic {
+            name: name.into(),
+            partitions,
             ..OffsetCommitRequestTopic::default()
         };
         let request = OffsetCommitRequest {
             group_id: self.group.as_str().into(),
             generation_id_or_member_epoch: self.generation,
             member_id: self.id.clone(),
-            topics: vec![topic],
+            topics: by_topic(partitions).into_iter().map(topic).collect(),
             ..OffsetCommitRequest::default()
         };
 
@@ -277,7 +290,10 @@ impl Member {
             .iter()
             .flat_map(|topic| &topic.partitions)
             .map(|partition| partition.error_code);
-        let failed = codes.into_iter().find(|code| code.is_error());
+        // The offsets of a deleted topic do not matter, and the next fetch notices the deletion.
+        let failed = codes
+            .into_iter()
+            .find(|code| code.is_error() && *code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         self.handle_error_code("OffsetCommit", failed.unwrap_or(ErrorCode::NONE))
     }
 
@@ -339,45 +355,10 @@ fn requires_rejoin(code: ErrorCode) -> bool {
     .contains(&code)
 }
 
-fn subscription(topic: &str) -> Bytes {
+fn subscription(topics: &[String]) -> Bytes {
     Subscription {
-        topics: vec![topic.into()],
+        topics: topics.iter().map(|topic| topic.as_str().into()).collect(),
         ..Subscription::default()
     }
     .encode(0)
-}
-
-fn assignment(topic: &str, partitions: &[i32]) -> Bytes {
-    let topics = vec![TopicPartitions {
-        topic: topic.into(),
-        partitions: partitions.to_vec(),
-    }];
-    Assignment {
-        topics,
-        user_data: None,
-    }
-    .encode(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn decoding_an_assignment_returns_only_partitions_of_the_subscribed_topic() {
-        let member = Member::new("g", "orders", vec![0, 1, 2]);
-        assert_eq!(
-            member
-                .decode_assignment(assignment("orders", &[0, 2]))
-                .unwrap(),
-            [0, 2]
-        );
-        assert_eq!(
-            member
-                .decode_assignment(assignment("others", &[0, 2]))
-                .unwrap(),
-            [0; 0]
-        );
-        assert!(member.decode_assignment(Bytes::from_static(b"\0")).is_err());
-    }
 }

@@ -15,6 +15,8 @@ use ottla_base::sync::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::sync::watch;
 
+use super::topics::PartitionKey;
+
 /// The number of formatted bytes to buffer before passing them to the writer thread.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// The largest write to a pipe that is atomic (`PIPE_BUF`).
@@ -32,7 +34,7 @@ struct WriteProgress {
 #[derive(Debug)]
 struct OffsetMark {
     at: u64,
-    partition: i32,
+    partition: PartitionKey,
     next: i64,
 }
 
@@ -44,7 +46,7 @@ pub(super) struct Output {
     /// The total number of bytes passed to the writer thread.
     bytes: u64,
     marks: VecDeque<OffsetMark>,
-    printed: BTreeMap<i32, i64>,
+    printed: BTreeMap<PartitionKey, i64>,
     chunks: mpsc::Sender<Vec<u8>>,
     taken: watch::Receiver<WriteProgress>,
     /// Set to false to stop further writes. The writer thread holds the lock during writes that
@@ -84,7 +86,7 @@ impl Output {
 
     /// Records that `partition` will have been printed up to offset `next` once all bytes formatted
     /// so far are written.
-    pub(super) fn mark(&mut self, partition: i32, next: i64) {
+    pub(super) fn mark(&mut self, partition: PartitionKey, next: i64) {
         let at = self.bytes + self.waiting.len() as u64;
         self.marks.push_back(OffsetMark {
             at,
@@ -135,7 +137,7 @@ impl Output {
     }
 
     /// Returns the offset up to which each partition has been printed since [`Output::begin`].
-    pub(super) fn printed(&mut self) -> &BTreeMap<i32, i64> {
+    pub(super) fn printed(&mut self) -> &BTreeMap<PartitionKey, i64> {
         let bytes = self.taken.borrow().bytes;
         while let Some(mark) = self.marks.pop_front_if(|mark| mark.at <= bytes) {
             self.printed.insert(mark.partition, mark.next);
@@ -144,7 +146,7 @@ impl Output {
     }
 
     /// Resets offset tracking to a new set of partitions and their start offsets.
-    pub(super) fn begin(&mut self, offsets: BTreeMap<i32, i64>) {
+    pub(super) fn begin(&mut self, offsets: BTreeMap<PartitionKey, i64>) {
         self.marks.clear();
         self.printed = offsets;
     }
@@ -191,28 +193,28 @@ mod tests {
     async fn only_records_written_to_the_pipe_count_as_printed() {
         let (mut reader, writer) = io::pipe().unwrap();
         let mut out = Output::of(File::from(std::os::fd::OwnedFd::from(writer))).unwrap();
-        out.begin(BTreeMap::from([(0, 10), (1, 0)]));
+        out.begin(BTreeMap::from([((0, 0), 10), ((0, 1), 0)]));
         out.buffer().extend_from_slice(b"ten\n");
-        out.mark(0, 11);
+        out.mark((0, 0), 11);
         assert_eq!(
             out.printed(),
-            &BTreeMap::from([(0, 10), (1, 0)]),
+            &BTreeMap::from([((0, 0), 10), ((0, 1), 0)]),
             "the record is formatted but not written yet"
         );
         out.submit_buffer();
         out.written(0).await.unwrap();
-        assert_eq!(out.printed()[&0], 11);
+        assert_eq!(out.printed()[&(0, 0)], 11);
 
         // Write more than the pipe can buffer while nothing reads from it.
         for next in 12..=1_011 {
             out.buffer().extend_from_slice(&[b'x'; 1_024]);
-            out.mark(0, next);
+            out.mark((0, 0), next);
         }
         out.submit_buffer();
         out.written(960 << 10).await.unwrap();
         assert!(!out.is_closed());
         out.stop();
-        let printed = out.printed()[&0];
+        let printed = out.printed()[&(0, 0)];
         assert!((11 + 30..1_011).contains(&printed), "{printed}");
         let mut taken = vec![0; 4 + 1_024 * usize::try_from(printed - 11).unwrap()];
         reader.read_exact(&mut taken).unwrap();
@@ -222,6 +224,6 @@ mod tests {
             io::ErrorKind::BrokenPipe
         );
         assert!(out.is_closed());
-        assert_eq!(out.printed()[&0], printed);
+        assert_eq!(out.printed()[&(0, 0)], printed);
     }
 }

@@ -19,13 +19,21 @@ const TICK: Duration = Duration::from_millis(100);
 pub(super) async fn run(
     args: &Args,
     client: Client,
-    group: &str,
+    (group, topic): (&str, &str),
     mut decoder: Decoder,
     mut out: Output,
 ) -> Result<(), Failure> {
     let (mut stop, member) = (StopSignals::new()?, uuid::Uuid::new_v4().to_string());
-    let mut consumer = ShareConsumer::join(client, group, &args.topic.topic, member).await?;
-    let outcome = consume(args, &mut consumer, &mut decoder, &mut out, &mut stop).await;
+    let mut consumer = ShareConsumer::join(client, group, topic, member).await?;
+    let outcome = consume(
+        args,
+        topic,
+        &mut consumer,
+        &mut decoder,
+        &mut out,
+        &mut stop,
+    )
+    .await;
     out.stop();
     let left = consumer.leave().await;
     outcome.and(left.map_err(Failure::from))
@@ -33,11 +41,13 @@ pub(super) async fn run(
 
 async fn consume(
     args: &Args,
+    topic: &str,
     consumer: &mut ShareConsumer,
     decoder: &mut Decoder,
     out: &mut Output,
     stop: &mut StopSignals,
 ) -> Result<(), Failure> {
+    let template = args.template();
     let mut left = args.num.unwrap_or(u64::MAX);
     while left > 0 && !stop.is_requested() && !out.is_closed() {
         let wanted = left.min(RECORDS_PER_FETCH).try_into().unwrap_or(i32::MAX);
@@ -56,11 +66,11 @@ async fn consume(
         } in &records
         {
             let decoded = decoder
-                .decode(consumer.client(), *partition, record)
+                .decode(consumer.client(), (topic, *partition), record)
                 .await?;
             // ShareFetch does not report the partition's offsets.
             let context = RecordContext {
-                topic: &args.topic.topic,
+                topic,
                 partition: *partition,
                 batch,
                 record,
@@ -69,7 +79,7 @@ async fn consume(
                 last_stable: -1,
                 high_watermark: -1,
             };
-            args.format
+            template
                 .print(out.buffer(), &context)
                 .map_err(Failure::stdout)?;
         }

@@ -10,10 +10,10 @@ use ottla_client::{
     Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader,
 };
 use ottla_command::connect::Failure;
+use ottla_command::position::Position;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::PartitionData;
-use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::record::read_records;
 use ottla_protocol::value::Records;
@@ -23,7 +23,8 @@ use super::args::Args;
 use super::decoder::Decoder;
 use super::member::{HEARTBEAT, Member};
 use super::output::{CHUNK_BYTES, Output};
-use super::template::RecordContext;
+use super::template::{RecordContext, Template};
+use super::topics::{PartitionKey, Topics, by_topic};
 
 /// How long the broker may hold a fetch while no records are available.
 const MAX_WAIT: Duration = Duration::from_millis(500);
@@ -34,6 +35,8 @@ const FETCH_BYTES: i32 = 16 << 20;
 const PARTITION_BYTES: i32 = 1 << 20;
 /// The maximum decompressed size of one batch.
 const BATCH_MAX_BYTES: usize = 256 << 20;
+/// How often patterns are matched against the topics of the cluster.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The read position in one partition.
 #[derive(Debug)]
@@ -44,10 +47,16 @@ struct Cursor {
 
 pub(super) struct Reader<'a> {
     args: &'a Args,
+    template: Template,
     client: Client,
-    topic: MetadataResponseTopic,
-    name: String,
-    cursors: BTreeMap<i32, Cursor>,
+    topics: Topics,
+    /// When to look for new topics, if the selection has patterns.
+    discover_at: Instant,
+    /// The partitions that existed when the member last joined its group.
+    subscribed: Vec<PartitionKey>,
+    cursors: BTreeMap<PartitionKey, Cursor>,
+    /// Whether a reader without a group has looked up its start offsets.
+    has_started: bool,
     left: u64,
     decoder: Decoder,
     out: Output,
@@ -59,19 +68,20 @@ impl<'a> Reader<'a> {
     pub(super) fn new(
         args: &'a Args,
         client: Client,
-        topic: MetadataResponseTopic,
+        topics: Topics,
         decoder: Decoder,
         out: Output,
     ) -> Self {
-        let name = topic.name.as_deref().unwrap_or_default().to_owned();
-        let left = args.num.unwrap_or(u64::MAX);
         Self {
             args,
+            template: args.template(),
             client,
-            topic,
-            name,
+            topics,
+            discover_at: Instant::now() + DISCOVERY_INTERVAL,
+            subscribed: Vec::new(),
             cursors: BTreeMap::new(),
-            left,
+            has_started: false,
+            left: args.num.unwrap_or(u64::MAX),
             decoder,
             out,
             member: None,
@@ -84,26 +94,51 @@ impl<'a> Reader<'a> {
         self
     }
 
-    /// Sets the partitions to consume and their start offsets.
-    pub(super) fn begin_at(mut self, offsets: BTreeMap<i32, i64>) -> Self {
-        self.seek(offsets);
-        self
+    /// Starts to consume the selected partitions that have no cursor yet, without a group.
+    async fn add_new_partitions(&mut self) -> Result<(), ClientError> {
+        let mut new = self.topics.partitions();
+        new.retain(|key| !self.cursors.contains_key(key));
+        let offsets = self.topics.start_offsets(&mut self.client, &new).await?;
+        self.topics.forget_start_positions();
+        self.add_cursors(offsets);
+        Ok(())
     }
 
-    fn seek(&mut self, offsets: BTreeMap<i32, i64>) {
-        self.out.begin(offsets.clone());
-        self.cursors = offsets
-            .into_iter()
-            .map(|(index, next)| {
-                (
-                    index,
-                    Cursor {
-                        next,
-                        at_end: false,
-                    },
-                )
-            })
-            .collect();
+    fn add_cursors(&mut self, offsets: BTreeMap<PartitionKey, i64>) {
+        let cursor = |(key, next)| {
+            (
+                key,
+                Cursor {
+                    next,
+                    at_end: false,
+                },
+            )
+        };
+        self.cursors.extend(offsets.into_iter().map(cursor));
+    }
+
+    /// Reloads the metadata, and forgets the partitions of deleted topics.
+    async fn refresh_topics(&mut self) -> Result<(), ClientError> {
+        self.topics
+            .refresh(&mut self.client, Position::Start)
+            .await?;
+        self.cursors
+            .retain(|(topic, _), _| self.topics.contains(*topic));
+        Ok(())
+    }
+
+    /// Picks up the topics that have been created since the last check and match a pattern.
+    async fn discover_topics(&mut self) -> Result<(), ClientError> {
+        self.refresh_topics().await?;
+        match &mut self.member {
+            Some(member) if self.subscribed != self.topics.partitions() => {
+                member.request_rebalance()
+            }
+            Some(_) => {}
+            None => self.add_new_partitions().await?,
+        }
+        self.discover_at = Instant::now() + DISCOVERY_INTERVAL;
+        Ok(())
     }
 
     /// Consumes until the `--num` or `--exit-at-end` condition is met. Retries retriable errors
@@ -140,7 +175,12 @@ impl<'a> Reader<'a> {
                 return Err(trouble.into());
             }
             sleep(RETRY_PAUSE).await;
-            self.topic = self.client.topic(&self.name, false).await?;
+            match self.refresh_topics().await {
+                // The refresh has already waited for a leader until the timeout.
+                Err(error @ ClientError::NoLeader { .. }) => return Err(error.into()),
+                Err(error) if error.is_unreachable() => {}
+                refreshed => refreshed?,
+            }
         }
     }
 
@@ -151,15 +191,25 @@ impl<'a> Reader<'a> {
             return Err(Failure::stdout(std::io::ErrorKind::BrokenPipe.into()));
         }
         self.maintain_membership().await?;
+        if self.member.is_none() && !self.has_started {
+            Box::pin(self.add_new_partitions()).await?;
+            self.has_started = true;
+        }
+        if self.topics.has_patterns()
+            && !self.args.exit_at_end
+            && Instant::now() >= self.discover_at
+        {
+            Box::pin(self.discover_topics()).await?;
+        }
         if self
             .member
             .as_ref()
             .is_some_and(|member| !member.has_assignment())
         {
-            self.join_group().await?;
+            Box::pin(self.join_group()).await?;
         }
         if self.cursors.is_empty() && !self.args.exit_at_end {
-            // All partitions are assigned to other members.
+            // All partitions are assigned to other members, or no topic matches.
             sleep(MAX_WAIT).await;
         }
 
@@ -178,36 +228,44 @@ impl<'a> Reader<'a> {
             .expect("only a group member joins a group");
         // Commit before rejoining: the member can commit offsets only while it still owns the
         // partitions.
-        member.commit(&mut self.client, self.out.printed()).await?;
+        let printed = self.topics.named(self.out.printed());
+        member.commit(&mut self.client, &printed).await?;
         self.out.begin(BTreeMap::new());
         self.cursors.clear();
 
-        let mine = member.join(&mut self.client).await?;
-        let committed = committed(&mut self.client, member.group()).await?;
-        let mut offsets = self
-            .args
-            .offset
-            .resolve(&mut self.client, &self.topic, &mine)
+        self.subscribed = self.topics.partitions();
+        let mine = member.join(&mut self.client, &self.topics.names()).await?;
+        // The leader may have assigned partitions that were added after the last refresh.
+        self.topics
+            .refresh(&mut self.client, Position::Start)
             .await?;
-        for (partition, offset) in &mut offsets {
-            *offset = committed
-                .get(&(self.name.clone(), *partition))
-                .copied()
-                .unwrap_or(*offset);
+        let mine: Vec<_> = mine
+            .iter()
+            .filter_map(|it| self.topics.key_of(it))
+            .collect();
+        let mut offsets = self.topics.start_offsets(&mut self.client, &mine).await?;
+        for (partition, offset) in committed(&mut self.client, member.group()).await? {
+            if let Some(key) = self.topics.key_of(&partition) {
+                offsets.entry(key).and_modify(|start| *start = offset);
+            }
         }
         member.accept_assignment();
-        self.seek(offsets);
+        self.out.begin(offsets.clone());
+        self.add_cursors(offsets);
         Ok(())
     }
 
     async fn maintain_membership(&mut self) -> Result<(), Failure> {
+        // This also releases the marks of the records that have been written.
+        let printed = self.out.printed();
         match &mut self.member {
-            Some(member) => {
+            Some(member) if member.is_heartbeat_due() => {
+                let printed = self.topics.named(printed);
                 member
-                    .commit_and_heartbeat(&mut self.client, self.out.printed())
+                    .commit_and_heartbeat(&mut self.client, &printed)
                     .await
             }
-            None => Ok(()),
+            _ => Ok(()),
         }
     }
 
@@ -221,7 +279,8 @@ impl<'a> Reader<'a> {
         let until = Instant::now() + self.client.timeout();
         loop {
             let had_share = member.has_assignment();
-            let committed = member.commit(&mut self.client, self.out.printed()).await;
+            let printed = self.topics.named(self.out.printed());
+            let committed = member.commit(&mut self.client, &printed).await;
             if had_share && !member.has_assignment() {
                 let group = member.group();
                 let group = ottla_command::value::shown(group);
@@ -259,12 +318,7 @@ impl<'a> Reader<'a> {
 
     /// Fetches once from each leader. Returns `Ok(Some(_))` for a retriable error.
     async fn fetch_once(&mut self) -> Result<Option<ClientError>, Failure> {
-        let partitions: Vec<i32> = self.cursors.keys().copied().collect();
-        let leaders = group_by_leader(&self.topic, &partitions)?;
-        let requests = leaders
-            .into_iter()
-            .map(|(leader, partitions)| (leader, self.request(&partitions)))
-            .collect();
+        let requests = self.requests()?.into_iter().collect();
         let patience = self.client.timeout() + MAX_WAIT;
         let mut trouble = None;
         for (leader, response) in self.client.call_each(requests, patience).await {
@@ -280,16 +334,31 @@ impl<'a> Reader<'a> {
         Ok(trouble)
     }
 
-    fn request(&self, partitions: &[i32]) -> FetchRequest {
-        let offsets = partitions
-            .iter()
-            .map(|index| (*index, self.cursors[index].next));
-        FetchRequest {
+    /// Returns one request for each leader.
+    fn requests(&self) -> Result<BTreeMap<i32, FetchRequest>, ClientError> {
+        let empty = || FetchRequest {
             max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("MAX_WAIT fits in an i32"),
             isolation_level: self.args.read_committed.into(),
             min_bytes: 1,
-            ..fetch_request(&self.topic, offsets, FETCH_BYTES, PARTITION_BYTES)
+            max_bytes: FETCH_BYTES,
+            ..FetchRequest::default()
+        };
+        let mut requests = BTreeMap::new();
+        for (topic, partitions) in by_topic(self.cursors.keys().copied()) {
+            let metadata = &self.topics[topic].metadata;
+            for (leader, partitions) in group_by_leader(metadata, &partitions)? {
+                let offsets = partitions
+                    .into_iter()
+                    .map(|index| (index, self.cursors[&(topic, index)].next));
+                let part = fetch_request(metadata, offsets, FETCH_BYTES, PARTITION_BYTES);
+                requests
+                    .entry(leader)
+                    .or_insert_with(empty)
+                    .topics
+                    .extend(part.topics);
+            }
         }
+        Ok(requests)
     }
 
     async fn accept(&mut self, leader: i32, response: FetchResponse) -> Result<(), Failure> {
@@ -302,31 +371,38 @@ impl<'a> Reader<'a> {
                 .into());
         }
         let mut trouble = Ok(());
-        for mut data in response
-            .responses
-            .into_iter()
-            .flat_map(|topic| topic.partitions)
-        {
-            if data.error_code.is_error() {
-                trouble = Err(self.fetch_error(leader, &data).await?);
+        for fetched in response.responses {
+            let Some(topic) = self.topics.number_of(&fetched) else {
                 continue;
+            };
+            for mut data in fetched.partitions {
+                if data.error_code.is_error() {
+                    trouble = Err(self.fetch_error(leader, topic, &data).await?);
+                    continue;
+                }
+                let records = data
+                    .records
+                    .take()
+                    .map(Records::into_bytes)
+                    .unwrap_or_default();
+                self.format(topic, &data, records).await?;
             }
-            let records = data
-                .records
-                .take()
-                .map(Records::into_bytes)
-                .unwrap_or_default();
-            self.format(&data, records).await?;
         }
         trouble
     }
 
-    async fn fetch_error(&mut self, leader: i32, data: &PartitionData) -> Result<Failure, Failure> {
+    async fn fetch_error(
+        &mut self,
+        leader: i32,
+        topic: usize,
+        data: &PartitionData,
+    ) -> Result<Failure, Failure> {
         let index = data.partition_index;
-        let offset = self.cursors.get(&index).map_or(-1, |cursor| cursor.next);
+        let key = (topic, index);
+        let offset = self.cursors.get(&key).map_or(-1, |cursor| cursor.next);
         let what = format!(
             "Fetch of partition {index} of topic {} at offset {offset}",
-            self.name
+            self.topics[topic].name
         );
         // Kafka clients retry CORRUPT_MESSAGE, but the corruption is on the broker's disk, so
         // retrying would never end.
@@ -341,12 +417,12 @@ impl<'a> Reader<'a> {
         if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
             let start = self
                 .client
-                .list_offsets(&self.topic, &[index], OffsetSpec::Start)
+                .list_offsets(&self.topics[topic].metadata, &[index], OffsetSpec::Start)
                 .await?[&index]
                 .offset;
             let end = self
                 .client
-                .list_offsets(&self.topic, &[index], OffsetSpec::End)
+                .list_offsets(&self.topics[topic].metadata, &[index], OffsetSpec::End)
                 .await?[&index]
                 .offset;
             bounds = Some(format!(
@@ -361,25 +437,30 @@ impl<'a> Reader<'a> {
             .into())
     }
 
-    async fn format(&mut self, data: &PartitionData, records: Bytes) -> Result<(), Failure> {
-        let index = data.partition_index;
-        let Some(cursor) = self.cursors.get(&index) else {
+    async fn format(
+        &mut self,
+        topic: usize,
+        data: &PartitionData,
+        records: Bytes,
+    ) -> Result<(), Failure> {
+        let key = (topic, data.partition_index);
+        let Some(cursor) = self.cursors.get(&key) else {
             return Ok(());
         };
         let mut batches = Batches::new(records, cursor.next);
         let mut aborted =
             AbortedBatchFilter::new(data.aborted_transactions.clone().unwrap_or_default());
         for next in batches.by_ref() {
-            let (header, batch) = next.map_err(|error| self.data_error(index, &error))?;
+            let (header, batch) = next.map_err(|error| self.data_error(key, &error))?;
             if !aborted.should_skip(&header) {
-                self.format_batch(data, &header, &batch).await?;
+                self.format_batch(topic, data, &header, &batch).await?;
             }
             if self.left == 0 {
                 return Ok(());
             }
         }
 
-        let cursor = self.cursors.get_mut(&index).expect("looked up above");
+        let cursor = self.cursors.get_mut(&key).expect("looked up above");
         cursor.next = batches.next_offset();
         let end = if self.args.read_committed {
             data.last_stable_offset
@@ -387,32 +468,35 @@ impl<'a> Reader<'a> {
             data.high_watermark
         };
         cursor.at_end = cursor.next >= end;
-        self.out.mark(index, cursor.next);
+        self.out.mark(key, cursor.next);
         Ok(())
     }
 
     async fn format_batch(
         &mut self,
+        topic: usize,
         data: &PartitionData,
         header: &BatchHeader,
         batch: &Bytes,
     ) -> Result<(), Failure> {
         let index = data.partition_index;
-        let wanted = self.cursors[&index].next;
+        let key = (topic, index);
+        let wanted = self.cursors[&key].next;
         let records =
-            read_records(batch, BATCH_MAX_BYTES).map_err(|error| self.data_error(index, &error))?;
+            read_records(batch, BATCH_MAX_BYTES).map_err(|error| self.data_error(key, &error))?;
         for record in records {
-            let record = record.map_err(|error| self.data_error(index, &error))?;
+            let record = record.map_err(|error| self.data_error(key, &error))?;
             // The batch may start before the requested offset.
             if record.offset < wanted || self.left == 0 {
                 continue;
             }
+            let name = self.topics[topic].name.as_str();
             let decoded = self
                 .decoder
-                .decode(&mut self.client, index, &record)
+                .decode(&mut self.client, (name, index), &record)
                 .await?;
             let printed = RecordContext {
-                topic: &self.name,
+                topic: name,
                 partition: index,
                 batch: header,
                 record: &record,
@@ -421,13 +505,12 @@ impl<'a> Reader<'a> {
                 last_stable: data.last_stable_offset,
                 high_watermark: data.high_watermark,
             };
-            self.args
-                .format
+            self.template
                 .print(self.out.buffer(), &printed)
                 .map_err(Failure::stdout)?;
             self.left -= 1;
-            self.cursors.get_mut(&index).expect("looked up above").next = record.offset + 1;
-            self.out.mark(index, record.offset + 1);
+            self.cursors.get_mut(&key).expect("looked up above").next = record.offset + 1;
+            self.out.mark(key, record.offset + 1);
             if self.out.is_full() {
                 self.print(CHUNK_BYTES).await?;
             }
@@ -435,9 +518,9 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn data_error(&self, partition: i32, problem: &impl ToString) -> Failure {
+    fn data_error(&self, (topic, partition): PartitionKey, problem: &impl ToString) -> Failure {
         Failure::Data {
-            what: format!("partition {partition} of topic {}", self.name),
+            what: format!("partition {partition} of topic {}", self.topics[topic].name),
             problem: problem.to_string(),
         }
     }
