@@ -1,18 +1,22 @@
 //! `ottla produce`: produces records from standard input in plain line, JSON or CSV format.
 
+mod args;
 mod batcher;
 mod command;
 mod csv_rows;
 mod csv_table;
 mod encoding;
+mod files;
 mod input;
 mod json_key;
 mod json_values;
 mod lines;
 mod shape;
 mod structured;
+mod target;
 mod text;
 mod times;
 
+pub use args::Args;
 pub(super) use batcher::{Batcher, record_bytes};
-pub use command::{Args, run};
+pub use command::run;

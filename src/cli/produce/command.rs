@@ -1,18 +1,15 @@
-//! The arguments of `ottla produce`, and the loop that turns input into batches.
+//! The loop that turns the input of `ottla produce` into batches.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::ClientError;
 use ottla_client::partitioner::Partitioner;
 use ottla_client::sender::Sender;
-use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, seconds, setting};
+use ottla_command::connect::{self, Failure, Format, print_json, print_table};
 use ottla_command::escape::unescape;
 use ottla_command::exit::Exit;
 use ottla_command::host::units::now_ms;
-use ottla_command::value::acks;
-use ottla_command::{connect, value};
-use ottla_config::lenient;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::record::{Header, Record};
@@ -20,12 +17,14 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::args::Args;
 use super::batcher::Batcher;
-use super::encoding::{Encoders, SchemaArgs};
+use super::encoding::Encoders;
+use super::files::{SizeLimit, ValueFile};
 use super::input::{self, Input};
 use super::lines::Lines;
-use super::shape::InputFormat;
 use super::structured::input_error;
+use super::target::{batch_limit, find_or_create};
 use super::text::LineNormalizer;
 use super::times::TimestampWarnings;
 use crate::progress::Progress;
@@ -34,83 +33,6 @@ use crate::stop::StopSignals;
 
 /// After this long without input, the records read so far are sent.
 const LINGER: Duration = Duration::from_millis(5);
-
-/// Produce records to a topic from standard input.
-///
-/// Each line, JSON value or CSV row becomes one record.
-#[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Examples:\n  echo hello | ottla produce greetings\n  ottla produce orders \
-                  --key-separator : --compression zstd < orders.txt\n  ottla produce orders -K \
-                  '\\t' < orders.tsv\n  echo | ottla produce orders --key 4711 --tombstone\n  \
-                  ottla produce orders --transactional-id import < orders.txt\n  ottla produce \
-                  orders --header source=import --partition 3 < orders.txt\n  ottla consume \
-                  orders --exit-at-end --format json | ottla produce orders-copy --json \
-                  --keep-partitions\n  ottla produce customers --json-values --key-field id < \
-                  customers.json\n  ottla produce customers --csv --key-field id --encoding \
-                  windows-1252 < customers.csv\n  ottla produce orders --schema orders-value \
-                  < orders.jsonl\n  ottla produce orders --csv --schema orders-value --key-field id \
-                  --key-schema orders-key < orders.csv\n\nRecords without a key are distributed \
-                  round-robin, one batch per partition. Keyed records are partitioned like in the \
-                  Java client.\nExit codes: 0 all acknowledged, 1 rejected or malformed input, 2 \
-                  invalid arguments, 3 no broker responded, 4 no such topic, partition or schema."
-)]
-// In this command --key sets the record key, so remove it as an alias of --tls-key.
-#[command(mut_arg("tls_key", |argument| argument.alias(None)))]
-pub struct Args {
-    /// The topic.
-    #[arg(value_parser = value::topic)]
-    topic: String,
-    /// Write to this partition only.
-    #[arg(short, long, value_parser = value::number(0, i32::MAX))]
-    partition: Option<i32>,
-    /// The separator between key and value in each line. Supports the escapes \t \n \r \0 \\ \xHH.
-    /// A line without the separator has no key, but at least one line must contain it.
-    #[arg(short = 'K', long, value_name = "SEPARATOR", conflicts_with = "key")]
-    key_separator: Option<String>,
-    /// The key of every record.
-    #[arg(short, long)]
-    key: Option<String>,
-    /// A header to add to every record; may be repeated.
-    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = setting)]
-    header: Vec<(String, String)>,
-    /// Write empty values as null (tombstones).
-    #[arg(short = 'Z', long)]
-    tombstone: bool,
-    /// Keep a leading byte-order mark and the CR of CR LF line endings.
-    #[arg(long)]
-    raw: bool,
-    /// The compression codec: none, gzip, snappy, lz4 or zstd.
-    #[arg(short = 'z', long, default_value = "none", value_parser = codec)]
-    compression: Compression,
-    /// The required acknowledgments: all, 1 (leader only) or 0 (none, so delivery is not
-    /// confirmed).
-    #[arg(short = 'X', long, default_value = "all", value_parser = acks)]
-    acks: i16,
-    /// Disable idempotence. A retried request may then write duplicates.
-    #[arg(long)]
-    no_idempotence: bool,
-    /// Write all records in one transaction, which commits at the end of the input and aborts on an
-    /// error, Ctrl-C or SIGTERM. Fences any other producer with this id.
-    #[arg(long, value_name = "ID", value_parser = value::transactional_id, conflicts_with = "no_idempotence")]
-    transactional_id: Option<String>,
-    /// The broker aborts the transaction this many seconds after its first record.
-    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds, requires = "transactional_id")]
-    transaction_timeout: Duration,
-    /// The target batch size in bytes, before compression. Batches are smaller if the topic's
-    /// max.message.bytes requires it.
-    #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = value::number(1, 64_u32 << 20))]
-    batch_bytes: u32,
-    /// The output format.
-    #[arg(long, value_enum, default_value_t)]
-    format: Format,
-    #[command(flatten)]
-    connect: Connect,
-    #[command(flatten)]
-    shape: InputFormat,
-    #[command(flatten)]
-    schemas: SchemaArgs,
-}
 
 /// Runs `ottla produce`.
 pub fn run(args: &Args) -> Exit {
@@ -129,6 +51,8 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
         return input::preview(&args.shape, args.key.as_deref());
     }
 
+    let files = args.file.iter().map(|path| ValueFile::new(path));
+    let files = files.collect::<Result<Vec<_>, _>>()?;
     let input = Input::new()?;
     let client = args.connect.client().await?;
     let (mut client, encoders) = Box::pin(args.schemas.encoders(
@@ -146,7 +70,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     } else {
         None
     };
-    let topic = client.topic(&args.topic, true).await?;
+    let topic = find_or_create(&mut client, &args.topic).await?;
     let has_times = args.shape.json && !args.shape.new_timestamps;
     let times = if has_times {
         TimestampWarnings::of(&mut client, &args.topic).await
@@ -159,6 +83,10 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     })?;
 
     let limit_bytes = batch_limit(&mut client, &args.topic).await;
+    let may_shrink = args.compression != Compression::None || encoders.encodes_values();
+    let file_limit = SizeLimit::new(limit_bytes, may_shrink);
+    files.iter().try_for_each(|file| file.check(file_limit))?;
+
     let mut sender = Sender::new(client, topic, args.acks);
     if let Some(id) = &args.transactional_id {
         sender
@@ -179,6 +107,8 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     };
     let mut load = RecordLoader {
         args,
+        files,
+        file_limit,
         keys,
         key,
         encoders,
@@ -187,7 +117,11 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
         times,
         partitioner,
         batcher: Batcher::new(sender, args.batch_bytes as usize).limited_to(limit_bytes),
-        progress: input.progress("producing"),
+        progress: if args.file.is_empty() {
+            input.progress("producing")
+        } else {
+            Progress::hidden()
+        },
     };
 
     if args.transactional_id.is_some() {
@@ -198,19 +132,6 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     load.progress.erase();
     let report = report(args, &load.batcher.sender);
     result.and(report)
-}
-
-/// Returns the largest batch size that the topic accepts, or no limit if the configs cannot be
-/// read. A client may have Write permission without DescribeConfigs.
-async fn batch_limit(client: &mut Client, topic: &str) -> usize {
-    let configs = client.topic_configs(None, topic).await.unwrap_or_default();
-    let limits = configs
-        .iter()
-        .filter(|config| ["max.message.bytes", "segment.bytes"].contains(&&*config.name));
-    limits
-        .filter_map(|config| config.value.as_deref()?.parse().ok())
-        .min()
-        .unwrap_or(usize::MAX)
 }
 
 /// Splits lines at `--key-separator`, and counts the lines that have a key.
@@ -249,6 +170,8 @@ impl KeySplitter {
 /// Converts the input into records and sends them in batches.
 struct RecordLoader<'a> {
     args: &'a Args,
+    files: Vec<ValueFile>,
+    file_limit: SizeLimit,
     keys: Option<KeySplitter>,
     /// The key that `--key` sets for every record.
     key: Option<Bytes>,
@@ -306,11 +229,30 @@ impl RecordLoader<'_> {
     }
 
     async fn read_all(&mut self) -> Result<(), Failure> {
-        if self.args.shape.is_structured() {
+        if !self.files.is_empty() {
+            Box::pin(self.read_files()).await
+        } else if self.args.shape.is_structured() {
             self.read_records().await
         } else {
             self.read_lines().await
         }
+    }
+
+    async fn read_files(&mut self) -> Result<(), Failure> {
+        for file in std::mem::take(&mut self.files) {
+            let record = file.read(self.file_limit).await.and_then(|value| {
+                let record = ParsedRecord {
+                    value: Some(value),
+                    ..ParsedRecord::default()
+                };
+                self.encoders.encode(record).map_err(|why| file.error(why))
+            });
+            match record {
+                Ok(record) => self.add(record).await?,
+                Err(failure) => return self.flush_and_fail(failure).await,
+            }
+        }
+        self.flush().await
     }
 
     /// Returns the next input item. If none arrives within `LINGER`, flushes the buffered records
@@ -531,11 +473,6 @@ fn split<'a>(line: &'a [u8], separator: &[u8]) -> (Option<&'a [u8]>, &'a [u8]) {
     at.map_or((None, line), |at| {
         (Some(&line[..at]), &line[at + separator.len()..])
     })
-}
-
-pub(crate) fn codec(text: &str) -> Result<Compression, String> {
-    Compression::from_name(&lenient::unquoted(text).to_lowercase())
-        .ok_or_else(|| "expected one of none, gzip, snappy, lz4, zstd".to_owned())
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ fn a_key_separator_missing_from_every_line_is_an_error() {
     let message = String::from_utf8(missed.stderr).unwrap();
     assert_eq!(missed.status.code(), Some(USAGE), "{message}");
     assert!(
-        message.starts_with(r"ottla: no line has the separator `\t` of --key-separator: "),
+        message.contains(r"ottla: no line has the separator `\t` of --key-separator: "),
         "{message}"
     );
     let one_has = ottla(

@@ -1,0 +1,39 @@
+//! Looks up the topic that `ottla produce` writes to.
+
+use ottla_admin::cluster_status::topic_names;
+use ottla_client::{Client, ClientError};
+use ottla_command::suggest::closest;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
+
+/// Returns the topic's metadata. Reports on stderr if the broker created the topic for this
+/// command, because that is also what happens to a typo.
+pub(super) async fn find_or_create(
+    client: &mut Client,
+    name: &str,
+) -> Result<MetadataResponseTopic, ClientError> {
+    match client.topic(name, false).await {
+        Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
+        found => return found,
+    }
+    let topic = client.topic(name, true).await?;
+    let known = topic_names(client).await.unwrap_or_default();
+    let hint = closest(name, known.iter().map(|it| &**it)).map_or_else(String::new, |similar| {
+        format!("; did you mean `{similar}`? `ottla topic delete {name}` removes the new topic")
+    });
+    eprintln!("ottla: created topic {name}, which did not exist{hint}");
+    Ok(topic)
+}
+
+/// Returns the largest batch size that the topic accepts, or no limit if the configs cannot be
+/// read. A client may have Write permission without DescribeConfigs.
+pub(super) async fn batch_limit(client: &mut Client, topic: &str) -> usize {
+    let configs = client.topic_configs(None, topic).await.unwrap_or_default();
+    let limits = configs
+        .iter()
+        .filter(|config| ["max.message.bytes", "segment.bytes"].contains(&&*config.name));
+    limits
+        .filter_map(|config| config.value.as_deref()?.parse().ok())
+        .min()
+        .unwrap_or(usize::MAX)
+}
