@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_command::json::with_deprecated_keys;
 use ottla_protocol::messages::DescribeClusterResponse;
+use ottla_state::metadata::names::is_internal;
 use serde_json::{Value, json};
 
 use crate::cluster_version::ClusterVersions;
@@ -83,6 +84,8 @@ pub struct Health {
     pub topics: usize,
     /// The number of partitions across all topics.
     pub partitions: usize,
+    /// How many of the topics and of the partitions are internal, or zeros if they were not counted.
+    pub internal: (usize, usize),
     /// Partitions that have no leader, or whose leader is offline.
     pub leaderless: Vec<Partition>,
     /// Partitions that have a leader and at least one offline or lagging replica.
@@ -184,7 +187,8 @@ impl Health {
         }
 
         let mut all = summary.listed;
-        all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        // The user's topics come first, so that internal ones do not push them out of a short list.
+        all.sort_by_cached_key(|it| (is_internal(&it.topic), it.topic.clone(), it.partition));
         let is_led = |partition: &Partition| {
             brokers
                 .get(&partition.leader)
@@ -210,6 +214,7 @@ impl Health {
             brokers,
             topics: summary.topics,
             partitions: summary.partitions,
+            internal: (0, 0),
             leaderless,
             under_replicated: led.into_iter().filter(lacks).collect(),
             moving: moves.under_way,
@@ -298,18 +303,23 @@ impl Health {
         let controller = self
             .controller
             .map_or_else(|| "none".to_owned(), |id| format!("broker {id}"));
-        let Self {
-            cluster_id,
-            topics,
-            partitions,
-            ..
-        } = self;
+        let count = |all: usize, internal: usize| match internal {
+            0 => all.to_string(),
+            _ => format!("{} (and {internal} internal)", all.saturating_sub(internal)),
+        };
+        let cluster_id = &self.cluster_id;
+        let topics = count(self.topics, self.internal.0);
+        let partitions = count(self.partitions, self.internal.1);
         let level = match self.levels {
             None => String::new(),
             Some(ClusterVersions { now, newest }) if now < newest => {
-                format!("Version     {now} (`ottla cluster upgrade` raises it to {newest})\n")
+                format!(
+                    "Version     cluster version {now} (`ottla cluster upgrade` raises it to {newest})\n"
+                )
             }
-            Some(ClusterVersions { now, .. }) => format!("Version     {now}\n"),
+            Some(ClusterVersions { now, .. }) => {
+                format!("Version     cluster version {now} (up to date)\n")
+            }
         };
         let storage = self.storage.as_ref();
         let storage = storage.map_or_else(String::new, |it| format!("Storage     {}\n", it.line()));

@@ -3,6 +3,7 @@
 mod can_stop;
 mod certs;
 mod drain;
+mod info;
 mod remove;
 mod restore;
 pub(super) mod status;
@@ -25,6 +26,8 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     Status(status::Args),
+    Config(crate::broker::config::Args),
+    Info(info::Args),
     CanStop(can_stop::Args),
     UnsafeRecover(unsafe_recover::Args),
     Drain(drain::Args),
@@ -33,12 +36,17 @@ enum Command {
     Storage(storage::Args),
     Restore(restore::Args),
     Certs(certs::Args),
+    // rpk has `ottla partition` here.
+    #[command(hide = true)]
+    Partitions(crate::partition::Args),
 }
 
 /// Runs `ottla cluster ...`.
 pub fn run(args: &Args) -> Exit {
     match &args.command {
         Command::Status(args) => connect::run(status::run(args)),
+        Command::Config(args) => connect::run(crate::broker::config::run(args)),
+        Command::Info(args) => connect::run(info::run(args)),
         Command::CanStop(args) => connect::run(can_stop::run(args)),
         Command::Drain(args) => connect::run(drain::run(args)),
         Command::Remove(args) => connect::run(remove::run(args)),
@@ -46,6 +54,7 @@ pub fn run(args: &Args) -> Exit {
         Command::Storage(args) => connect::run(storage::run(args)),
         Command::Restore(args) => connect::run(restore::run(args)),
         Command::Certs(args) => connect::finish(certs::run(args)),
+        Command::Partitions(args) => crate::partition::run(args),
         Command::UnsafeRecover(args) => unsafe_recover::run(args),
     }
 }

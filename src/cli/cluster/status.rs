@@ -8,6 +8,7 @@ use ottla_admin::storage_status::fetch_storage_if_configured;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use ottla_command::value;
+use ottla_state::metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio::time::sleep;
 
 /// The polling interval of `--watch`.
@@ -18,6 +19,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Lists the brokers, leaderless and under-replicated partitions, and ongoing reassignments.
 #[derive(Debug, clap::Args)]
 #[command(
+    visible_alias = "health",
     after_help = "Examples:\n  ottla cluster status\n  ottla cluster status --watch\n  ottla \
                   cluster status --watch --exit-when-healthy\n  ottla cluster status --format \
                   json\n\nExit codes: 0 healthy, 1 not healthy, 2 invalid arguments, 3 no broker \
@@ -27,8 +29,8 @@ pub struct Args {
     /// Refresh every two seconds until Ctrl-C.
     #[arg(short, long)]
     watch: bool,
-    /// Exit with code 0 as soon as the cluster is healthy.
-    #[arg(short, long, requires = "watch")]
+    /// Watch until the cluster is healthy, and then exit with code 0.
+    #[arg(short, long)]
     exit_when_healthy: bool,
     /// The maximum number of partitions to show in each list. The totals include all partitions.
     #[arg(long, value_name = "PARTITIONS", default_value_t = 20, value_parser = value::number(0, usize::MAX))]
@@ -40,8 +42,14 @@ pub struct Args {
     connect: Connect,
 }
 
+impl Args {
+    fn is_watching(&self) -> bool {
+        self.watch || self.exit_when_healthy
+    }
+}
+
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    if args.watch {
+    if args.is_watching() {
         return watch(args).await;
     }
     let mut client = args.connect.client().await?;
@@ -90,13 +98,28 @@ async fn fetch(client: &mut Client, limit: usize) -> Result<Health, Failure> {
     let running = health.brokers.iter().filter(|(_, broker)| broker.is_up);
     let running: Vec<i32> = running.map(|(id, _)| *id).collect();
     health.storage = fetch_storage_if_configured(client, &running).await;
+    health.internal = count_internal(client).await;
     Ok(health)
+}
+
+/// Returns the number of internal topics and of their partitions, which `ottla topic list` hides.
+async fn count_internal(client: &mut Client) -> (usize, usize) {
+    let names = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
+    let topics = client
+        .metadata(Some(&names), false)
+        .await
+        .map(|it| it.topics);
+    let counts = topics.iter().flatten().map(|it| it.partitions.len());
+    (
+        counts.clone().filter(|count| *count > 0).count(),
+        counts.sum(),
+    )
 }
 
 fn print(health: &Health, args: &Args) -> Result<(), Failure> {
     if args.format == Format::Json {
         let json = health.json(args.limit);
-        return if args.watch {
+        return if args.is_watching() {
             print_text(&format!("{json}\n"))
         } else {
             print_json(&json)
