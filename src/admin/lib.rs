@@ -1,10 +1,15 @@
 //! Administrative operations that the CLI and the console share. They use the Kafka protocol like
 //! any other client.
 
+pub mod activity;
+mod activity_fallback;
+mod activity_model;
 pub mod cluster_status;
 pub mod cluster_version;
+pub mod configs;
 pub mod group_description;
 pub mod group_offsets;
+pub mod groups;
 pub mod hanging;
 pub mod health;
 pub mod offset_reset;

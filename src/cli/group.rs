@@ -6,7 +6,7 @@ mod describe;
 mod export;
 mod import;
 mod lag;
-pub(super) mod list;
+mod list;
 mod members;
 pub(super) mod reset;
 

@@ -7,6 +7,7 @@
 pub mod acl;
 #[cfg(feature = "jemalloc")]
 mod allocator;
+pub mod broker;
 mod certificates;
 pub mod cluster;
 pub mod completion;
@@ -17,14 +18,19 @@ mod decoded;
 mod descriptors;
 pub mod dev;
 pub mod doctor;
+mod figures;
 pub mod group;
+mod hints;
 mod host;
 mod http_registry;
 mod input_file;
 pub mod logging;
 pub mod man;
+pub mod migrate;
+pub mod partition;
 pub mod probe;
 pub mod produce;
+pub mod profile;
 mod progress;
 pub mod queue;
 pub mod quota;
@@ -32,8 +38,10 @@ mod record_json;
 pub mod repair;
 pub mod schema;
 pub mod serve;
+mod spellings;
 mod stop;
 pub mod support;
+pub mod top;
 pub mod topic;
 pub mod txn;
 pub mod user;
@@ -42,6 +50,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use hints::Hints;
+use ottla_command::connect::{finish, print_text};
 use ottla_command::exit::Exit;
 
 /// A distributed event-streaming broker that speaks the Apache Kafka protocol.
@@ -57,7 +67,9 @@ enum Command {
     Serve(serve::Args),
     Dev(dev::Args),
     Cluster(cluster::Args),
+    Broker(broker::Args),
     Topic(topic::Args),
+    Partition(partition::Args),
     Group(group::Args),
     Queue(queue::Args),
     Schema(schema::Args),
@@ -67,7 +79,10 @@ enum Command {
     Quota(quota::Args),
     Produce(Box<produce::Args>),
     Consume(Box<consume::Args>),
+    Top(top::Args),
+    Migrate(migrate::Args),
     Bench(ottla_bench::Args),
+    Profile(profile::Args),
     Config(config::Args),
     Doctor(doctor::Args),
     Support(support::Args),
@@ -75,6 +90,8 @@ enum Command {
     Probe(probe::Args),
     Completion(completion::Args),
     Man(man::Args),
+    /// Print the version of this program.
+    Version,
 }
 
 /// Enables lenient value parsing for all arguments of the command and its subcommands.
@@ -105,6 +122,16 @@ fn with_escaped_values(mut error: clap::Error) -> clap::Error {
     error
 }
 
+fn parse(version: &'static str, arguments: &[OsString]) -> Result<(Cli, Hints), clap::Error> {
+    let mut command = with_lenient_parsing(Cli::command().version(version));
+    let arguments = spellings::translate(&command, arguments);
+    let matches = command.try_get_matches_from_mut(arguments)?;
+    Ok((
+        Cli::from_arg_matches(&matches)?,
+        Hints::of(&command, &matches),
+    ))
+}
+
 /// Parses the arguments and runs the selected command. The first argument is the program name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_with_version(env!("CARGO_PKG_VERSION"), arguments)
@@ -117,10 +144,8 @@ pub fn run_with_version(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let parsed =
-        with_lenient_parsing(Cli::command().version(version)).try_get_matches_from(&arguments);
-    let cli = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => cli,
+    let (cli, hints) = match parse(version, &arguments) {
+        Ok(parsed) => parsed,
         Err(error) => {
             // clap reports --help and --version as errors that print to stdout. A closed pipe is
             // not a failure.
@@ -136,11 +161,14 @@ pub fn run_with_version(
         }
     };
 
+    hints.before();
     let exit = match cli.command {
         Command::Serve(args) => serve::run(&args),
         Command::Dev(args) => dev::run(&args),
         Command::Cluster(args) => cluster::run(&args),
+        Command::Broker(args) => broker::run(&args),
         Command::Topic(args) => topic::run(&args),
+        Command::Partition(args) => partition::run(&args),
         Command::Group(args) => group::run(&args),
         Command::Queue(args) => queue::run(&args),
         Command::Schema(args) => schema::run(&args),
@@ -150,7 +178,10 @@ pub fn run_with_version(
         Command::Quota(args) => quota::run(&args),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
+        Command::Top(args) => top::run(&args),
+        Command::Migrate(args) => migrate::run(&args),
         Command::Bench(args) => ottla_bench::run(&args),
+        Command::Profile(args) => profile::run(&args),
         Command::Config(args) => config::run(&args),
         Command::Doctor(args) => doctor::run(&args),
         Command::Support(args) => support::run(&args),
@@ -158,7 +189,9 @@ pub fn run_with_version(
         Command::Probe(args) => probe::run(&args),
         Command::Completion(args) => completion::run(&args, Cli::command()),
         Command::Man(args) => man::run(&args, Cli::command()),
+        Command::Version => finish(print_text(&format!("ottla {version}\n"))),
     };
+    hints.after(exit);
     exit.into()
 }
 

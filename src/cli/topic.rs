@@ -14,6 +14,7 @@ mod list;
 mod retry;
 pub(crate) mod scan;
 mod trim;
+mod usage;
 
 use clap::Subcommand;
 use ottla_command::connect;
@@ -22,7 +23,8 @@ use ottla_command::exit::Exit;
 /// Manage topics.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, \
+    after_help = "To write and read records, see `ottla produce` and `ottla consume`.\n\n\
+                  Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, \
                   4 no such topic or partition."
 )]
 pub struct Args {

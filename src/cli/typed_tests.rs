@@ -26,6 +26,8 @@ const VALUES: &[&str] = &[
     "readonly",
     "http://127.0.0.1:3",
     "@3",
+    "size",
+    "3:4",
 ];
 const LISTS: &[&str] = &[
     "3,4",

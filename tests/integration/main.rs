@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod activity;
+mod activity_interleavings;
 mod apis;
 mod beside_kafka;
 mod codec;
@@ -14,6 +16,7 @@ mod follower_fetch;
 mod hostile;
 mod http;
 mod man;
+mod partitions;
 mod proto;
 mod rdkafka_client;
 mod reference;
@@ -22,3 +25,4 @@ mod security;
 mod storage_commands;
 mod storage_released;
 mod support;
+mod typing;

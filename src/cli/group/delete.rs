@@ -7,6 +7,8 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use serde_json::json;
 
+use crate::hints::suggest_groups;
+
 /// Delete empty groups and their committed offsets.
 #[derive(Debug, clap::Args)]
 #[command(
@@ -30,6 +32,7 @@ pub struct Args {
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let (mut outcomes, mut values) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
     for name in &args.groups {
         let mut coordinator = client.coordinator(name).await?;
         let request = DeleteGroupsRequest {
@@ -42,8 +45,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         let code = code_of(&response).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
         values.push(json!({"group": name, "deleted": !code.is_error(), "error": code.is_error().then(|| code.name())}));
         let is_fine = args.if_exists && code == ErrorCode::GROUP_ID_NOT_FOUND;
-        if code == ErrorCode::GROUP_ID_NOT_FOUND && !is_fine && args.groups.len() == 1 {
-            return Err(Failure::NoGroup(name.clone()));
+        if code == ErrorCode::GROUP_ID_NOT_FOUND && !is_fine {
+            if args.groups.len() == 1 {
+                return Err(Failure::NoGroup(name.clone()));
+            }
+            missing.push(name.clone());
         }
         outcomes.push(Outcome::new(
             name,
@@ -54,5 +60,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if args.format == Format::Json {
         print_json(&json!({ "groups": values }))?;
     }
-    check("deleting group", &outcomes)
+    let checked = check("deleting group", &outcomes);
+    suggest_groups(&mut client, &missing).await;
+    checked
 }

@@ -1,9 +1,8 @@
 //! `ottla group list`.
 
-use ottla_client::{Client, ClientError};
+use ottla_admin::groups::all_groups;
 use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
 use ottla_command::value;
-use ottla_protocol::messages::ListGroupsRequest;
 use ottla_protocol::messages::list_groups::ListedGroup;
 use ottla_protocol::value::Text;
 use serde_json::json;
@@ -40,24 +39,6 @@ pub struct Args {
     format: Format,
     #[command(flatten)]
     connect: Connect,
-}
-
-/// Queries every broker and returns all groups that the client is authorized to see.
-pub(crate) async fn all_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
-    let brokers: Vec<i32> = client.brokers().keys().copied().collect();
-    let mut groups = Vec::new();
-    for broker in brokers {
-        let response = client
-            .call_broker(broker, &ListGroupsRequest::default())
-            .await?;
-        ClientError::check(
-            &format!("ListGroups of broker {broker}"),
-            response.error_code,
-            None,
-        )?;
-        groups.extend(response.groups);
-    }
-    Ok(groups)
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {

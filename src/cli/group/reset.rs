@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use ottla_admin::group_offsets::{Partition, active_members, commit, committed, non_empty_group};
+use ottla_admin::groups::all_groups;
 use ottla_admin::offset_reset::{Target, target_offsets};
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use ottla_command::position::Position;
+use ottla_command::suggest::closest;
 use ottla_command::value;
 use serde_json::json;
 
@@ -15,10 +17,12 @@ use serde_json::json;
 /// Without --apply, only shows what would change.
 #[derive(Debug, clap::Args)]
 #[command(
+    visible_alias = "seek",
     after_help = "Positions:\n  start                   the earliest retained record\n  end                     \
     after the last record\n  1000                    that offset\n  @1700000000000          the first record at or after that time \
-    (milliseconds)\n  +100 / -100             100 records after the start / before the end\n\n\
-Examples:\n  ottla group reset billing --to start\n  ottla group reset billing --topics orders --to @1700000000000 --apply\n  \
+    (milliseconds)\n  '2026-01-31 14:00'      the same, in UTC unless it ends with an offset like +01:00\n  \
+    -1h                     the same, one hour ago\n  +100 / -100             100 records after the start / before the end\n\n\
+Examples:\n  ottla group reset billing --to start\n  ottla group reset billing --topics orders --to -1h --apply\n  \
 ottla group reset billing --shift -10 --apply"
 )]
 pub struct Args {
@@ -57,9 +61,15 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         .map_or_else(|| Target::Shift(args.shift.unwrap_or(0)), Target::To);
     let after = target_offsets(&mut client, &args.topics, target, &before).await?;
     if after.is_empty() {
+        let groups = all_groups(&mut client).await.unwrap_or_default();
+        let similar = closest(&args.group, groups.iter().map(|it| &*it.group_id));
         let message = format!(
-            "group {} has no committed offsets to reset; specify the topics with --topics",
-            args.group
+            "group {} has no committed offsets to reset; specify the topics with --topics{}",
+            args.group,
+            similar.map_or_else(String::new, |it| format!(
+                ", or did you mean `{}`?",
+                value::shown(it)
+            ))
         );
         return Err(Failure::Usage(message));
     }

@@ -1,5 +1,6 @@
 //! `ottla queue list` and `ottla queue describe`.
 
+use ottla_admin::groups::all_groups;
 use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem};
 use ottla_base::printable::shown;
 use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
@@ -7,8 +8,6 @@ use ottla_command::value;
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_state::groups::share::SHARE;
 use serde_json::{Map, Value, json};
-
-use crate::group::list::all_groups;
 
 /// List queues with their backlogs.
 #[derive(Debug, clap::Args)]

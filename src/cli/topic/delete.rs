@@ -8,6 +8,8 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::delete_topics::DeletableTopicResult;
 use serde_json::json;
 
+use crate::hints::suggest_topics;
+
 /// Delete topics and all their records.
 #[derive(Debug, clap::Args)]
 #[command(
@@ -52,8 +54,18 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             topic.error_message.as_deref(),
         )
     };
-    check(
+    let checked = check(
         "deleting topic",
         &responses.iter().map(outcome).collect::<Vec<_>>(),
-    )
+    );
+    if matches!(checked, Err(Failure::Partial { .. })) {
+        let missing = responses
+            .iter()
+            .filter(|it| it.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        let missing: Vec<String> = missing
+            .filter_map(|it| Some(it.name.as_deref()?.to_owned()))
+            .collect();
+        suggest_topics(&mut client, &missing).await;
+    }
+    checked
 }

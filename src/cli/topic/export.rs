@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use ottla_admin::group_offsets::commits;
+use ottla_admin::groups::all_groups;
 use ottla_client::{Client, SOURCE_TOPIC};
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::host::units::now_ms;
@@ -17,7 +18,6 @@ use ottla_protocol::record::Record;
 use super::archive::{Configs, ExportHeader, Group, GroupOffset, Output, Topic, Writer};
 use super::retry::retry_step;
 use super::scan::{self, Ranges, Scan};
-use crate::group::list::all_groups;
 use crate::progress::Progress;
 use crate::record_json::RecordOrigin;
 use crate::stop::StopSignals;
