@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_base::clock::Clock;
 use ottla_base::ids::ReplicaId;
 use ottla_config::Config;
 use ottla_controller::ControllerHandle;
@@ -151,11 +150,11 @@ pub(super) struct AdminPort {
 /// starts sampling the metrics history that the console displays.
 pub(super) async fn start_admin(
     config: &Config,
-    clock: &Arc<dyn Clock>,
-    security: &Arc<Security>,
+    context: &ottla_server::Context,
     partitions: &Partitions,
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<AdminPort>, BrokerError> {
+    let (clock, security) = (&context.clock, &context.security);
     partitions.metrics.history().begin(clock.now().0);
     let probe = Arc::new(HealthProbe::new(partitions, security, stopping.clone()));
     crate::otlp::start(
@@ -189,6 +188,7 @@ pub(super) async fn start_admin(
 
     partitions.tasks.spawn(history::record_samples(
         GroupMetricsCollector::of(partitions),
+        Arc::clone(&context.group_lags),
         Arc::clone(clock),
     ));
     let metrics = Arc::clone(&partitions.metrics);

@@ -148,6 +148,13 @@ impl Broker {
             .tasks
             .spawn(Arc::clone(&context.formation).watch(Arc::clone(&partitions.controller)));
         partitions.tasks.spawn(Arc::clone(security).keep_current());
+        let shared = Arc::clone(&context);
+        partitions.tasks.spawn(async move {
+            shared
+                .throttle
+                .enforce(&shared.controller, &shared.node)
+                .await;
+        });
         if let Some(sink) = audit_sink {
             partitions.tasks.spawn(sink.run(Arc::clone(&context)));
         }
@@ -163,9 +170,8 @@ impl Broker {
         }
         partitions.archive.await_registration().await;
         listeners.open()?;
-        let admin =
-            health::start_admin(&config, &env.clock, security, partitions, stopping.clone())
-                .await?;
+        crate::history::start_activity_sampling(partitions, &context);
+        let admin = health::start_admin(&config, &context, partitions, stopping.clone()).await?;
         wal::activate(&env.disk, home, &partitions.flusher).await?;
         let kafka_addresses = listeners.addresses();
         let listener = tokio::spawn(server::serve_all(

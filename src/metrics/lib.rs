@@ -20,6 +20,7 @@ mod resources;
 mod security;
 mod storage;
 mod topics;
+mod traffic;
 mod transactions;
 
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub use resources::{DiskStats, MetricsOrigin, ProcessStats};
 pub use security::SecurityMetrics;
 pub use storage::StorageStats;
 pub use topics::{TopicStats, TopicTraffic};
+pub use traffic::{ClientName, ClientTraffic, TrafficMeter, TrafficRates, TrafficSampler};
 pub use transactions::TransactionStats;
 
 /// An API key or error code, with the name used as its label value.
@@ -385,6 +387,12 @@ impl Metrics {
     #[must_use]
     pub fn topic_traffic(&self, topic: TopicId) -> Arc<TopicTraffic> {
         self.topics.traffic(topic)
+    }
+
+    /// Returns the sampler that computes the current rates of topics and clients.
+    #[must_use]
+    pub fn traffic(&self) -> &Arc<TrafficSampler> {
+        &self.topics.sampler
     }
 
     /// Updates the exported topics and their sizes.

@@ -15,36 +15,14 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
+use crate::traffic::{TrafficMeter, TrafficSampler};
+
 /// The maximum number of topics exported.
 const MAX_EXPORTED_TOPICS: usize = 1000;
 
 /// The client traffic of a topic. All of its replicas on this broker share one instance, so the
 /// counters do not decrease when one of the replicas is reassigned.
-#[derive(Debug, Default)]
-pub struct TopicTraffic {
-    produced_bytes: AtomicU64,
-    produced_records: AtomicU64,
-    fetched_bytes: AtomicU64,
-    fetched_records: AtomicU64,
-}
-
-impl TopicTraffic {
-    /// Counts a batch received from a producer.
-    pub fn produced(&self, bytes: u64, records: u64) {
-        self.produced_bytes.fetch_add(bytes, Relaxed);
-        self.produced_records.fetch_add(records, Relaxed);
-    }
-
-    /// Counts batches sent to a consumer.
-    pub fn fetched(&self, bytes: u64, records: u64) {
-        self.fetched_bytes.fetch_add(bytes, Relaxed);
-        self.fetched_records.fetch_add(records, Relaxed);
-    }
-
-    fn is_unused(&self) -> bool {
-        self.produced_bytes.load(Relaxed) == 0 && self.fetched_bytes.load(Relaxed) == 0
-    }
-}
+pub type TopicTraffic = TrafficMeter;
 
 /// The metrics of one topic.
 #[derive(Debug)]
@@ -59,6 +37,7 @@ pub struct TopicStats {
 
 #[derive(Debug, Default)]
 pub(super) struct TopicCollector {
+    pub(super) sampler: Arc<TrafficSampler>,
     counters: Mutex<Counters>,
     exported: Mutex<Arc<Exported>>,
 }
@@ -88,7 +67,7 @@ impl TopicCollector {
                 .retain(|_, traffic| traffic.strong_count() > 0);
             counters.prune_at = 2 * counters.by_topic.len() + 1;
         }
-        let traffic = Arc::default();
+        let traffic = self.sampler.topic_meter();
         counters.by_topic.insert(topic, Arc::downgrade(&traffic));
         traffic
     }

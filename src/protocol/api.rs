@@ -230,6 +230,8 @@ apis! {
     OttlaAcknowledge = 20008: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Describes the object store's status, or restores the cluster or a topic from it.
     OttlaStorage = 20009: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Returns the size and traffic of topics, the busiest clients and the lag of groups.
+    OttlaDescribeActivity = 20010: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

@@ -4,6 +4,7 @@
 //! take their default values. `None` represents null. Versions newer than those in [`crate::api`]
 //! are not declared.
 
+pub mod activity;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod admin;
@@ -68,6 +69,7 @@ pub mod unregister_broker;
 pub mod update_features;
 pub mod write_txn_markers;
 
+pub use activity::{OttlaDescribeActivityRequest, OttlaDescribeActivityResponse};
 pub use add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 pub use add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 pub use admin::{

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
+use ottla_metrics::TrafficMeter;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::frame::encode_response;
 use ottla_protocol::header::RequestHeader;
@@ -101,6 +102,15 @@ impl Call {
             );
         }
         self.reply(&response)
+    }
+
+    /// Returns the connection's traffic meter, which keeps the client id of its first use.
+    pub(super) fn traffic(&self) -> &Arc<TrafficMeter> {
+        self.session.traffic.get_or_init(|| {
+            let client_id = self.header.client_id.as_deref().unwrap_or_default();
+            let sampler = self.context.metrics.traffic();
+            sampler.connection_meter(client_id, self.session.principal.name())
+        })
     }
 
     /// Returns the client's token bucket for `quota`, or `None` if that quota is not set.

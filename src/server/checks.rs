@@ -96,6 +96,12 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
             (Create, Cluster),
             (Describe, Topic),
         ],
+        Api::OttlaDescribeActivity => &[
+            (Describe, Topic),
+            (DescribeConfigs, Topic),
+            (Describe, Group),
+            (Describe, Cluster),
+        ],
         Api::OttlaCompactTopic => &[(AlterConfigs, Topic)],
         Api::OttlaDeclareBrokerLost => &[(AlterConfigs, Cluster), (Alter, Cluster)],
         Api::AlterClientQuotas => &[(AlterConfigs, Cluster)],

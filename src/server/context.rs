@@ -1,6 +1,7 @@
 //! The state shared by all request handlers.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_archive::Archiver;
@@ -26,6 +27,7 @@ use rand::rngs::StdRng;
 use crate::cluster_health::ClusterHealth;
 use crate::configs::BrokerConfig;
 use crate::formation::ClusterFormation;
+use crate::group_lags::GroupLags;
 use crate::handlers::fetch_session::FetchSessionCache;
 use crate::listener::OpenListener;
 use crate::log_limiter::LogLimiter;
@@ -92,6 +94,16 @@ pub trait Upgrade: Send + Sync + 'static {
     fn upgrade(&self, to: ClusterVersion, only_ask: bool) -> BoxFuture<'_, Result<(), String>>;
 }
 
+/// Reads and changes the log levels of the process (KIP-412).
+pub trait Loggers: Send + Sync + 'static {
+    /// Returns each logger's effective level, such as `INFO`.
+    fn levels(&self) -> BTreeMap<String, String>;
+
+    /// Sets the level of each logger, where `None` restores its configured level. Applies either
+    /// all changes or none. The error is a human-readable message.
+    fn alter(&self, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), String>;
+}
+
 /// The state shared by all request handlers.
 pub struct Context {
     /// This broker's id.
@@ -137,6 +149,8 @@ pub struct Context {
     pub formation: Arc<ClusterFormation>,
     /// The replication throttle for reassignments.
     pub throttle: Throttle,
+    /// The broker loggers. Set by the program that owns the log subscriber.
+    pub loggers: OnceLock<Arc<dyn Loggers>>,
     /// The static broker configs that DescribeConfigs reports.
     pub broker_configs: Vec<BrokerConfig>,
     /// The path of the data directory, as reported to clients.
@@ -151,6 +165,8 @@ pub struct Context {
     pub sessions: FetchSessionCache,
     /// The health of all partitions.
     pub health: ScanCache<ClusterHealth>,
+    /// The recent lag of the groups that this broker coordinates.
+    pub group_lags: Arc<GroupLags>,
     /// The disk, for reads that have to wait for the device.
     pub disk: Arc<dyn Disk>,
     /// The wall clock.

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::handlers;
 use crate::handlers::share::{self, offsets};
 use crate::handlers::{
-    admin, alter_user_scram_credentials as alter_users,
+    admin, alter_user_scram_credentials as alter_users, describe_activity,
     describe_user_scram_credentials as describe_users, join_group, list_config_resources,
     schema_registry, sync_group,
 };
@@ -237,6 +237,7 @@ async fn handle(
         ApiKey::OttlaDescribeHealth => {
             run_handler(call, body, handlers::describe_health::handle).await
         }
+        ApiKey::OttlaDescribeActivity => run_handler(call, body, describe_activity::handle).await,
         ApiKey::OttlaCompactTopic => run_handler(call, body, admin::compact_topic).await,
         ApiKey::OttlaDeclareBrokerLost => run_handler(call, body, admin::declare_broker_lost).await,
     }

@@ -17,6 +17,7 @@ mod deprecated;
 pub mod dispatch;
 pub mod error;
 pub mod formation;
+pub mod group_lags;
 pub mod handlers;
 pub mod listener;
 pub mod log_limiter;
@@ -37,7 +38,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-pub use context::{Context, Limits, TopicDefaults, TransactionRules, Upgrade};
+pub use context::{Context, Limits, Loggers, TopicDefaults, TransactionRules, Upgrade};
 use listener::OpenListener;
 use ottla_config::REQUEST_BYTES_MAX;
 use ottla_net::BoxFuture;

@@ -2,14 +2,15 @@
 //! quotas.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::ids::RaftIndex;
 use ottla_base::sync::Mutex;
+use ottla_metrics::TrafficMeter;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::frame::SIZE_BYTES;
 use ottla_protocol::header::RequestHeader;
@@ -52,6 +53,8 @@ pub struct Session {
     /// Whether the connection has received a non-Produce request (index 0) and a Produce request
     /// (index 1).
     has_asked: [AtomicBool; 2],
+    /// Created when the connection first produces or fetches records.
+    pub(super) traffic: OnceLock<Arc<TrafficMeter>>,
 }
 
 impl Session {
@@ -66,6 +69,7 @@ impl Session {
             busy_nanos,
             is_timed: true.into(),
             has_asked: Default::default(),
+            traffic: OnceLock::new(),
         })
     }
 

@@ -4,6 +4,7 @@
 //! Each rejection is paired with an authorized client that succeeds. Tests that read the log run
 //! the real binary.
 
+mod activity;
 mod admin_api;
 mod before_login;
 mod certificates;

@@ -65,6 +65,7 @@ impl BrokerComponents {
             },
             formation: ClusterFormation::new(config, self.home.last_life.is_none()),
             throttle: server::throttle::Throttle::default(),
+            loggers: std::sync::OnceLock::new(),
             broker_configs: server::configs::broker_configs(
                 config,
                 &endpoints.kafka_host,
@@ -86,6 +87,7 @@ impl BrokerComponents {
                 random(),
             ),
             health: server::scan_cache::ScanCache::default(),
+            group_lags: Arc::default(),
             disk: Arc::clone(&env.disk),
             clock: Arc::clone(&env.clock),
             incompatible: server::log_limiter::LogLimiter::default(),

@@ -144,7 +144,9 @@ async fn execute_fetch(
     context
         .metrics
         .fetched(u64::try_from(fetch.bytes).expect("a length fits in a u64"));
-    fetch.parts.iter().for_each(PartitionRead::count_traffic);
+    for part in &fetch.parts {
+        part.count_traffic(&fetch.call);
+    }
     let tracker = fetch.finish_session();
     let Fetch {
         call, parts, bytes, ..
@@ -310,14 +312,15 @@ impl PartitionRead {
         }
     }
 
-    /// Adds the batches that were read to the topic's metrics. Records are counted by their
-    /// offsets, because the batches are not parsed.
-    fn count_traffic(&self) {
+    /// Adds the batches that were read to the traffic of the topic and the client. Records are
+    /// counted by their offsets, because the batches are not parsed.
+    fn count_traffic(&self, call: &Call) {
         if let PartitionLocation::Here(replica) = &self.place
             && self.bytes > 0
         {
             let offsets = u64::try_from(self.next_offset.0 - self.want.offset).unwrap_or(0);
             replica.traffic().fetched(self.bytes as u64, offsets);
+            call.traffic().fetched(self.bytes as u64, offsets);
         }
     }
 }

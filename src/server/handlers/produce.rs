@@ -376,6 +376,7 @@ async fn submit(
     call.context.metrics.produced(bytes);
     call.context.metrics.produce_records.inc_by(records);
     replica.traffic().produced(bytes, records);
+    call.traffic().produced(bytes, records);
 
     let log_start = replica.log_start();
     let appended = replica.append_as(batch, header, admission).await;

@@ -105,6 +105,7 @@ pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
         ApiKey::OttlaDescribeQueues => both::<OttlaDescribeQueuesRequest>(visit, version),
         ApiKey::OttlaSchemaRegistry => both::<OttlaSchemaRegistryRequest>(visit, version),
         ApiKey::OttlaAcknowledge => both::<OttlaAcknowledgeRequest>(visit, version),
+        ApiKey::OttlaDescribeActivity => both::<OttlaDescribeActivityRequest>(visit, version),
         ApiKey::OttlaStorage => both::<OttlaStorageRequest>(visit, version),
     }
 }

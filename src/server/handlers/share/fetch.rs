@@ -188,12 +188,17 @@ impl ShareFetch {
         let context = Arc::clone(&self.call.context);
         // Read the enforcement flag again, because this request may have been queued behind others.
         self.call.is_enforced = context.controller.read(|it| it.access().is_enforced);
+        let records_max = self.limits.records;
         // A client that is over its quota gets no records, no matter how many connections it opens.
         if self.has_capacity() && !self.call.charge(Quota::FetchedBytes, 0) {
             self.acquire_or_wait(context.queues.begin_fetch(&self.session), deadline, closed)
                 .await;
         }
         context.metrics.fetched(self.bytes as u64);
+        if self.bytes > 0 {
+            let records = records_max.abs_diff(self.limits.records);
+            self.call.traffic().fetched(self.bytes as u64, records);
+        }
         self.call.charge(Quota::FetchedBytes, self.bytes);
         self.respond()
     }

@@ -1,0 +1,230 @@
+//! OttlaDescribeActivity: this broker's part of the size and traffic of topics, its busiest clients
+//! and the lag of the groups that it coordinates. No hibernating partition is woken.
+
+use std::collections::BTreeSet;
+
+use ottla_base::ids::{Offset, PartitionId, TopicId};
+use ottla_metrics::TrafficRates;
+use ottla_protocol::messages::activity::{
+    ClientActivity, GroupActivity, TopicActivity, Traffic, TrafficSample,
+};
+use ottla_protocol::messages::{OttlaDescribeActivityRequest, OttlaDescribeActivityResponse};
+use ottla_protocol::value::Text;
+use ottla_replica::Replica;
+use ottla_state::access::{Operation, ResourceType};
+use ottla_state::metadata::PartitionScope;
+
+use crate::call::Call;
+use crate::context::Context;
+use crate::group_lags::LagReport;
+
+/// The number of replicas that are read before other tasks may run.
+const SLICE_SIZE: usize = 1024;
+const CLIENTS_MAX: usize = 100;
+
+/// Handles one OttlaDescribeActivity request.
+pub async fn handle(
+    call: &Call,
+    request: OttlaDescribeActivityRequest,
+) -> OttlaDescribeActivityResponse {
+    let context = &call.context;
+    let names: Option<BTreeSet<&str>> = request
+        .topics
+        .as_ref()
+        .map(|names| names.iter().map(Text::as_str).collect());
+    let lags = async {
+        match request.include_groups {
+            true => context.group_lags.report().await,
+            false => None,
+        }
+    };
+    let topics = describe_topics(call, names.as_ref(), &request);
+    let (lags, topics) = futures::future::join(lags, topics).await;
+
+    let mut response = OttlaDescribeActivityResponse {
+        time_ms: context.clock.now().0,
+        topics,
+        ..Default::default()
+    };
+    if let Some(lags) = lags {
+        // A request without topics asks for the groups of all topics.
+        let names = names.as_ref().filter(|names| !names.is_empty());
+        response.groups = describe_groups(call, names, &lags);
+        response.has_all_groups = lags.stats().left_out == 0;
+    }
+    if request.include_clients && call.may_cluster(Operation::Describe) {
+        response.clients = Some(describe_clients(context));
+    }
+    response
+}
+
+async fn describe_topics(
+    call: &Call,
+    names: Option<&BTreeSet<&str>>,
+    request: &OttlaDescribeActivityRequest,
+) -> Vec<TopicActivity> {
+    let context = &call.context;
+    let replicas = match names {
+        None => context.replicas.open(),
+        Some(names) => names
+            .iter()
+            .filter_map(|name| context.controller.topic_id(name))
+            .flat_map(|topic| context.replicas.ids_in(&PartitionScope::topic(topic)))
+            .filter_map(|id| context.replicas.get(id))
+            .collect(),
+    };
+    let includes_history = request.include_history && names.is_some_and(|it| it.len() == 1);
+
+    let (mut topics, mut read) = (Vec::new(), 0);
+    for replicas in replicas.chunk_by(|a, b| a.id().topic == b.id().topic) {
+        let first = &replicas[0];
+        let rates = first.traffic().rates();
+        let is_idle = rates == TrafficRates::default();
+        if request.only_active && is_idle {
+            continue;
+        }
+
+        let mut topic = TopicActivity {
+            traffic: traffic(rates),
+            ..Default::default()
+        };
+        for replica in replicas {
+            add_partition(context, replica, &mut topic);
+            read += 1;
+            if read % SLICE_SIZE == 0 {
+                tokio::task::yield_now().await;
+            }
+        }
+        if includes_history {
+            let history = first.traffic().history(context.clock.now().0);
+            let sample = |(time_ms, rates)| TrafficSample {
+                time_ms,
+                traffic: traffic(rates),
+            };
+            topic.history = history.into_iter().map(sample).collect();
+        } else if is_idle && topic.counted_partitions == 0 {
+            continue;
+        }
+        topics.extend(name_topic(call, first, topic));
+    }
+    topics
+}
+
+/// Adds a partition's size and offsets to `topic`, if this broker reports the partition.
+fn add_partition(context: &Context, replica: &Replica, topic: &mut TopicActivity) {
+    let marks = replica.watermarks();
+    let end = match marks.term {
+        Some(_) => marks.high_watermark,
+        // A replica that is not serving may not know the high watermark.
+        None if reports_without_serving(context, replica.id()) => {
+            replica.log().state().log_end_offset
+        }
+        None => return,
+    };
+    topic.counted_partitions += 1;
+    topic.messages = topic
+        .messages
+        .saturating_add((end.0 - marks.log_start.0).max(0));
+    // A log that never had a record still has Raft entries, but users expect a size of zero.
+    if end > Offset(0) {
+        let size = i64::try_from(size_bytes(replica)).unwrap_or(i64::MAX);
+        topic.size_bytes = topic.size_bytes.saturating_add(size);
+    }
+}
+
+/// Returns whether this broker reports a partition that it does not serve. An idle partition may
+/// stay leaderless until a client uses it, and is then reported by its first live replica.
+fn reports_without_serving(context: &Context, id: PartitionId) -> bool {
+    if let Some((leader, _)) = context.node.leader_for_clients(id) {
+        return leader == context.broker;
+    }
+    let holders = context.controller.read(|controller| controller.holders(id));
+    holders.into_iter().find(|it| context.is_alive(*it)) == Some(context.broker)
+}
+
+/// Returns the size of a partition. Records that are both local and in the object store count once.
+fn size_bytes(replica: &Replica) -> u64 {
+    let is_tiered = replica.config().tiering.is_enabled;
+    let Some((_, view)) = is_tiered.then(|| replica.tiered_view()).flatten() else {
+        return replica.log().size_bytes();
+    };
+    let segments = replica.log().readable_segments();
+    let not_uploaded = segments.iter().map(|segment| {
+        let (first, end) = (segment.base_offset.0, segment.next_offset.0);
+        let offsets = |from: i64| u128::try_from(end - from).unwrap_or(0);
+        let bytes = u128::from(segment.size_bytes) * offsets(first.max(view.manifest.end));
+        u64::try_from(bytes / offsets(first).max(1)).unwrap_or(0)
+    });
+    view.manifest.bytes() + not_uploaded.sum::<u64>()
+}
+
+/// Adds the name and the configs to `topic`. Returns `None` if the topic has been deleted, or if
+/// the client may not describe it.
+fn name_topic(call: &Call, replica: &Replica, mut topic: TopicActivity) -> Option<TopicActivity> {
+    (topic.name, topic.partition_count) = name_and_partitions(&call.context, replica.id().topic)?;
+    if !call.sees_topic(&topic.name) {
+        return None;
+    }
+    if call.may(Operation::DescribeConfigs, ResourceType::Topic, &topic.name) {
+        let config = replica.config();
+        topic.retention_ms = config.retention_ms.unwrap_or(-1);
+        topic.cleanup_policy = Some(Text::from_static(match (config.compact, config.delete) {
+            (true, true) => "compact,delete",
+            (true, false) => "compact",
+            (false, true) => "delete",
+            (false, false) => "",
+        }));
+    }
+    Some(topic)
+}
+
+fn name_and_partitions(context: &Context, id: TopicId) -> Option<(Text, i32)> {
+    context.controller.read(|controller| {
+        let topic = controller.topic_by_id(id)?;
+        let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+        Some((topic.name.as_str().into(), partitions))
+    })
+}
+
+fn describe_groups(
+    call: &Call,
+    topics: Option<&BTreeSet<&str>>,
+    lags: &LagReport,
+) -> Vec<GroupActivity> {
+    let positions = lags.stats().positions.iter();
+    positions
+        .filter(|((group, topic), _)| {
+            topics.is_none_or(|topics| topics.contains(topic.as_str()))
+                && call.may(Operation::Describe, ResourceType::Group, group)
+                && call.sees_topic(topic)
+        })
+        .map(|(pair, position)| GroupActivity {
+            group_id: pair.0.as_str().into(),
+            topic: pair.1.as_str().into(),
+            lag: i64::try_from(position.lag).unwrap_or(i64::MAX),
+            committed_records: lags.rate(pair, position).unwrap_or(-1.0),
+        })
+        .collect()
+}
+
+fn describe_clients(context: &Context) -> Vec<ClientActivity> {
+    let clients = context.metrics.traffic().busiest_clients(CLIENTS_MAX);
+    clients
+        .into_iter()
+        .map(|client| ClientActivity {
+            client_id: client.name.client_id.into(),
+            principal: client.name.principal.into(),
+            connections: i32::try_from(client.connections).unwrap_or(i32::MAX),
+            traffic: traffic(client.rates),
+        })
+        .collect()
+}
+
+fn traffic(rates: TrafficRates) -> Traffic {
+    Traffic {
+        produced_records: rates.produced_records,
+        produced_bytes: rates.produced_bytes,
+        fetched_records: rates.fetched_records,
+        fetched_bytes: rates.fetched_bytes,
+    }
+}
