@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 
 use super::compaction::{self, Statuses};
 use super::list::replicas;
+use super::usage::{self, TopicUsage};
+use crate::figures;
 
 /// The config source codes of DescribeConfigs (KIP-226) and their names.
 const SOURCES: [(i8, &str); 6] = [
@@ -28,7 +30,7 @@ const OWN_PREFIX: &str = "ottla.";
 const NOT_COMPACTING: &str = "cleanup.policy=compact is set, but compaction is not running: every \
                               record is kept, none is deleted by time";
 
-/// Show the partitions, leaders, offsets and configs of topics.
+/// Show the size, rates, partitions, leaders, offsets and configs of topics.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla topic describe orders\n  ottla topic describe orders \
@@ -54,6 +56,7 @@ struct TopicDescription {
     end: BTreeMap<i32, ListedOffset>,
     configs: Vec<DescribeConfigsResourceResult>,
     compaction: Statuses,
+    usage: TopicUsage,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
@@ -62,7 +65,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     for (at, name) in args.topics.iter().enumerate() {
         let described = describe(&mut client, name).await?;
         match args.format {
-            Format::Json => values.push(described.json()),
+            Format::Json => values.push(described.usage.add_to(described.json())),
             Format::Table => {
                 if at > 0 {
                     print_text("\n")?;
@@ -93,12 +96,18 @@ async fn describe(client: &mut Client, name: &str) -> Result<TopicDescription, C
         .await?;
     let configs = client.topic_configs(None, name).await?;
     let compaction = compaction::fetch_statuses(client, &topic).await?;
+    let mut usage = TopicUsage::of(&usage::fetch(client, Some(&[name])).await, name);
+    // Count the messages from the offsets that are shown, so that the two agree.
+    let spans = start.values().zip(end.values());
+    let spans = spans.map(|(start, end)| u64::try_from(end.offset - start.offset).unwrap_or(0));
+    usage.messages = Some(spans.fold(0, u64::saturating_add));
     Ok(TopicDescription {
         topic,
         start,
         end,
         configs,
         compaction,
+        usage,
     })
 }
 
@@ -128,6 +137,20 @@ impl TopicDescription {
         (offset(&self.start), offset(&self.end))
     }
 
+    fn usage_lines(&self) -> String {
+        let (usage, traffic) = (&self.usage, self.usage.traffic);
+        let [messages, size, produced, fetched] = [
+            usage.messages.map(|messages| messages.to_string()),
+            usage.size_bytes.map(figures::size),
+            traffic.map(|it| figures::throughput(it.produced_records, it.produced_bytes)),
+            traffic.map(|it| figures::throughput(it.fetched_records, it.fetched_bytes)),
+        ]
+        .map(figures::or_unknown);
+        format!(
+            "Messages    {messages}\nSize        {size}\nIn          {produced}\nOut         {fetched}\n"
+        )
+    }
+
     fn print(&self, all_configs: bool) -> Result<(), Failure> {
         let topic = &self.topic;
         let name = topic.name.as_deref().unwrap_or_default();
@@ -137,7 +160,8 @@ impl TopicDescription {
             .map_or_else(String::new, |note| format!("Note        {note}\n"));
         print_text(&format!(
             "Topic       {name}\nId          {id}\nPartitions  {partitions}\nReplicas    \
-             {replicas}\n{note}\n"
+             {replicas}\n{}{note}\n",
+            self.usage_lines()
         ))?;
 
         let list = |nodes: &[i32]| {
