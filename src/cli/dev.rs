@@ -5,8 +5,13 @@
 
 mod brokers;
 mod command;
+mod control;
+mod demo;
 mod error;
 mod http_ports;
+mod logs;
 mod plan;
+mod remote;
+mod supervisor;
 
 pub use command::{Args, run};

@@ -26,14 +26,14 @@ class Dev:
     """Three brokers, and clients for them."""
 
     def __init__(self, port: int, *flags: str) -> None:
-        self.command = ["ottla", "dev", "--port", str(port), *flags]
+        self.command = ["ottla", "dev", "--logs", "--port", str(port), *flags]
         self.cleanup = contextlib.ExitStack()
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as self.cleanup:
             self.home = Path(self.cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ottla-console-")))
             (self.home / "ottla").symlink_to(ottla_binary().resolve())
-            self.environment = {**os.environ, "PATH": f"{self.home}:{os.environ['PATH']}"}
+            self.environment = {**os.environ, "PATH": f"{self.home}:{os.environ['PATH']}", "TMPDIR": str(self.home)}
             self.spawn([*self.command, "--data-dir", str(self.home / "data")])
             self.read_welcome(self.wait_said(r"(?s)ready after.*Ctrl-C stops everything", READY_SECONDS)[0])
             self.cleanup = self.cleanup.pop_all()
@@ -78,7 +78,7 @@ class Dev:
     def start_again(self, broker: int) -> None:
         """Run the command that `ottla dev` prints when a broker has ended."""
         command = self.wait_said(rf"to restart broker-{broker}, run:\n  (.*)\n")[1]
-        self.pids[broker] = self.spawn(["sh", "-c", f"exec env {command}"]).pid
+        self.pids[broker] = int(re.findall(r"pid (\d+)", self.ottla(*command.split()[1:]))[0])
 
     def ottla(self, *arguments: str, typed: str = "") -> str:
         done = subprocess.run(

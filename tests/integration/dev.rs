@@ -14,21 +14,24 @@ use crate::support::cli;
 use crate::support::process::lines;
 
 const PATIENCE: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The offsets of a broker's two other ports from its client port.
 const PORT_OFFSETS: [u16; 2] = [100, 552];
 
 /// A running `ottla dev` that is ready.
-struct Dev {
+pub struct Dev {
     process: Child,
     port: u16,
     /// The brokers' process ids.
     pids: Vec<i32>,
+    /// The directory that the banner names for the logs.
+    logs: PathBuf,
     home: tempfile::TempDir,
 }
 
 impl Dev {
     /// Starts `number` brokers on free ports, and waits until they are ready.
-    fn start(number: u16, arguments: &[&str]) -> Self {
+    pub fn start(number: u16, arguments: &[&str]) -> Self {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("tmp")).unwrap();
         Self::start_in(home, number, arguments)
@@ -40,7 +43,7 @@ impl Dev {
         for port in free_ports(number).take(10) {
             let mut process = command(&home, number, port, arguments).spawn().unwrap();
             let said = lines(process.stdout.take().unwrap());
-            let mut pids = Vec::new();
+            let (mut pids, mut logs) = (Vec::new(), PathBuf::new());
             while let Ok(line) = said.recv_timeout(PATIENCE) {
                 let mut words = line.split_whitespace();
                 if words.next().is_some_and(|word| word.starts_with("broker-"))
@@ -48,12 +51,16 @@ impl Dev {
                 {
                     pids.push(words.next().unwrap().parse().unwrap());
                 }
+                if let Some(rest) = line.strip_prefix("  logs in ") {
+                    logs = rest.split_once(" (").unwrap().0.into();
+                }
                 if line.ends_with("Ctrl-C stops everything.") {
                     assert_eq!(pids.len(), usize::from(number));
                     return Self {
                         process,
                         port,
                         pids,
+                        logs,
                         home,
                     };
                 }
@@ -73,17 +80,44 @@ impl Dev {
         fs::read_to_string(self.home.path().join("stderr")).unwrap()
     }
 
-    fn address(&self, broker: u16) -> SocketAddr {
+    fn broker_log(&self, broker: u16) -> String {
+        fs::read_to_string(self.logs.join(format!("broker-{broker}.log"))).unwrap()
+    }
+
+    /// Runs `ottla dev ...`, which finds only the clusters in this test's temporary directory.
+    fn try_control(&self, arguments: &str) -> Output {
+        Command::new(env!("CARGO_BIN_EXE_ottla"))
+            .arg("dev")
+            .args(arguments.split(' '))
+            .env("TMPDIR", self.home.path().join("tmp"))
+            .output()
+            .unwrap()
+    }
+
+    /// Runs `ottla dev ...`, which must succeed, and remembers the process that it started.
+    pub fn control(&mut self, arguments: &str) -> String {
+        let output = self.try_control(arguments);
+        assert!(output.status.success(), "{output:?}\n{}", self.logged());
+        let said = String::from_utf8(output.stdout).unwrap();
+        let pid = said
+            .split_once("(pid ")
+            .and_then(|(_, rest)| rest.split_once(')'));
+        self.pids
+            .extend(pid.map(|(pid, _)| pid.parse::<i32>().unwrap()));
+        said
+    }
+
+    pub fn address(&self, broker: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port + broker - 1).into()
     }
 
     /// Runs an `ottla` command against that broker.
-    fn ottla(&self, broker: u16, arguments: &[&str], input: &str) -> Output {
+    pub fn ottla(&self, broker: u16, arguments: &[&str], input: &str) -> Output {
         cli::ottla(self.address(broker), arguments, input.as_bytes())
     }
 
     /// The output of a command that must succeed.
-    fn said(&self, broker: u16, arguments: &[&str], input: &str) -> String {
+    pub fn said(&self, broker: u16, arguments: &[&str], input: &str) -> String {
         let output = self.ottla(broker, arguments, input);
         assert!(
             output.status.success(),
@@ -94,7 +128,7 @@ impl Dev {
     }
 
     /// A topic's records, as a client of that broker reads them, sorted.
-    fn read(&self, broker: u16, topic: &str) -> Vec<String> {
+    pub fn read(&self, broker: u16, topic: &str) -> Vec<String> {
         let text = self.said(
             broker,
             &["consume", topic, "--offset", "start", "--exit-at-end"],
@@ -107,15 +141,31 @@ impl Dev {
 
     /// Waits until that broker's `cluster status` is as expected, and returns the command's exit
     /// code.
-    fn status(&self, broker: u16, is_expected: impl Fn(&Value) -> bool) -> Option<i32> {
+    pub fn status(&self, broker: u16, is_expected: impl Fn(&Value) -> bool) -> Option<i32> {
+        self.wait_for(broker, "cluster status", is_expected).1
+    }
+
+    /// Repeats a command until its JSON is as expected, and returns that and the exit code.
+    pub fn wait_for(
+        &self,
+        broker: u16,
+        command: &str,
+        is_expected: impl Fn(&Value) -> bool,
+    ) -> (Value, Option<i32>) {
         let until = Instant::now() + PATIENCE;
+        let arguments: Vec<&str> = command.split(' ').chain(["--format", "json"]).collect();
         loop {
-            let output = self.ottla(broker, &["cluster", "status", "--format", "json"], "");
-            let status = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
-            if is_expected(&status) {
-                return output.status.code();
+            let output = self.ottla(broker, &arguments, "");
+            let value = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
+            if is_expected(&value) {
+                return (value, output.status.code());
             }
-            assert!(Instant::now() < until, "{output:?}\n{}", self.logged());
+            assert!(
+                Instant::now() < until,
+                "{command}: {output:?}\n{}",
+                self.logged()
+            );
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -255,7 +305,7 @@ fn two_replicas_are_warned_of(dev: &Dev) {
         dev.status(2, |status| is_named(status) && status["healthy"] == true),
         Some(0)
     );
-    let logged = dev.logged();
+    let logged: String = (1..=3).map(|broker| dev.broker_log(broker)).collect();
     assert!(
         logged.lines().any(|it| it.contains("WARN")
             && it.contains("copied")
@@ -265,9 +315,66 @@ fn two_replicas_are_warned_of(dev: &Dev) {
     dev.said(1, &["topic", "delete", "copied"], "");
 }
 
+/// A broker that fails to restart reports why, and can be restarted once that is fixed.
+fn a_killed_broker_is_restarted(dev: &mut Dev) {
+    assert_eq!(dev.control("kill 3"), "broker-3 is not running\n");
+    let unknown = dev.try_control("restart 4");
+    assert_eq!(unknown.status.code(), Some(1), "{unknown:?}");
+
+    let taken = TcpListener::bind(dev.address(3)).unwrap();
+    let failed = dev.try_control("restart 3");
+    let reason = String::from_utf8_lossy(&failed.stderr);
+    assert!(
+        failed.status.code() == Some(1) && reason.contains("in use"),
+        "{failed:?}"
+    );
+    drop(taken);
+
+    assert!(dev.control("restart 3").starts_with("broker-3 is ready"));
+    assert_eq!(dev.control("start 3"), "broker-3 is already running\n");
+    assert_eq!(dev.status(3, |status| status["healthy"] == true), Some(0));
+}
+
+/// Waits until the demo's clients have all made progress. `flags` are appended to each command.
+fn expect_demo_traffic(dev: &Dev, flags: &str) {
+    let group = |name: &str, is_expected: &dyn Fn(&Value) -> bool| {
+        let command = format!("group describe {name}{flags}");
+        dev.wait_for(1, &command, |it| is_expected(&it["groups"][0]));
+    };
+    let has_members =
+        |group: &Value, count| group["members"].as_array().map(Vec::len) == Some(count);
+    let first = |topic: &str, offset: &str| {
+        let command = format!("consume {topic} --offset {offset} --num 1 --read-committed{flags}");
+        dev.wait_for(1, &command, Value::is_object).0
+    };
+
+    let order = first("shop.orders", "end");
+    assert!(
+        order["key"].as_str().unwrap().starts_with("order-"),
+        "{order}"
+    );
+    let payment = first("shop.payments", "end");
+    assert_eq!(payment["value_decoded"]["currency"], "EUR", "{payment}");
+    let is_past_order = |it: &Value| {
+        it["partition"] == order["partition"] && it["committed"].as_i64() > order["offset"].as_i64()
+    };
+    group("shop-billing", &|it| {
+        has_members(it, 2) && it["offsets"].as_array().unwrap().iter().any(is_past_order)
+    });
+    group("shop-analytics", &|it| {
+        has_members(it, 1) && it["lag"].as_i64() > Some(0)
+    });
+    let dead_letter = first("shop.shipments.dead", "start");
+    assert!(
+        dead_letter.to_string().contains("shop-shipping"),
+        "{dead_letter}"
+    );
+}
+
 #[test]
 fn three_brokers_replicate_topics_survive_a_broker_kill_and_stop_on_ctrl_c() {
     let mut dev = Dev::start(3, &[]);
+    assert_eq!(dev.logged(), "", "nothing but the banner is printed");
     for broker in 1..=3 {
         let topic = &format!("by-{broker}");
         dev.said(
@@ -316,18 +423,14 @@ fn three_brokers_replicate_topics_survive_a_broker_kill_and_stop_on_ctrl_c() {
         logged.contains("broker-3 exited (signal: 9 (SIGKILL))"),
         "{logged}"
     );
-    assert!(
-        logged.contains("OTTLA_BROKER_ID='3'"),
-        "how to start it again is said: {logged}"
-    );
-    assert!(
-        logged.lines().any(|line| line.starts_with("broker-1 | ")),
-        "{logged}"
-    );
+    let restart = format!("ottla dev restart 3 --port {}", dev.port);
+    assert!(logged.contains(&restart), "{logged}");
+    assert!(!logged.contains("broker-1 | "), "{logged}");
+    a_killed_broker_is_restarted(&mut dev);
 
     let ended = dev.end(Signal::INT);
     assert_eq!(ended.code(), Some(0), "{}", dev.logged());
-    // The command waited for the brokers to exit.
+    // The command waited for the brokers to exit, including the restarted one.
     assert!(
         dev.pids.iter().all(|pid| !is_running(*pid)),
         "{:?}",
@@ -340,7 +443,8 @@ fn three_brokers_replicate_topics_survive_a_broker_kill_and_stop_on_ctrl_c() {
 fn a_single_broker_cluster_keeps_its_data_directory_across_restarts() {
     let data = tempfile::tempdir().unwrap();
     let arguments = ["--data-dir", data.path().to_str().unwrap()];
-    let mut dev = Dev::start(1, &arguments);
+    let mut dev = Dev::start(1, &[&arguments[..], &["--logs"]].concat());
+    assert!(dev.logged().starts_with("broker-1 | "), "{}", dev.logged());
     dev.said(1, &["produce", "kept"], "here\n");
     let watched = dev.said(
         1,
@@ -361,17 +465,60 @@ fn a_single_broker_cluster_keeps_its_data_directory_across_restarts() {
         "{watched}"
     );
     assert_eq!(dev.end(Signal::TERM).code(), Some(0), "{}", dev.logged());
-    let dev = Dev::start(1, &arguments);
-    assert_eq!(dev.read(1, "kept"), ["here"]);
+
+    // The second run finds the topics, the schema and the group members of the first.
+    for _ in 0..2 {
+        dev = Dev::start(1, &[&arguments[..], &["--demo"]].concat());
+        expect_demo_traffic(&dev, "");
+        assert!(dev.control("stop 1").contains("exit status: 0"));
+        dev.control("start 1");
+        assert_eq!(dev.read(1, "kept"), ["here"]);
+        assert_eq!(dev.end(Signal::INT).code(), Some(0), "{}", dev.logged());
+    }
     assert_eq!(dev.left_behind(), Vec::<PathBuf>::new());
 }
 
 #[test]
-fn brokers_exit_when_the_dev_command_is_killed() {
+fn one_of_several_clusters_is_chosen_by_port_and_a_killed_one_leaves_nothing_to_signal() {
     let mut dev = Dev::start(2, &[]);
+    let home = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(dev.home.path().join("tmp"), home.path().join("tmp")).unwrap();
+    let mut other = Dev::start_in(home, 1, &[]);
+
+    let ambiguous = dev.try_control("kill 1");
+    let choice = format!("--port {}", other.port);
+    assert_eq!(ambiguous.status.code(), Some(2), "{ambiguous:?}");
+    assert!(String::from_utf8_lossy(&ambiguous.stderr).contains(&choice));
+    other.control(&format!("restart 1 {choice}"));
+    assert!(!is_running(other.pids[0]) && is_running(other.pids[1]));
+
+    assert_eq!(other.end(Signal::KILL).code(), None);
+    other.expect_no_broker();
+    let stale = dev.try_control(&format!("kill 1 {choice}"));
+    assert_eq!(stale.status.code(), Some(3), "{stale:?}");
     assert!(dev.pids.iter().all(|pid| is_running(*pid)));
+
+    dev.control("kill 2");
+    assert!(is_running(dev.pids[0]) && !is_running(dev.pids[1]));
     assert_eq!(dev.end(Signal::KILL).code(), None);
     dev.expect_no_broker();
+}
+
+#[test]
+fn a_broker_that_fails_to_start_shows_why() {
+    let home = tempfile::tempdir().unwrap();
+    fs::create_dir(home.path().join("tmp")).unwrap();
+    let mut command = command(&home, 1, free_ports(1).next().unwrap(), &[]);
+    let status = command
+        .env("OTTLA_BROKER_DURABILITY", "never")
+        .status()
+        .unwrap();
+    let logged = fs::read_to_string(home.path().join("stderr")).unwrap();
+    assert_eq!(status.code(), Some(1), "{logged}");
+    assert!(
+        logged.starts_with("broker-1 | ") && logged.contains("durability"),
+        "{logged}"
+    );
 }
 
 #[test]
@@ -397,13 +544,13 @@ fn a_port_in_use_is_reported_before_any_broker_starts() {
 }
 
 #[test]
-fn a_secure_cluster_accepts_the_admin_profile_and_refuses_to_restart_unsecured() {
+fn a_secure_cluster_runs_the_demo_through_a_broker_kill_and_refuses_to_restart_unsecured() {
     let data = tempfile::tempdir().unwrap();
     let (directory, profile) = (
         data.path().to_str().unwrap(),
         data.path().join("certs/admin.properties"),
     );
-    let mut dev = Dev::start(3, &["--secure", "--data-dir", directory]);
+    let mut dev = Dev::start(3, &["--secure", "--demo", "--data-dir", directory]);
     let as_admin = |arguments: &[&str]| {
         let mut command = cli::command(dev.address(1), arguments);
         let output = command
@@ -442,6 +589,8 @@ fn a_secure_cluster_accepts_the_admin_profile_and_refuses_to_restart_unsecured()
         .starts_with("denied")
     );
     assert_eq!(dev.ottla(3, &["topic", "list"], "").status.code(), Some(3));
+    dev.control("kill 2");
+    expect_demo_traffic(&dev, &format!(" --profile {}", profile.display()));
     assert!(dev.end(Signal::INT).success());
     let port = free_ports(3).next().unwrap();
     assert_eq!(

@@ -1,8 +1,9 @@
 //! Starts, monitors and stops the broker processes. Dropping [`Brokers`] kills any that are still
 //! running.
 
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
@@ -11,27 +12,27 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::error::DevError;
+use super::http_ports::keep_addresses;
+use super::logs::LogFile;
 use super::plan::{DataRoot, Plan};
 
-/// The maximum number of queued output lines. A broker that logs faster than its lines are printed
+/// The maximum number of queued output lines. A broker that logs faster than its lines are written
 /// is blocked.
 const EVENTS_MAX: usize = 256;
-/// The prefix of the line that a broker prints when it is ready.
-const READY: &str = concat!("ottla ", env!("CARGO_PKG_VERSION"), " ready ");
 
 /// An event from a broker process.
 pub(super) enum Event {
-    Line {
+    Ready {
         broker: u16,
-        line: String,
     },
-    Ready,
     Ended {
         broker: u16,
         /// The exit code or signal of the process.
         how: String,
         /// Whether the broker shut down cleanly.
         is_clean: bool,
+        /// The last lines of the broker's log.
+        tail: String,
     },
 }
 
@@ -45,19 +46,56 @@ enum BrokerOutput {
 
 struct Broker {
     pid: u32,
-    /// The line that the broker printed when it was ready.
+    /// The line that the broker printed when it was last ready.
     ready_line: Option<String>,
     /// The child process, or `None` once it has exited.
     process: Option<Child>,
+    log: LogFile,
 }
 
 /// The broker processes and their data. Fields are dropped in declaration order, so the processes
 /// are killed before their data is removed.
 pub(super) struct Brokers {
     all: Vec<Broker>,
-    heard: mpsc::Receiver<(u16, BrokerOutput)>,
+    /// The path of this program, which cannot be looked up once the file has been replaced.
+    program: PathBuf,
+    output_sender: mpsc::Sender<(u16, BrokerOutput)>,
+    output: mpsc::Receiver<(u16, BrokerOutput)>,
     readers: JoinSet<()>,
     data: DataRoot,
+}
+
+impl Broker {
+    fn signal(&self, signal: Signal) {
+        if let Some(process) = &self.process {
+            // The process has not been reaped, so its pid cannot have been reused. Errors are
+            // ignored because it may have just exited.
+            let _ = kill_process(Pid::from_child(process), signal);
+            // A suspended broker would not handle the signal.
+            let _ = kill_process(Pid::from_child(process), Signal::CONT);
+        }
+    }
+
+    /// Waits for a broker that has closed both pipes. It is exiting, so the wait is short.
+    fn reap(&mut self, id: u16) -> Event {
+        let status = self
+            .process
+            .take()
+            .expect("a broker exits only once")
+            .wait();
+        let is_clean = status.as_ref().is_ok_and(ExitStatus::success);
+        // The log cannot explain a signal from outside.
+        let from_outside = [Signal::KILL, Signal::TERM].map(|it| Some(it.as_raw()));
+        let is_killed = status
+            .as_ref()
+            .is_ok_and(|it| from_outside.contains(&it.signal()));
+        Event::Ended {
+            broker: id,
+            how: status.map_or_else(|error| error.to_string(), |status| status.to_string()),
+            is_clean,
+            tail: self.log.take_tail(!is_clean && !is_killed),
+        }
+    }
 }
 
 impl Drop for Broker {
@@ -72,48 +110,66 @@ impl Drop for Broker {
 }
 
 impl Brokers {
-    /// Starts the brokers of a plan.
+    /// Starts the brokers of a plan. If `shows_logs` is set, their logs are also printed.
     ///
     /// # Errors
     /// Fails if a process cannot be started. The brokers that were already started are then killed.
-    pub(super) fn start(plan: &Plan, data: DataRoot) -> Result<Self, DevError> {
-        let (tell, heard) = mpsc::channel(EVENTS_MAX);
+    pub(super) fn start(plan: &Plan, data: DataRoot, shows_logs: bool) -> Result<Self, DevError> {
+        let (output_sender, output) = mpsc::channel(EVENTS_MAX);
         let mut brokers = Self {
             all: Vec::new(),
-            heard,
+            program: std::env::current_exe().map_err(DevError::io("find this program"))?,
+            output_sender,
+            output,
             readers: JoinSet::new(),
             data,
         };
         for id in plan.brokers() {
-            let doing = || DevError::io(format!("start broker-{id}"));
-            let program = std::env::current_exe().map_err(doing())?;
-            let mut command = Command::new(program);
-            command.args(["serve", "--end-with", &std::process::id().to_string()]);
-            command
-                .env("OTTLA_KAFKA_ADVERTISE", "")
-                .env("OTTLA_CLUSTER_ADVERTISE", "");
-            command.envs(plan.environment(id, &brokers.data));
-            command
-                .stdin(Stdio::null())
-                .stdout(Stdio::piped())
-                .stderr(Stdio::piped());
-            // Use a separate process group, so that Ctrl-C reaches only this process, which then
-            // stops the brokers.
-            let mut process = command.process_group(0).spawn().map_err(doing())?;
-            let (stdout, stderr) = (process.stdout.take(), process.stderr.take());
             brokers.all.push(Broker {
-                pid: process.id(),
+                pid: 0,
                 ready_line: None,
-                process: Some(process),
+                process: None,
+                log: LogFile::open(&brokers.data.logs(), &format!("broker-{id}"), shows_logs)?,
             });
-            let (stdout, stderr) = stdout.zip(stderr).expect("stdout and stderr are piped");
-            let stdout = Receiver::from_owned_fd(stdout.into()).map_err(doing())?;
-            let stderr = Receiver::from_owned_fd(stderr.into()).map_err(doing())?;
-            brokers
-                .readers
-                .spawn(forward_output(id, stdout, stderr, tell.clone()));
+            brokers.spawn(plan, id)?;
         }
         Ok(brokers)
+    }
+
+    /// Starts the process of a broker that is not running.
+    pub(super) fn spawn(&mut self, plan: &Plan, id: u16) -> Result<(), DevError> {
+        let doing = || DevError::io(format!("start broker-{id}"));
+        let (stdout, stdout_writer) = std::io::pipe().map_err(doing())?;
+        let (stderr, stderr_writer) = std::io::pipe().map_err(doing())?;
+        let stdout = Receiver::from_owned_fd(stdout.into()).map_err(doing())?;
+        let stderr = Receiver::from_owned_fd(stderr.into()).map_err(doing())?;
+        let broker = &mut self.all[usize::from(id) - 1];
+        let mut environment = plan.environment(id, &self.data);
+        keep_addresses(
+            &mut environment,
+            broker.ready_line.as_deref().unwrap_or_default(),
+        );
+        let process = Command::new(&self.program)
+            .args(["serve", "--end-with", &std::process::id().to_string()])
+            .env("OTTLA_KAFKA_ADVERTISE", "")
+            .env("OTTLA_CLUSTER_ADVERTISE", "")
+            .envs(environment)
+            .stdin(Stdio::null())
+            .stdout(stdout_writer)
+            .stderr(stderr_writer)
+            // Use a separate process group, so that Ctrl-C reaches only this process, which then
+            // stops the brokers.
+            .process_group(0)
+            .spawn()
+            .map_err(doing())?;
+
+        broker.pid = process.id();
+        broker.process = Some(process);
+        while self.readers.try_join_next().is_some() {}
+        let sender = self.output_sender.clone();
+        self.readers
+            .spawn(forward_output(id, stdout, stderr, sender));
+        Ok(())
     }
 
     pub(super) fn data(&self) -> &DataRoot {
@@ -132,8 +188,14 @@ impl Brokers {
             .count()
     }
 
-    pub(super) fn are_ready(&self) -> bool {
-        self.all.iter().all(|broker| broker.ready_line.is_some())
+    pub(super) fn is_running(&self, broker: u16) -> bool {
+        self.all[usize::from(broker) - 1].process.is_some()
+    }
+
+    /// Returns the log of the first broker that has never been ready, if there is one.
+    pub(super) fn unready_log(&self) -> Option<&LogFile> {
+        let broker = self.all.iter().find(|it| it.ready_line.is_none())?;
+        Some(&broker.log)
     }
 
     pub(super) fn ready_lines(&self) -> impl Iterator<Item = &str> + Clone {
@@ -142,44 +204,33 @@ impl Brokers {
             .filter_map(|broker| broker.ready_line.as_deref())
     }
 
-    /// Waits for the next event. At least one broker must be running. This method is cancel safe.
+    /// Writes the brokers' logs until the next event. If a broker fails, prints the end of its log.
+    /// This method is cancel safe.
     pub(super) async fn event(&mut self) -> Event {
-        let (id, heard) = self
-            .heard
-            .recv()
-            .await
-            .expect("a running broker always reports the end of its output");
-        let broker = &mut self.all[usize::from(id) - 1];
-        match heard {
-            BrokerOutput::Said(line) if line.starts_with(READY) => {
-                broker.ready_line = Some(line);
-                Event::Ready
-            }
-            BrokerOutput::Said(line) | BrokerOutput::Logged(line) => {
-                Event::Line { broker: id, line }
-            }
-            BrokerOutput::Nothing => {
-                let process = broker.process.take();
-                // The broker has closed both pipes, so it is exiting and this wait is short.
-                let (how, is_clean) = match process.expect("a broker exits only once").wait() {
-                    Ok(status) => (status.to_string(), status.success()),
-                    Err(error) => (error.to_string(), false),
-                };
-                Event::Ended {
-                    broker: id,
-                    how,
-                    is_clean,
+        loop {
+            let (id, output) = self.output.recv().await.expect("a sender is kept");
+            let broker = &mut self.all[usize::from(id) - 1];
+            match output {
+                // The line is `ottla VERSION ready ...`.
+                BrokerOutput::Said(line) if line.split(' ').nth(2) == Some("ready") => {
+                    broker.log.append(&line);
+                    broker.ready_line = Some(line);
+                    return Event::Ready { broker: id };
                 }
+                BrokerOutput::Said(line) | BrokerOutput::Logged(line) => broker.log.append(&line),
+                BrokerOutput::Nothing => return broker.reap(id),
             }
         }
     }
 
+    /// Sends a signal to a broker, if it is running.
+    pub(super) fn signal(&self, broker: u16, signal: Signal) {
+        self.all[usize::from(broker) - 1].signal(signal);
+    }
+
     pub(super) fn terminate(&self) {
-        for process in self.all.iter().filter_map(|broker| broker.process.as_ref()) {
-            // The process has not been reaped, so its pid cannot have been reused. Errors are
-            // ignored because it may have just exited.
-            let pid = i32::try_from(process.id()).ok().and_then(Pid::from_raw);
-            let _ = kill_process(pid.expect("process ids are positive"), Signal::TERM);
+        for broker in &self.all {
+            broker.signal(Signal::TERM);
         }
     }
 

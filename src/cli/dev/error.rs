@@ -55,6 +55,9 @@ pub enum DevError {
         /// The exit code or signal of the process.
         how: String,
     },
+    /// The topics, the schema or the configs of the demo could not be created.
+    #[error("setting up the demo: {0}")]
+    Demo(String),
     /// All brokers have exited.
     #[error("all brokers have exited")]
     NoneLeft,
@@ -71,6 +74,7 @@ impl DevError {
             Self::Ports { .. } | Self::MoreBrokers { .. } | Self::Secure(_) => Exit::Usage,
             Self::InUse(_)
             | Self::Certificates(_)
+            | Self::Demo(_)
             | Self::Io { .. }
             | Self::NotReady { .. }
             | Self::NoneLeft => Exit::Failed,

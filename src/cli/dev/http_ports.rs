@@ -56,6 +56,20 @@ impl HttpPorts {
     }
 }
 
+/// Replaces "any port" in a broker's environment with the addresses in its last ready line, if they
+/// are still free, so that the URLs in the banner stay valid when the broker restarts.
+pub(super) fn keep_addresses(environment: &mut [(&str, String)], ready_line: &str) {
+    for (field, address) in ready_line.split(' ').filter_map(|it| it.split_once('=')) {
+        let variable = format!("OTTLA_{}_LISTEN", field.to_uppercase());
+        let is_any = |it: &&mut (&str, String)| it.0 == variable && it.1 == ANY_PORT;
+        if let Some((_, value)) = environment.iter_mut().find(is_any)
+            && TcpListener::bind(address).is_ok()
+        {
+            address.clone_into(value);
+        }
+    }
+}
+
 /// Returns the lines of the welcome message that have the URLs from the brokers' ready lines.
 pub(super) fn urls<'a>(ready_lines: impl Iterator<Item = &'a str> + Clone) -> String {
     let mut text = String::new();
@@ -95,6 +109,21 @@ mod tests {
         let ports = HttpPorts(["auto".to_owned(), String::new()]);
         let of = |broker| ports.environment(broker).map(|it| it.1).collect::<Vec<_>>();
         assert_eq!([of(1), of(2)], [["auto", ""], [ANY_PORT, ""]]);
+    }
+
+    #[test]
+    fn a_restarted_broker_keeps_an_address_that_is_free() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let line = format!(
+            "ready registry=127.0.0.2:0 gateway={}",
+            taken.local_addr().unwrap()
+        );
+        let mut environment: Vec<_> = HttpPorts::default().environment(2).collect();
+        keep_addresses(&mut environment, &line);
+        assert_eq!(
+            [&environment[0].1, &environment[1].1],
+            ["127.0.0.2:0", ANY_PORT]
+        );
     }
 
     #[test]

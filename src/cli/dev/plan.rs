@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use ottla_command::connect::DEFAULT_PORT;
 use ottla_command::value::shell_quote;
 
 use super::error::{DevError, print_stderr};
@@ -183,20 +184,21 @@ impl Plan {
         all
     }
 
-    /// Returns the shell command that starts a broker manually.
-    pub(super) fn command(&self, broker: u16, data: &DataRoot) -> String {
-        let set =
-            |(name, value): (&str, String)| format!("{name}='{}' ", value.replace('\'', "'\\''"));
-        let environment: String = self
-            .environment(broker, data)
-            .into_iter()
-            .map(set)
-            .collect();
-        format!("{environment}ottla serve")
+    /// Returns the command that applies `action` to a broker of this cluster.
+    pub(super) fn control_command(&self, action: &str, broker: u16) -> String {
+        match self.port {
+            DEFAULT_PORT => format!("ottla dev {action} {broker}"),
+            port => format!("ottla dev {action} {broker} --port {port}"),
+        }
+    }
+
+    /// Returns the profile of the user `admin`, if the cluster is secured.
+    pub(super) fn profile(&self) -> Option<PathBuf> {
+        self.secure.as_ref().map(CertificateDirectory::profile)
     }
 
     /// Returns the bootstrap addresses for Kafka clients.
-    fn bootstrap(&self) -> String {
+    pub(super) fn bootstrap(&self) -> String {
         let addresses: Vec<String> = self
             .brokers()
             .map(|broker| Self::address(self.ports(broker)[0].0))
@@ -212,6 +214,7 @@ impl Plan {
         urls: &str,
         data: &DataRoot,
         after: Duration,
+        is_demo: bool,
     ) -> String {
         let bootstrap = self.bootstrap();
         let count = if self.number == 1 {
@@ -230,11 +233,13 @@ impl Plan {
                 "  broker-{broker}  pid {pid}  kafka {kafka}  cluster {cluster}  http://{admin}/metrics\n"
             );
         }
+        let logs = data.logs();
         let (data, kept) = (
             data.path.display(),
             if data.is_temporary { "removed" } else { "kept" },
         );
-        text += &format!("  data in {data}, {kept} on exit\n\n");
+        text += &format!("  data in {data}, {kept} on exit\n");
+        text += &format!("  logs in {} (--logs prints them here)\n\n", logs.display());
         text += &format!("  console: http://{}/", Self::address(self.ports(1)[2].0));
         text += &match &self.secure {
             None => "\n".to_owned(),
@@ -246,28 +251,38 @@ impl Plan {
         text += urls;
         text += "\n";
 
-        text += &match &self.secure {
-            None => format!(
-                "  export OTTLA_BROKERS={bootstrap}\n  ottla topic create orders --partitions \
-                     3\n  ottla cluster status\n  echo hello | kcat -P -b {bootstrap} -t orders\n  \
-                     kcat -C -b {bootstrap} -t orders -o beginning -e\n\n"
-            ),
-            Some(directory) => format!(
-                "  export OTTLA_PROFILE={}\n  ottla topic create orders --partitions 3\n  \
-                     ottla user set ann > ann.password\n  ottla acl allow --principal ann \
-                     --producer --topic orders\n  echo hello | ottla produce orders --user ann \
-                     --password-file ann.password\n\nOther clients need SASL_SSL, SCRAM-SHA-256, \
-                     and the CA certificate in {}.\n",
-                shell_quote(&directory.profile().to_string_lossy()),
-                directory.ca_file().display(),
+        text += &match self.profile() {
+            None => format!("  export OTTLA_BROKERS={bootstrap}\n"),
+            Some(path) => format!(
+                "  export OTTLA_PROFILE={}\n",
+                shell_quote(&path.to_string_lossy())
             ),
         };
-        if self.number > 1 {
-            let pid = pid(self.number);
+        text += &match &self.secure {
+            _ if is_demo => "  ottla top\n  ottla consume shop.orders --offset end\n  ottla group \
+                 describe shop-analytics\n  ottla queue describe shop-shipping\n\nThe demo is \
+                 producing to the topics shop.* and consuming them.\n"
+                .to_owned(),
+            None => format!(
+                "  ottla topic create orders --partitions 3\n  ottla cluster status\n  echo hello \
+                 | kcat -P -b {bootstrap} -t orders\n  kcat -C -b {bootstrap} -t orders -o \
+                 beginning -e\n\n"
+            ),
+            Some(_) => "  ottla topic create orders --partitions 3\n  ottla user set ann > \
+                 ann.password\n  ottla acl allow --principal ann --producer --topic orders\n  echo \
+                 hello | ottla produce orders --user ann --password-file ann.password\n\n"
+                .to_owned(),
+        };
+        if let Some(directory) = &self.secure {
             text += &format!(
-                "To see the others take over from broker-{}: kill -9 {pid}. ",
-                self.number
+                "Other clients need SASL_SSL, SCRAM-SHA-256, and the CA certificate in {}.\n",
+                directory.ca_file().display()
             );
+        }
+        // Two brokers do not tolerate a failure.
+        if self.number > 2 {
+            let [kill, restart] = ["kill", "restart"].map(|it| self.control_command(it, 2));
+            text += &format!("To test failover, run `{kill}`, then `{restart}`.\n");
         }
         text + "Ctrl-C stops everything.\n\n"
     }
@@ -309,6 +324,11 @@ impl DataRoot {
             }),
             None => Ok(data),
         }
+    }
+
+    /// Returns the directory of the log files.
+    pub(super) fn logs(&self) -> PathBuf {
+        self.path.join("logs")
     }
 
     pub(super) fn of(&self, broker: u16) -> PathBuf {
@@ -424,17 +444,9 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_start_command_is_shell_quoted() {
-        let plan = Plan::new(1, 9092).unwrap();
-        let data = DataRoot {
-            path: "/it's here".into(),
-            is_temporary: false,
-        };
-        let command = plan.command(1, &data);
-        assert!(
-            command.contains(r"OTTLA_BROKER_DATA_DIR='/it'\''s here/broker-1' "),
-            "{command}"
-        );
-        assert!(command.ends_with("ottla serve"), "{command}");
+    fn the_restart_command_names_the_port_unless_it_is_the_default() {
+        let command = |port| Plan::new(3, port).unwrap().control_command("restart", 2);
+        assert_eq!(command(9092), "ottla dev restart 2");
+        assert_eq!(command(19092), "ottla dev restart 2 --port 19092");
     }
 }

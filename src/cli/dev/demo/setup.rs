@@ -1,0 +1,123 @@
+//! Creates the topics, the schema and the configs of the demo. Every step can be repeated.
+
+use std::time::Duration;
+
+use ottla_admin::queues::{alter_group_configs, group_configs};
+use ottla_admin::registry::{self, RegisteredSchema, RegistryError};
+use ottla_admin::serdes::{Encoder, SchemaCache, SchemaChoice};
+use ottla_client::{Client, ClientError, RETRY_PAUSE};
+use ottla_command::connect::Failure;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
+use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::describe_client_quotas::EntityData;
+use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::catalog::{self, Configs};
+use super::target::DemoTarget;
+use crate::topic::alter::SET;
+
+/// How long retriable errors are retried.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Prepares the cluster for the demo, and returns the encoder for payments.
+pub async fn set_up(target: &DemoTarget) -> Result<Encoder, RegistryError> {
+    let deadline = Instant::now() + SETUP_TIMEOUT;
+    loop {
+        match try_set_up(target).await {
+            Err(error) if error.is_retriable() && Instant::now() < deadline => {
+                sleep(RETRY_PAUSE).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn try_set_up(target: &DemoTarget) -> Result<Encoder, RegistryError> {
+    let mut client = target.client().await?;
+    create_topics(&mut client).await?;
+    configure_queue(&mut client).await?;
+    set_quota(&mut client).await?;
+
+    let subject = format!("{}-value", catalog::PAYMENTS);
+    let path = format!("/subjects/{}/versions", registry::escape(&subject));
+    let mut registered = RegisteredSchema::default();
+    for schema in catalog::payment_schemas() {
+        let body = json!({ "schema": schema });
+        registered = registry::call(&mut client, "POST", &path, Some(&body)).await?;
+    }
+    let (cache, choice) = (
+        SchemaCache::default(),
+        SchemaChoice::Id(registered.id, &subject),
+    );
+    cache.encoder(&mut client, choice, None).await
+}
+
+async fn create_topics(client: &mut Client) -> Result<(), Failure> {
+    let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
+        name: (*name).into(),
+        value: Some((*value).into()),
+    };
+    let topic = |name: &str, num_partitions, configs: Configs| CreatableTopic {
+        name: name.into(),
+        num_partitions,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        configs: configs.iter().map(config).collect(),
+    };
+    let feeds = catalog::FEEDS.iter();
+    let mut topics: Vec<_> = feeds
+        .map(|feed| topic(feed.topic, feed.partitions, feed.configs))
+        .collect();
+    topics.push(topic(
+        catalog::DEAD_LETTERS,
+        1,
+        catalog::DEAD_LETTER_CONFIGS,
+    ));
+
+    let request = CreateTopicsRequest {
+        topics,
+        timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
+        validate_only: false,
+    };
+    for topic in client.call_controller(&request).await?.topics {
+        if topic.error_code != ErrorCode::TOPIC_ALREADY_EXISTS {
+            let what = format!("creating topic {}", topic.name);
+            ClientError::check(&what, topic.error_code, topic.error_message.as_deref())?;
+        }
+    }
+    Ok(())
+}
+
+/// Sets the queue's configs, except for those that the user may have changed in an earlier run.
+async fn configure_queue(client: &mut Client) -> Result<(), Failure> {
+    let current = group_configs(client, catalog::QUEUE).await?;
+    let missing = catalog::QUEUE_CONFIGS
+        .iter()
+        .filter(|(name, _)| !current.get(*name).is_some_and(|(_, is_set)| *is_set))
+        .map(|(name, value)| AlterableConfig {
+            name: (*name).into(),
+            config_operation: SET,
+            value: Some((*value).into()),
+        });
+    Ok(alter_group_configs(client, catalog::QUEUE, missing.collect()).await?)
+}
+
+/// Sets an example quota. It applies to a client id that the demo does not use.
+async fn set_quota(client: &mut Client) -> Result<(), Failure> {
+    let entry = AlterClientQuotasEntry {
+        entity: vec![EntityData {
+            entity_type: "client-id".into(),
+            entity_name: Some("shop-bulk-import".into()),
+        }],
+        ops: vec![OpData {
+            key: "producer_byte_rate".into(),
+            value: 1_048_576.0,
+            remove: false,
+        }],
+    };
+    Ok(ottla_admin::quotas::alter(client, entry, false, "setting a quota").await?)
+}
