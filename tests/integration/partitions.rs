@@ -1,0 +1,197 @@
+//! `ottla partition ...` on one cluster of three brokers.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::dev::Dev;
+
+/// Runs a command that must succeed, and returns its output.
+fn run(dev: &Dev, command: &str) -> String {
+    dev.said(1, &command.split(' ').collect::<Vec<_>>(), "")
+}
+
+fn expect_error(dev: &Dev, command: &str, code: i32, expected: &str) {
+    let output = dev.ottla(1, &command.split(' ').collect::<Vec<_>>(), "");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.code() == Some(code) && said.contains(expected),
+        "{command}: {output:?}"
+    );
+}
+
+/// Waits until the replicas of partition 0 are in sync, and the first one is the leader.
+fn expect_replicas(dev: &Dev, topic: &str, replicas: &[i32]) {
+    dev.wait_for(1, &format!("topic describe {topic}"), |described| {
+        let partition = &described["topics"][0]["partitions"][0];
+        partition["replicas"] == json!(replicas)
+            && partition["leader"] == replicas[0]
+            && partition["in_sync"].as_array().map(Vec::len) == Some(replicas.len())
+    });
+}
+
+fn is_throttled(dev: &Dev, rate: u64) -> bool {
+    run(dev, "broker config get --id 1 --format json")
+        .split('{')
+        .any(|config| config.contains("throttled.rate") && config.contains(&rate.to_string()))
+}
+
+fn a_plan_is_previewed_applied_and_rolled_back(dev: &Dev) {
+    run(
+        dev,
+        "topic create moved --partitions 1 --replication-factor 1",
+    );
+    dev.said(1, &["produce", "moved"], "one\ntwo\n");
+    run(dev, "partition reassign moved --to 1 --watch");
+    assert!(run(dev, "partition reassign moved --to 1").contains("already"));
+
+    let plan = run(
+        dev,
+        "partition reassign moved --to 2 --dry-run --format json",
+    );
+    let rollback = &serde_json::from_str::<Value>(&plan).unwrap()["rollback"];
+    assert_eq!(
+        rollback["partitions"],
+        json!([{"topic": "moved", "partition": 0, "replicas": [1]}])
+    );
+    expect_replicas(dev, "moved", &[1]);
+
+    let said = dev.said(
+        3,
+        &["partition", "reassign", "--file", "-", "--watch"],
+        &plan,
+    );
+    assert!(said.ends_with("Reassigned 1 partition.\n"), "{said}");
+    expect_replicas(dev, "moved", &[2]);
+    let rollback = said
+        .lines()
+        .find_map(|it| it.strip_prefix("  ottla "))
+        .unwrap();
+    let status = Command::new("sh")
+        .args([
+            "-c",
+            &format!("\"$0\" {rollback} >/dev/null"),
+            env!("CARGO_BIN_EXE_ottla"),
+        ])
+        .env("OTTLA_BROKERS", dev.address(1).to_string())
+        .status();
+    assert!(status.unwrap().success(), "{rollback}");
+    run(dev, "cluster partitions move-status --watch");
+    expect_replicas(dev, "moved", &[1]);
+    assert_eq!(dev.read(1, "moved"), ["one", "two"]);
+}
+
+fn a_throttled_reassignment_is_listed_and_canceled(dev: &Dev) {
+    // At 10 KiB/s, this outlasts the test. The last 64 batches of a partition are not throttled.
+    let records = format!("{}\n", "x".repeat(25_000)).repeat(400);
+    let produce = "produce moved --compression none --batch-bytes 30000";
+    dev.said(1, &produce.split(' ').collect::<Vec<_>>(), &records);
+    run(dev, "partition reassign moved --to 3 --throttle 10KiB");
+    assert!(is_throttled(dev, 10 << 10));
+    let (listed, _) = dev.wait_for(2, "partition reassignments moved:0", |it| {
+        it["reassignments"][0]["total_bytes"].as_u64() > Some(10_000_000)
+    });
+    let listed = &listed["reassignments"][0];
+    assert_eq!(
+        (&listed["adding"], &listed["removing"]),
+        (&json!([3]), &json!([1]))
+    );
+    expect_error(
+        dev,
+        "partition move-leader moved 0 --to 3",
+        1,
+        "is being reassigned",
+    );
+
+    assert!(run(dev, "partition cancel --all --dry-run").contains("would cancel"));
+    assert!(run(dev, "partition move-cancel moved").contains("Canceled"));
+    expect_replicas(dev, "moved", &[1]);
+    run(dev, "partition throttle off");
+    assert!(!is_throttled(dev, 10 << 10));
+}
+
+fn mistakes_are_rejected(dev: &Dev) {
+    for (arguments, code, expected) in [
+        (
+            "reassign moved --to 9",
+            4,
+            "broker 9 does not exist: the brokers are 1,2,3",
+        ),
+        ("reassign moved -p 0:1,9", 4, "broker 9 does not exist"),
+        ("reassign moved --to 2,2", 2, "broker 2 is listed twice"),
+        (
+            "reassign moved -p 0:1 -p 0:2",
+            2,
+            "partition 0 of topic moved is listed twice",
+        ),
+        ("reassign movde --to 2", 4, "did you mean moved?"),
+        ("reassign moved:7 --to 2", 4, "no partition 7"),
+        (
+            "reassign moved --replication-factor 4",
+            2,
+            "cannot have 4 replicas",
+        ),
+        (
+            "reassign moved --to 1,2 --replication-factor 3",
+            2,
+            "--to lists 2",
+        ),
+        ("move-leader moved 0 --to 2", 1, "broker 2 is not a replica"),
+        ("move-leader moved 0", 2, "--to 2"),
+    ] {
+        expect_error(dev, &format!("partition {arguments}"), code, expected);
+    }
+    expect_replicas(dev, "moved", &[1]);
+}
+
+fn a_moved_leader_stays_moved(dev: &mut Dev) {
+    run(
+        dev,
+        "partition reassign moved --replication-factor 3 --throttle 1GiB --watch",
+    );
+    assert!(!is_throttled(dev, 1 << 30));
+    run(dev, "cluster partitions move moved -p 0:1,2,3 --watch");
+    expect_replicas(dev, "moved", &[1, 2, 3]);
+
+    assert!(run(dev, "partition transfer-leadership moved -p 0:2").contains("Broker 2 now leads"));
+    expect_replicas(dev, "moved", &[2, 1, 3]);
+    assert!(run(dev, "partition move-leader moved 0 --to 3").contains("3,2,1 (before: 2,1,3)"));
+    assert!(run(dev, "partition elect-leaders moved").contains("already"));
+
+    dev.control("kill 3");
+    dev.status(1, |it| {
+        it["brokers"][2]["is_up"] == false
+            && it["leaderless_partitions"] == 0
+            && it["controller"].as_i64().is_some_and(|id| id != 3)
+    });
+    expect_error(dev, "partition elect-leaders", 1, "offline or not in sync");
+    expect_error(
+        dev,
+        "partition move-leader moved 0 --to 3",
+        1,
+        "broker 3 is offline",
+    );
+    run(
+        dev,
+        "topic create small --partitions 1 --replication-factor 1",
+    );
+    expect_error(
+        dev,
+        "partition reassign small --to 3",
+        1,
+        "broker 3 is offline",
+    );
+
+    // Leader balancing now works for the moved leader, not against it.
+    dev.control("restart 3");
+    expect_replicas(dev, "moved", &[3, 2, 1]);
+}
+
+#[test]
+fn partitions_are_reassigned_and_leaders_are_moved() {
+    let mut dev = Dev::start(3, &[]);
+    a_plan_is_previewed_applied_and_rolled_back(&dev);
+    a_throttled_reassignment_is_listed_and_canceled(&dev);
+    mistakes_are_rejected(&dev);
+    a_moved_leader_stays_moved(&mut dev);
+}
