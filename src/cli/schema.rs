@@ -15,6 +15,7 @@ mod plan;
 mod records;
 mod register;
 mod schema_file;
+pub(crate) mod survey;
 
 use clap::Subcommand;
 pub(crate) use common::{subject, version};

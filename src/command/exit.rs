@@ -15,6 +15,8 @@ pub enum Exit {
     Unreachable = 3,
     /// 4: the topic, partition, group, transactional id, user, ACL, quota or schema is missing.
     NotFound = 4,
+    /// 5: a check found no problem, but could not read everything.
+    Incomplete = 5,
     /// 70: the broker hit a bug or hung, and terminated itself (`EX_SOFTWARE`). Restart the broker.
     Broken = 70,
     /// 74: a write or sync failed, or the data directory is gone (`EX_IOERR`). Check the disk

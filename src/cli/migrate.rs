@@ -1,0 +1,36 @@
+//! `ottla migrate ...`: checks an Apache Kafka cluster before a migration, and copies its
+//! definitions.
+
+mod check;
+mod compatibility;
+mod copy;
+mod inventory;
+mod names;
+mod source;
+
+use clap::Subcommand;
+use ottla_command::connect;
+use ottla_command::exit::Exit;
+
+/// Migrate from Apache Kafka.
+///
+/// docs/guides/migrate-from-kafka.md describes the whole procedure.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Check(Box<check::Args>),
+    Copy(Box<copy::Args>),
+}
+
+/// Runs `ottla migrate ...`.
+pub fn run(args: &Args) -> Exit {
+    match &args.command {
+        Command::Check(args) => check::run(args),
+        Command::Copy(args) => connect::run(Box::pin(copy::run(args))),
+    }
+}

@@ -1,0 +1,128 @@
+//! `ottla migrate check`.
+
+mod access;
+mod brokers;
+mod findings;
+mod groups;
+mod listeners;
+mod output;
+mod schemas;
+mod topics;
+
+use std::time::Duration;
+
+use findings::{Check, Findings};
+use ottla_command::connect::{self, Failure, Format, print_json, print_text};
+use ottla_command::exit::Exit;
+use ottla_command::login::Login;
+use reqwest::Url;
+
+use super::inventory::Inventory;
+use super::source::{self, SourceFlags};
+use crate::http_registry::{self, RegistryLogin};
+
+/// Report what would differ or is unsupported if a Kafka cluster moved to Ottla.
+///
+/// Reads a running Apache Kafka cluster and changes nothing. It needs no Ottla broker, and compares
+/// with Ottla's default configuration. Each finding is a blocker, a difference or a note, and says
+/// what to do. Whatever could not be read is reported as unchecked.
+///
+/// The TLS and authentication flags apply to the source. A complete check needs Describe and
+/// DescribeConfigs on the cluster and on all topics and groups, and Describe on all transactional
+/// ids.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  ottla migrate check --source kafka-1:9092\n  ottla migrate check \
+                  --source-profile kafka.properties --source-registry http://registry:8081\n  \
+                  ottla migrate check --source kafka-1 --accept delegation-tokens --format \
+                  json\n\nExit codes: 0 no blockers, 1 blockers or rejected credentials, 2 invalid \
+                  arguments, 3 no broker responded, 5 no blockers but something is unchecked."
+)]
+#[command(mut_arg("source_profile", |it| it.conflicts_with("Login")))]
+pub struct Args {
+    #[command(flatten)]
+    source: SourceFlags,
+    /// Also check the schemas of the registry at this URL, which must have Confluent's API.
+    #[arg(long = "source-registry", value_name = "URL", value_parser = http_registry::url)]
+    registry_url: Option<Url>,
+    /// Checks whose findings you have dealt with. They are still reported, but do not affect the
+    /// exit code.
+    #[arg(
+        long,
+        value_name = "CHECK,...",
+        value_enum,
+        value_delimiter = ',',
+        hide_possible_values = true
+    )]
+    accept: Vec<Check>,
+    /// The output format. JSON lists every affected name.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    /// Seconds to wait for a broker's response.
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = connect::seconds)]
+    timeout: Duration,
+    #[command(flatten)]
+    login: Login,
+    #[command(flatten)]
+    registry_login: RegistryLogin,
+}
+
+pub(super) fn run(args: &Args) -> Exit {
+    let mut verdict = Exit::Done;
+    match connect::run(Box::pin(check(args, &mut verdict))) {
+        // The verdict also applies if a reader such as `head` closed the output.
+        Exit::Done => verdict,
+        failed => failed,
+    }
+}
+
+async fn check(args: &Args, verdict: &mut Exit) -> Result<(), Failure> {
+    let registry = args.registry_url.as_ref();
+    let registry = registry.map(|url| args.registry_login.open(url, args.timeout));
+    let mut registry = registry.transpose()?;
+    let mut client = args.source.client(args.login.clone(), args.timeout).await?;
+    let inventory = source::read(&mut client).await?;
+
+    let mut findings = evaluate(&inventory);
+    match &mut registry {
+        Some(registry) => schemas::check(registry, &mut findings).await,
+        None => schemas::check_topic(&inventory, &mut findings),
+    }
+    findings.accept(&args.accept);
+
+    *verdict = findings.exit();
+    match args.format {
+        Format::Table => print_text(&output::text(&inventory, &findings)),
+        Format::Json => print_json(&output::json(&inventory, &findings)),
+    }
+}
+
+fn evaluate(inventory: &Inventory) -> Findings {
+    let mut findings = Findings::default();
+    topics::check(inventory, &mut findings);
+    for broker in &inventory.brokers {
+        brokers::check(broker, &mut findings);
+        listeners::check(broker, &mut findings);
+    }
+    groups::check(inventory, &mut findings);
+    access::check(inventory, &mut findings);
+
+    for (unread, names) in &inventory.unread {
+        let (part, permission) = unread.part.name_and_permission();
+        let fix = match unread.is_denied {
+            true => format!("Run the check as a user that has {permission}."),
+            false => "Run the check again, or inspect these with Kafka's tools.".to_owned(),
+        };
+        let message = format!(
+            "Could not read all {part}: {}.",
+            unread.reason.trim_end_matches('.')
+        );
+        findings
+            .unchecked(Check::Unread, message, fix)
+            .extend(names.iter().cloned());
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests;

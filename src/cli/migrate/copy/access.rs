@@ -1,0 +1,151 @@
+//! Creates the source's ACLs and quotas in the target.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_admin::quotas;
+use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
+use ottla_protocol::messages::create_acls::AclCreation;
+use ottla_protocol::messages::describe_client_quotas::EntityData;
+use ottla_protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
+use ottla_protocol::value::Text;
+use ottla_state::access::Permission;
+
+use super::results::{Kind, Outcome, Results};
+use crate::migrate::compatibility::{has_host_name, why_rejected};
+use crate::migrate::inventory::{Inventory, describe_acl, describe_entity};
+use crate::migrate::source::describe_acls;
+
+const ENTRIES_PER_REQUEST: usize = 1000;
+
+fn acl_key(acl: &AclCreation) -> ([i8; 4], [&Text; 3]) {
+    let codes = [
+        acl.resource_type,
+        acl.resource_pattern_type,
+        acl.operation,
+        acl.permission_type,
+    ];
+    (codes, [&acl.resource_name, &acl.principal, &acl.host])
+}
+
+fn entity_key(entity: &[EntityData]) -> BTreeMap<&Text, Option<&Text>> {
+    entity
+        .iter()
+        .map(|it| (&it.entity_type, it.entity_name.as_ref()))
+        .collect()
+}
+
+pub(super) async fn copy_acls(
+    target: &mut Client,
+    source: &Inventory,
+    dry_run: bool,
+    results: &mut Results,
+) -> Result<(), ClientError> {
+    if source.acls.is_empty() {
+        return Ok(());
+    }
+    let present = describe_acls(target).await?;
+    let present: BTreeSet<_> = present.iter().map(acl_key).collect();
+    let mut missing = Vec::new();
+    for acl in &source.acls {
+        let names = if present.contains(&acl_key(acl)) {
+            results.add(Kind::Acls, Outcome::Unchanged, "")
+        } else if has_host_name(acl) {
+            results.add(
+                Kind::Acls,
+                Outcome::Skipped,
+                "a host name never matches a client",
+            )
+        } else if let Some(reason) = why_rejected(acl) {
+            results.add(Kind::Acls, Outcome::Failed, reason)
+        } else if dry_run {
+            results.add(Kind::Acls, Outcome::Created, "")
+        } else {
+            missing.push(acl.clone());
+            continue;
+        };
+        names.insert(describe_acl(acl));
+    }
+
+    // Deny ACLs go first, so that an interrupted copy allows nothing that the source denies.
+    missing.sort_by_key(|acl| acl.permission_type != Permission::Deny.code());
+    for acls in missing.chunks(ENTRIES_PER_REQUEST) {
+        let request = CreateAclsRequest {
+            creations: acls.to_vec(),
+        };
+        for (acl, it) in acls
+            .iter()
+            .zip(target.call_controller(&request).await?.results)
+        {
+            results.add_response(
+                Kind::Acls,
+                describe_acl(acl),
+                it.error_code,
+                it.error_message.as_deref(),
+            );
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn copy_quotas(
+    target: &mut Client,
+    source: &Inventory,
+    dry_run: bool,
+    results: &mut Results,
+) -> Result<(), ClientError> {
+    if source.quotas.is_empty() {
+        return Ok(());
+    }
+    let present = quotas::describe(target, &[]).await?;
+    let present: BTreeMap<_, _> = present
+        .iter()
+        .map(|it| (entity_key(&it.entity), &it.values))
+        .collect();
+    let mut entries = Vec::new();
+    for quota in &source.quotas {
+        let (own, mut ops) = (present.get(&entity_key(&quota.entity)), Vec::new());
+        for wanted in &quota.values {
+            let (outcome, reason) =
+                match own.and_then(|own| own.iter().find(|it| it.key == wanted.key)) {
+                    Some(own) if own == wanted => (Outcome::Unchanged, String::new()),
+                    Some(_) => (
+                        Outcome::Different,
+                        format!("the target keeps its own {}", wanted.key),
+                    ),
+                    None => {
+                        ops.push(OpData {
+                            key: wanted.key.clone(),
+                            value: wanted.value,
+                            remove: false,
+                        });
+                        continue;
+                    }
+                };
+            results
+                .add(Kind::Quotas, outcome, reason)
+                .insert(describe_entity(&quota.entity));
+        }
+        if !ops.is_empty() {
+            let entity = quota.entity.clone();
+            entries.push(AlterClientQuotasEntry { entity, ops });
+        }
+    }
+
+    for entries in entries.chunks(ENTRIES_PER_REQUEST) {
+        let request = AlterClientQuotasRequest {
+            entries: entries.to_vec(),
+            validate_only: dry_run,
+        };
+        for it in target.call_controller(&request).await?.entries {
+            let entity = describe_entity(&it.entity);
+            results.add_response(
+                Kind::Quotas,
+                entity,
+                it.error_code,
+                it.error_message.as_deref(),
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,259 @@
+//! Creates the source's topics in the target.
+
+use std::collections::BTreeMap;
+
+use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics::{
+    CreatableTopic, CreatableTopicConfig, CreatableTopicResult,
+};
+use ottla_state::topic_config::{self, Validator, Values};
+
+use super::results::{Kind, Outcome, Results};
+use crate::migrate::compatibility::why_ignored;
+use crate::migrate::inventory::{Configs, Inventory};
+use crate::migrate::source::describe_configs;
+
+/// The number of topics, partitions and configs after which a request is complete. Kafka limits the
+/// metadata records of one request to 10,000.
+const RECORDS_PER_REQUEST: usize = 1000;
+
+pub(super) struct Options<'a> {
+    /// The topics to copy, or empty for all.
+    pub(super) names: &'a [String],
+    pub(super) replication_factor: Option<i16>,
+    pub(super) skip_config: &'a [String],
+    pub(super) dry_run: bool,
+}
+
+pub(super) async fn copy(
+    target: &mut Client,
+    source: &Inventory,
+    options: &Options<'_>,
+    results: &mut Results,
+) -> Result<(), ClientError> {
+    let mut wanted = BTreeMap::new();
+    for (name, topic) in &source.topics {
+        if options.names.is_empty() || options.names.contains(name) {
+            wanted.extend(
+                topic
+                    .configs
+                    .as_ref()
+                    .map(|configs| (name, (topic, configs))),
+            );
+        }
+    }
+    for name in options
+        .names
+        .iter()
+        .filter(|name| !wanted.contains_key(name))
+    {
+        let reason = "the source has no such topic, or this client may not read its configs";
+        results
+            .add(Kind::Topics, Outcome::Failed, reason)
+            .insert(name.clone());
+    }
+
+    let mut existing = Vec::new();
+    for topic in target.metadata(None, false).await?.topics {
+        let name = topic.name.as_deref().unwrap_or_default().to_owned();
+        match wanted.remove(&name) {
+            Some((it, _)) if it.partitions == topic.partitions.len() => existing.push(name),
+            Some(_) => {
+                let reason =
+                    "the target has another partition count, so keys would map to other partitions";
+                results
+                    .add(Kind::Topics, Outcome::Failed, reason)
+                    .insert(name);
+            }
+            None => {}
+        }
+    }
+    for (name, present) in describe_configs(target, TOPIC_RESOURCE, &existing).await? {
+        if let Some(configs) = source.topics.get(&name).and_then(|it| it.configs.as_ref()) {
+            compare(name, configs, &present?, options, results);
+        }
+    }
+
+    let Some(first) = wanted.keys().next() else {
+        return Ok(());
+    };
+    let defaults = defaults(target, first).await?;
+    let (brokers, mut batch, mut records) = (target.brokers().len(), Vec::new(), 0);
+    for (name, (topic, configs)) in wanted {
+        let replicas = topic.replication_factor.min(brokers);
+        if options.replication_factor.is_none() && replicas < topic.replication_factor {
+            let reason = format!("the replication factor is {replicas}: one for each broker");
+            results
+                .add(Kind::Topics, Outcome::Adjusted, reason)
+                .insert(name.clone());
+        }
+        let configs = overrides(name, configs, &defaults, options, results);
+        let size = 1 + topic.partitions + configs.len();
+        if records + size > RECORDS_PER_REQUEST {
+            create_batch(target, std::mem::take(&mut batch), options, results).await?;
+            records = 0;
+        }
+        records += size;
+        batch.push(CreatableTopic {
+            name: name.as_str().into(),
+            num_partitions: topic.partitions.try_into().unwrap_or(i32::MAX),
+            replication_factor: options
+                .replication_factor
+                .unwrap_or(replicas.try_into().unwrap_or(i16::MAX)),
+            assignments: Vec::new(),
+            configs,
+        });
+    }
+    create_batch(target, batch, options, results).await
+}
+
+/// Iterates over the effective configs that the copy should have, each with whether it is an
+/// override. Omits lists of broker ids, and inherited values that have no effect.
+fn relevant<'a>(
+    configs: &'a Configs,
+    skipped: &'a [String],
+) -> impl Iterator<Item = (&'a String, &'a String, bool)> {
+    let overrides = configs
+        .overrides
+        .iter()
+        .map(|(name, value)| (name, value, true));
+    let inherited = configs
+        .inherited
+        .iter()
+        .map(|(name, value)| (name, value, false));
+    overrides.chain(inherited).filter(|(name, _, is_override)| {
+        let is_useless = topic_config::find(name).is_some_and(|it| {
+            it.valid == Validator::Throttled || (!is_override && why_ignored(it).is_some())
+        });
+        !is_useless && !skipped.contains(name)
+    })
+}
+
+/// Returns the overrides that give a new topic the same effective configs as in the source.
+fn overrides(
+    topic: &str,
+    configs: &Configs,
+    defaults: &Values,
+    options: &Options<'_>,
+    results: &mut Results,
+) -> Vec<CreatableTopicConfig> {
+    let mut overrides = Vec::new();
+    for (name, value, is_override) in relevant(configs, options.skip_config) {
+        let (is_set, reason) = match (defaults.get(name), is_override) {
+            (Some(_), true) => (true, None),
+            (Some(default), false) if default != value => {
+                let reason = format!(
+                    "{name}={value} is an override, because the target's default is {default}"
+                );
+                (true, Some(reason))
+            }
+            (None, true) => (
+                false,
+                Some(format!(
+                    "{name} is omitted, because the target does not have it"
+                )),
+            ),
+            (_, false) => (false, None),
+        };
+        if is_set {
+            overrides.push(CreatableTopicConfig {
+                name: name.as_str().into(),
+                value: Some(value.as_str().into()),
+            });
+        }
+        if let Some(reason) = reason {
+            results
+                .add(Kind::Topics, Outcome::Adjusted, reason)
+                .insert(topic.to_owned());
+        }
+    }
+    overrides
+}
+
+fn compare(
+    topic: String,
+    wanted: &Configs,
+    present: &Configs,
+    options: &Options<'_>,
+    results: &mut Results,
+) {
+    let different: Vec<&str> = relevant(wanted, options.skip_config)
+        .filter(|(name, value, _)| present.get(name).is_some_and(|it| it != value.as_str()))
+        .map(|(name, ..)| name.as_str())
+        .collect();
+    if different.is_empty() {
+        results
+            .add(Kind::Topics, Outcome::Unchanged, "")
+            .insert(topic);
+    } else {
+        let reason = format!("the target keeps its own {}", different.join(", "));
+        results
+            .add(Kind::Topics, Outcome::Different, reason)
+            .insert(topic);
+    }
+}
+
+/// Returns the configs that a new topic gets, by validating the creation of `name`.
+async fn defaults(target: &mut Client, name: &str) -> Result<Values, ClientError> {
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: 1,
+        replication_factor: -1,
+        ..CreatableTopic::default()
+    };
+    let mut defaults = Values::new();
+    for result in create(target, vec![topic], true).await? {
+        let what = format!("validating topic {name}");
+        ClientError::check(&what, result.error_code, result.error_message.as_deref())?;
+        ClientError::check(&what, result.topic_config_error_code, None)?;
+        let configs = result.configs.iter().flatten();
+        defaults.extend(
+            configs.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))),
+        );
+    }
+    if defaults.is_empty() {
+        // Otherwise every config would be omitted as unknown.
+        ClientError::check(
+            "reading the default topic configs",
+            ErrorCode::UNSUPPORTED_VERSION,
+            None,
+        )?;
+    }
+    Ok(defaults)
+}
+
+async fn create_batch(
+    target: &mut Client,
+    topics: Vec<CreatableTopic>,
+    options: &Options<'_>,
+    results: &mut Results,
+) -> Result<(), ClientError> {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    for result in create(target, topics, options.dry_run).await? {
+        let message = result.error_message.as_deref();
+        results.add_response(
+            Kind::Topics,
+            result.name.to_string(),
+            result.error_code,
+            message,
+        );
+    }
+    Ok(())
+}
+
+async fn create(
+    target: &mut Client,
+    topics: Vec<CreatableTopic>,
+    validate_only: bool,
+) -> Result<Vec<CreatableTopicResult>, ClientError> {
+    let request = CreateTopicsRequest {
+        topics,
+        timeout_ms: i32::try_from(target.timeout().as_millis()).unwrap_or(i32::MAX),
+        validate_only,
+    };
+    Ok(target.call_controller(&request).await?.topics)
+}
