@@ -1,18 +1,19 @@
-//! Renders record data as JSON, text or hex. The data is always escaped and never interpreted as
-//! HTML.
+//! Renders a record's key, value or header as JSON, text or hex. The data is always escaped and
+//! never interpreted as HTML.
 
-use std::fmt::Write;
-
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
 use ottla_schema::framing::SchemaRef;
 
+use crate::binary;
 use crate::decoding::Decoding;
+use crate::json::render;
+use crate::json::tokens::{is_json, is_json_prefix};
 use crate::show::count;
 
 pub(super) const VIEWS: [&str; 4] = ["auto", "json", "text", "hex"];
-/// The maximum JSON indentation depth. Without a limit, the output could grow quadratically with
-/// the input.
-const DEPTH_MAX: usize = 16;
+/// The maximum length of a one-line preview, in bytes of text and in bytes shown as hex.
+const PREVIEW_TEXT_MAX: usize = 240;
+const PREVIEW_HEX_MAX: usize = 48;
 
 /// A record key or value, possibly truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +21,14 @@ pub(super) struct RecordData {
     front: Vec<u8>,
     pub(super) len: usize,
     decoding: Option<Box<Decoding<Self>>>,
+}
+
+/// Record data in the format in which it is shown.
+#[derive(Debug, PartialEq, Eq)]
+enum Content<'a> {
+    Json(&'a str),
+    Text(String),
+    Binary(&'a [u8]),
 }
 
 impl RecordData {
@@ -56,41 +65,50 @@ impl RecordData {
         self.front
     }
 
+    /// Returns whether a view shows only the start of the data.
+    pub(super) fn is_cut_in(&self, view: &str) -> bool {
+        self.decoded(view).unwrap_or(self).is_cut()
+    }
+
     fn is_cut(&self) -> bool {
         self.front.len() < self.len
     }
 
-    /// Returns the bytes as text if they are printable UTF-8. A character that was split by
-    /// truncation is dropped.
-    fn text(&self) -> Option<&str> {
-        let text = match std::str::from_utf8(&self.front) {
-            Err(error) if error.error_len().is_none() && self.is_cut() => {
-                self.front.utf8_chunks().next()?.valid()
-            }
-            text => text.ok()?,
-        };
-        text.chars()
-            .all(|it| !it.is_control() || "\t\n\r".contains(it))
-            .then_some(text)
+    fn decoding(&self, view: &str) -> Option<&Result<Self, String>> {
+        Some(&self.decoding.as_ref().filter(|_| !is_raw(view))?.json)
     }
 
-    /// Formats the bytes for the requested view. Returns the text and the view that was actually
-    /// used.
-    fn in_view(&self, view: &str) -> (String, &'static str) {
-        let is_json = |text: &&str| {
-            !self.is_cut() && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+    fn decoded(&self, view: &str) -> Option<&Self> {
+        self.decoding(view)?.as_ref().ok()
+    }
+
+    /// Returns the bytes as text if they are UTF-8. A character that was split by truncation is
+    /// dropped.
+    fn text(&self) -> Option<&str> {
+        match std::str::from_utf8(&self.front) {
+            Err(error) if error.error_len().is_none() && self.is_cut() => {
+                Some(self.front.utf8_chunks().next()?.valid())
+            }
+            text => text.ok(),
+        }
+    }
+
+    fn content(&self, view: &str) -> Content<'_> {
+        let is_json = if self.is_cut() {
+            is_json_prefix
+        } else {
+            is_json
         };
+        let is_printable = |it: char| !it.is_control() || "\t\n\r".contains(it);
         match (view, self.text()) {
-            ("json", text) if let Some(json) = text.filter(is_json) => (indented(json), "json"),
-            ("text", _) => (
-                String::from_utf8_lossy(&self.front)
-                    .chars()
-                    .map(visible)
-                    .collect(),
-                "text",
-            ),
-            ("hex", _) | (_, None) => (hex(&self.front), "hex"),
-            (_, Some(text)) => (text.to_owned(), "text"),
+            ("text", _) => {
+                let text = String::from_utf8_lossy(&self.front);
+                Content::Text(text.chars().map(visible).collect())
+            }
+            ("hex", _) => Content::Binary(&self.front),
+            (_, Some(text)) if is_json(text) => Content::Json(text),
+            (_, Some(text)) if text.chars().all(is_printable) => Content::Text(text.to_owned()),
+            _ => Content::Binary(&self.front),
         }
     }
 }
@@ -100,35 +118,101 @@ pub(super) fn is_raw(view: &str) -> bool {
     matches!(view, "text" | "hex")
 }
 
-/// Renders a key or value. Null and empty are shown differently.
-pub(super) fn show(stored: Option<&RecordData>, view: &str) -> Markup {
-    let Some(stored) = stored else {
-        return html! { span.tag { "null" } };
+/// Renders the start of a key, value or header on one line. Null and empty are shown differently.
+pub(super) fn preview(stored: Option<&RecordData>, view: &str) -> Markup {
+    let Some(stored) = stored.filter(|it| it.len > 0) else {
+        return absent(stored);
     };
-    let Some(decoding) = stored.decoding.as_ref().filter(|_| !is_raw(view)) else {
-        return show_bytes(stored, view);
-    };
+    let shown = stored.decoded(view).unwrap_or(stored);
+    // Many 64-bit integers, such as timestamps, start like a schema id.
+    let is_undecoded = stored.len != 8 && stored.decoding(view).is_some_and(Result::is_err);
+    let text_end = |text: &str| text.floor_char_boundary(PREVIEW_TEXT_MAX);
+    let ellipsis = |end: usize| if end < shown.len { "…" } else { "" };
     html! {
-        @match &decoding.json {
-            Ok(json) => {
-                span.tag { "decoded" }
-                // A JSON string may hold control characters, for which `auto` would choose hex.
-                (show_bytes(json, if json.text().is_some() { view } else { "text" }))
+        @if is_undecoded { span.tag.undecoded { "not decoded" } " " }
+        @match shown.content(view) {
+            Content::Json(json) => bdi.json { (render::line(&json[..text_end(json)])) (ellipsis(text_end(json))) },
+            Content::Text(text) => bdi { (&text[..text_end(&text)]) (ellipsis(text_end(&text))) },
+            Content::Binary(bytes) => {
+                // Kafka's serializers write integers and longs, which are common as keys.
+                @let is_integer = view != "hex" && matches!(shown.len, 4 | 8);
+                @if let Some((name, number)) = binary::readings(bytes).first().filter(|_| is_integer) {
+                    span.tag title=(binary::hex(bytes)) { (name) } " " span.jn { (number) }
+                } @else {
+                    @let end = bytes.len().min(PREVIEW_HEX_MAX);
+                    span.tag { "hex" } " " (binary::hex(&bytes[..end])) (ellipsis(end))
+                }
             }
-            Err(why) => { (show_bytes(stored, view)) div.undecoded { "Not decoded: " (why) } }
         }
     }
 }
 
-fn show_bytes(stored: &RecordData, view: &str) -> Markup {
-    let (text, shown_as) = stored.in_view(view);
+/// Renders a key or value with a heading, its size, a copy button and the caller's `links`.
+pub(super) fn section(
+    name: &str,
+    stored: Option<&RecordData>,
+    view: &str,
+    links: &Markup,
+) -> Markup {
+    let Some(stored) = stored.filter(|it| it.len > 0) else {
+        return html! { section.part { div.part-head { h2 { (name) } (absent(stored)) (links) } } };
+    };
+    let decoded = stored.decoded(view);
+    let shown = decoded.unwrap_or(stored);
     html! {
-        @if stored.len == 0 { span.tag { "empty" } } @else {
-            @if shown_as == "hex" { span.tag { "hex" } }
-            div.data { (text) }
-            @if stored.is_cut() { span.tag { "the first " (count(stored.front.len())) " of " (count(stored.len)) " bytes" } }
+        section.part {
+            div.part-head {
+                h2 { (name) }
+                span.quiet { (count(stored.len)) @if stored.len == 1 { " byte" } @else { " bytes" } }
+                @if decoded.is_some() { span.tag { "decoded" } }
+                (links)
+                // A part of a value is not offered, because it would pass for the whole value.
+                @if !shown.is_cut() { button.copy type="button" aria-label=(format!("Copy {}", name.to_lowercase())) { "Copy" } }
+            }
+            @match shown.content(view) {
+                Content::Json(json) => div.content.json.tree data-copied { (render::tree(json)) },
+                Content::Text(text) => div.content.text data-copied { (exact(&text)) },
+                Content::Binary(bytes) => div.content { (binary::dump(bytes)) (readings(shown)) },
+            }
+            @if shown.is_cut() { p.quiet { "Showing the first " (count(shown.front.len())) " of " (count(shown.len)) " bytes." } }
+            @if let Some(Err(why)) = stored.decoding(view) { p.undecoded { "Not decoded: " bdi { (why) } } }
         }
     }
+}
+
+/// Renders a header's name or value in full, without folding.
+pub(super) fn inline(stored: Option<&RecordData>, view: &str) -> Markup {
+    let Some(stored) = stored.filter(|it| it.len > 0) else {
+        return absent(stored);
+    };
+    html! {
+        @match stored.content(view) {
+            Content::Json(json) => bdi.text { (json) },
+            Content::Text(text) => bdi.text { (text) },
+            Content::Binary(bytes) => { span.tag { "hex" } " " (binary::hex(bytes)) (readings(stored)) }
+        }
+        @if stored.is_cut() { "… " span.tag { (count(stored.len)) " bytes" } }
+    }
+}
+
+fn absent(stored: Option<&RecordData>) -> Markup {
+    html! { span.tag { @if stored.is_none() { "null" } @else { "empty" } } }
+}
+
+fn readings(data: &RecordData) -> Markup {
+    let all = binary::readings(&data.front);
+    html! {
+        @if !all.is_empty() && !data.is_cut() {
+            ul.readings { @for (name, value) in all { li { span.quiet { (name) } " " span.jn { (value) } } } }
+        }
+    }
+}
+
+/// Escapes text so that copying it from the page yields the same characters.
+fn exact(text: &str) -> Markup {
+    let mut html = String::new();
+    render::push_text(&mut html, text);
+    PreEscaped(html)
 }
 
 /// Replaces an ASCII control character, other than tab and newline, with its Unicode control
@@ -141,104 +225,35 @@ fn visible(character: char) -> char {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for (at, byte) in bytes.iter().enumerate() {
-        let gap = if at == 0 {
-            ""
-        } else if at % 16 == 0 {
-            "\n"
-        } else {
-            " "
-        };
-        let _ = write!(text, "{gap}{byte:02x}");
-    }
-    text
-}
-
-/// Indents valid JSON, changing only whitespace. Parsing and reserializing would sort keys and
-/// round numbers.
-fn indented(json: &str) -> String {
-    let (mut out, mut depth, mut in_string, mut is_escaped) =
-        (String::new(), 0_usize, false, false);
-    let line =
-        |out: &mut String, depth: usize| out.extend(["\n", &"  ".repeat(depth.min(DEPTH_MAX))]);
-    let mut has_opened = false;
-    for character in json.chars() {
-        if in_string {
-            (in_string, is_escaped) = (
-                is_escaped || character != '"',
-                !is_escaped && character == '\\',
-            );
-            out.push(character);
-            continue;
-        }
-        if character.is_ascii_whitespace() {
-            continue;
-        }
-
-        let closes = matches!(character, '}' | ']');
-        depth -= usize::from(closes);
-        if std::mem::take(&mut has_opened) != closes {
-            line(&mut out, depth);
-        }
-        out.push(character);
-        match character {
-            '"' => in_string = true,
-            '{' | '[' => (depth, has_opened) = (depth + 1, true),
-            ',' => line(&mut out, depth),
-            ':' => out.push(' '),
-            _ => {}
-        }
-    }
-    out
-}
-
-/// Parses bytes in the format produced by [`hex`].
-pub(super) fn from_hex(text: &str) -> Result<Vec<u8>, String> {
-    let digit = |it: char| {
-        it.to_digit(16)
-            .and_then(|it| u8::try_from(it).ok())
-            .ok_or(format!("{it:?} is not a hex digit"))
-    };
-    let digits: Vec<u8> = text
-        .chars()
-        .filter(|it| !it.is_whitespace())
-        .map(digit)
-        .collect::<Result<_, _>>()?;
-    match digits.as_chunks() {
-        (pairs, []) => Ok(pairs.iter().map(|[high, low]| high << 4 | low).collect()),
-        _ => Err("expected two hex digits per byte".to_owned()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn shown(bytes: &[u8], max: usize, view: &str) -> String {
-        RecordData::new(bytes, max).in_view(view).0
+    fn expanded(data: &RecordData, view: &str) -> String {
+        section("Value", Some(data), view, &html! {}).into_string()
     }
 
     #[test]
-    fn pretty_printed_json_preserves_key_order_numbers_and_strings() {
-        let json = br#" {"z":12345678901234567890123, "a":[ ],"s":["{,\"\\",1.10]} "#;
-        let wanted = "{\n  \"z\": 12345678901234567890123,\n  \"a\": [],\n  \"s\": [\n    \
-                      \"{,\\\"\\\\\",\n    1.10\n  ]\n}";
-        assert_eq!(shown(json, 100, "json"), wanted);
-        assert_eq!(shown(b"]{ no", 100, "json"), "]{ no");
-        let deep = "[".repeat(5000) + &"]".repeat(5000);
-        assert!(shown(deep.as_bytes(), 10_000, "json").len() < 40 * deep.len());
+    fn the_format_is_detected_even_in_truncated_data() {
+        let text = |it: &str| Content::Text(it.to_owned());
+        for (bytes, max, view, wanted) in [
+            ("aé".as_bytes(), 2, "auto", text("a")),
+            (b"a\xc3", 9, "auto", Content::Binary(b"a\xc3")),
+            (b"a\0", 9, "auto", Content::Binary(b"a\0")),
+            (b"a\0\xff", 9, "text", text("a\u{2400}\u{fffd}")),
+            (b"]{ no", 9, "json", text("]{ no")),
+            (b"[1,2", 9, "auto", text("[1,2")),
+            (b"[1,2,3]", 4, "auto", Content::Json("[1,2")),
+        ] {
+            assert_eq!(RecordData::new(bytes, max).content(view), wanted);
+        }
     }
 
     #[test]
-    fn binary_data_is_shown_as_hex_but_text_truncated_mid_character_is_not() {
-        assert_eq!(shown("aé".as_bytes(), 2, "auto"), "a");
-        assert_eq!(shown(b"a\xc3", 9, "auto"), "61 c3");
-        assert_eq!(shown(b"a\0\xff", 9, "text"), "a\u{2400}\u{fffd}");
-        let all: Vec<u8> = (0..=255).collect();
-        assert_eq!(from_hex(&shown(&all, 256, "auto")), Ok(all));
-        assert!(from_hex("abc").is_err() && from_hex("0x").is_err());
+    fn only_complete_data_can_be_copied() {
+        assert!(expanded(&RecordData::new(b"abc", 3), "auto").contains("Copy value"));
+        let cut = expanded(&RecordData::new(b"abc", 2), "auto");
+        assert!(!cut.contains("Copy") && cut.contains("the first 2 of 3 bytes"));
     }
 
     #[test]
@@ -249,20 +264,23 @@ mod tests {
                 json: json.map(str::to_owned).map_err(str::to_owned),
             };
             let data = RecordData::new(b"\0\0\0\0\x01", 99).with_decoding(Some(decoding), 99);
-            show(Some(&data), view).into_string()
+            expanded(&data, view)
         };
-        assert!(shown(Ok("[\"<b>\"]"), "auto").ends_with(">[&quot;&lt;b&gt;&quot;]</div>"));
-        assert!(shown(Ok("[1]"), "hex").ends_with(">00 00 00 00 01</div>"));
+        assert!(shown(Ok("[\"<b>\"]"), "auto").contains(">&quot;&lt;b&gt;&quot;<"));
+        assert!(shown(Ok("[1]"), "hex").contains(">00 00 00 00 01<"));
         let failed = shown(Err("field <b>"), "json");
-        assert!(failed.contains("00 01") && failed.contains("Not decoded: field &lt;b&gt;"));
+        assert!(failed.contains("00 01") && failed.contains("field &lt;b&gt;"));
     }
 
     #[test]
-    fn html_in_record_data_is_escaped() {
-        let markup = show(Some(&RecordData::new(b"<script>\"&", 99)), "auto").into_string();
-        assert_eq!(
-            markup,
-            "<div class=\"data\">&lt;script&gt;&quot;&amp;</div>"
-        );
+    fn html_in_record_data_is_escaped_in_every_view() {
+        for bytes in [&b"<script>\"&"[..], b"{\"<script>\":1}", b"\xff<script>"] {
+            let data = RecordData::new(bytes, 99);
+            for view in VIEWS {
+                let (short, plain) = (preview(Some(&data), view), inline(Some(&data), view));
+                let all = expanded(&data, view) + &short.0 + &plain.0;
+                assert!(all.contains("&lt;script&gt;") && !all.contains("<script"));
+            }
+        }
     }
 }
