@@ -18,6 +18,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use tokio::time::Instant;
 
 use crate::decoding::{Decoding, RecordDecoder};
+use crate::field_filter::FieldFilter;
 use crate::lag::name_of;
 use crate::record_data::RecordData;
 
@@ -40,18 +41,19 @@ struct Decodings {
     value: Option<Decoding<String>>,
 }
 
-/// A record filter on the key and on contained text. Both match the stored bytes or the decoded
-/// JSON.
+/// A record filter on the key, on contained text and on JSON fields. All match the stored bytes or
+/// the decoded JSON.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
     key: Option<Vec<u8>>,
     text: Option<Regex>,
+    fields: Option<FieldFilter>,
 }
 
 impl Filter {
-    /// Creates a filter for records that have exactly this key and contain this text, ignoring the
-    /// text's case. An empty argument matches all records.
-    pub(super) fn new(key: &str, text: &str) -> Result<Self, Failure> {
+    /// Creates a filter for records that have exactly this key, contain this text in any case, and
+    /// satisfy these conditions on fields. An empty argument matches all records.
+    pub(super) fn new(key: &str, text: &str, fields: &str) -> Result<Self, Failure> {
         let compiled = || {
             RegexBuilder::new(&regex::escape(text))
                 .case_insensitive(true)
@@ -60,14 +62,17 @@ impl Filter {
         };
         let text = (!text.is_empty()).then(compiled).transpose();
         let text = text.map_err(|_| Failure::Usage("the search text is too long".to_owned()))?;
+        let fields = (!fields.trim().is_empty()).then(|| FieldFilter::parse(fields));
+        let invalid = |why| Failure::Usage(format!("Invalid filter: {why}"));
         Ok(Self {
+            fields: fields.transpose().map_err(invalid)?,
             key: (!key.is_empty()).then(|| key.into()),
             text,
         })
     }
 
     pub(super) fn is_set(&self) -> bool {
-        self.key.is_some() || self.text.is_some()
+        self.key.is_some() || self.text.is_some() || self.fields.is_some()
     }
 
     fn matches(&self, record: &Record, decodings: &Decodings) -> bool {
@@ -93,7 +98,10 @@ impl Filter {
             .flatten()
             .map(|bytes| &bytes[..])
             .chain(key_json.into_iter().chain(value_json).map(str::as_bytes));
-        self.key.as_deref().is_none_or(has_key)
+        // Fields are tested first, so that `Scan::unseen_fields` covers every scanned record.
+        let has_fields = |fields: &FieldFilter| fields.matches(record, key_json, value_json);
+        self.fields.as_ref().is_none_or(has_fields)
+            && self.key.as_deref().is_none_or(has_key)
             && self
                 .text
                 .as_ref()
@@ -175,6 +183,12 @@ impl Scan {
             .values()
             .map(|range| (range.end - range.start).max(0))
             .sum()
+    }
+
+    /// Returns the fields in the filter that none of the scanned records has.
+    pub(super) fn unseen_fields(&self) -> Vec<&str> {
+        let fields = self.wanted.filter.fields.as_ref().filter(|_| self.seen > 0);
+        fields.map(FieldFilter::unseen_fields).unwrap_or_default()
     }
 
     pub(super) async fn run(
@@ -270,8 +284,10 @@ impl Scan {
                     let decodings = self.decode(client, topic, &record).await;
                     let has_schema = decodings.key.is_some() || decodings.value.is_some();
                     self.scan_record(partition, &record, decodings);
-                    // A small record may decode to a huge one, so even one batch can take too long.
-                    if has_schema && Instant::now() > until {
+                    // A small record may decode to a huge one, and each condition on a field parses
+                    // it, so even one batch can take too long.
+                    let is_costly = has_schema || self.wanted.filter.fields.is_some();
+                    if is_costly && Instant::now() > until {
                         self.advance(partition, record.offset + 1);
                         return Ok(());
                     }
@@ -378,7 +394,7 @@ mod tests {
     /// Scans three partitions of 300 records each, whose timestamps are not monotonic.
     fn scan(keeps_last: bool, ranges: Ranges) -> Scan {
         let wanted = ScanOptions {
-            filter: Filter::new("", "").unwrap(),
+            filter: Filter::default(),
             keeps_last,
             decodes: false,
             bytes_max: 9,
