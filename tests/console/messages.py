@@ -63,10 +63,10 @@ def the_form_writes_the_right_bytes(visitor: Visitor, dev: Dev) -> None:
         expect(f"the record of {fields}", [record.key(), record.value(), record.headers()], wanted)
     expect("the chosen partition", partition, 3)
     shown = [row[4].split() for row in visitor.rows("Messages")]
-    expect("the latest values", shown[:4], [["hex", "00", "ff", "0d", "0a"], ["empty"], ["null"], exact.split()])
+    expect("the latest values", shown[:4], [["int32", str(0x00FF0D0A)], ["empty"], ["null"], exact.split()])
     visitor.inspect("messages")
     with visitor.page.expect_navigation():
-        visitor.row("Messages", "00 ff").get_by_role("link").click()
+        visitor.row("Messages", "00 ff").get_by_role("link").first.click()
     with visitor.page.expect_download() as download:
         visitor.main.get_by_role("link", name="Download the value").click()
     expect("the file", Path(download.value.path()).read_bytes(), b"\0\xff\r\n")
@@ -80,20 +80,20 @@ def the_form_writes_the_right_bytes(visitor: Visitor, dev: Dev) -> None:
 
 
 def stored_markup_stays_text(visitor: Visitor, dev: Dev) -> None:
-    producer = dev.producer()
-    producer.produce("greetings", json.dumps({"a": [MARKUP, "y" * 300]}), MARKUP, headers=[(MARKUP, MARKUP)])
+    producer, stored = dev.producer(), json.dumps({"a": [MARKUP, "y" * 300]})
+    producer.produce("greetings", stored, MARKUP, headers=[(MARKUP, MARKUP)])
     flush(producer)
     visitor.follow("Messages")
     visitor.press("Show", {"Key is": MARKUP, "Contains": MARKUP})
-    ((*_, key, value, header),) = visitor.rows("Messages")
-    expect("key, value and header", (key, json.loads(value)["a"][0], header.count(MARKUP)), (MARKUP, MARKUP, 2))
+    ((*_, key, value, header, _),) = visitor.rows("Messages")
+    expect("key, value and header", (key, json.dumps(MARKUP) in value, header.count(MARKUP)), (MARKUP, True, 2))
     visitor.inspect("markup")
     with visitor.page.expect_navigation():
-        visitor.table("Messages").get_by_role("link").click()
-    expect("indented JSON", visitor.main.locator(".data").nth(1).inner_text(), json.dumps(json.loads(value), indent=2))
+        visitor.table("Messages").get_by_role("link").first.click()
+    expect("the whole value", visitor.main.locator(".tree").text_content(), stored)
     visitor.inspect("message")
     visitor.follow("hex")
-    expect("the key in hex", bytes.fromhex(visitor.main.locator(".data").first.inner_text()), MARKUP.encode())
+    expect("the key in hex", bytes.fromhex(visitor.main.locator(".hex").last.inner_text()), MARKUP.encode())
 
 
 def records_are_found_and_paged(visitor: Visitor, _: Dev) -> None:
@@ -126,7 +126,15 @@ def records_are_found_and_paged(visitor: Visitor, _: Dev) -> None:
     expect("by key", found({"Key is": "customer-1"}), every[1::20])
     expect("by text", found({"Contains": "rye b"}), every[2::5])
     expect("by a text that is nowhere", found({"Contains": ".*"}), [])
-    visitor.press("Show", {"From": "yesterday"})
+    expect("by a field", found({"Filter by field": "item=Rye Bread"}), every[2::5])
+    expect("by fields, on several pages", found({"Filter by field": "order>=9 and order<100"}), every[9:100])
+    expect("by a field and the key", found({"Filter by field": "order>99", "Key is": "customer-1"}), [101])
+    expect("by a misspelled field", found({"Filter by field": "itme=tea"}), [])
+    visitor.sees("None of the scanned records has the field itme")
+    visitor.press("Show", {"Filter by field": "order 7"})
+    see(visitor.main.get_by_role("alert")).to_contain_text("Invalid filter: expected =")
+    see(visitor.main.get_by_label("Filter by field")).to_have_value("order 7")
+    visitor.press("Show", {"Filter by field": "", "From": "yesterday"})
     visitor.sees('"yesterday" is not one of')
     visitor.press("Show", {"From": "-1", "Contains": ""})
     expect("the last of each partition", shown(), every[-PARTITIONS:])
@@ -149,7 +157,6 @@ def a_topic_is_followed_also_in_a_flood(visitor: Visitor, dev: Dev) -> None:
         producer.produce("greetings", value, f"table-{number}", headers={"app": "kitchen"})
     flush(producer)
     eventually("records on the page", accounted_for, 6, PATIENCE)
-    visitor.screenshot("messages", 595)
     before_flood = visitor.page.locator("#tail").get_attribute("data-next") or ""
     for number in range(FLOOD):
         producer.produce("greetings", f"flood {number}", partition=number % 4)
@@ -163,3 +170,29 @@ def a_topic_is_followed_also_in_a_flood(visitor: Visitor, dev: Dev) -> None:
     expect("elements made of stored text", visitor.page.locator("#planted").count(), 0)
     expect("pages loaded meanwhile", visitor.loads - loads, 0)
     visitor.draw("tail")
+
+
+def an_expanded_row_stays_in_place_while_following(visitor: Visitor, dev: Dev) -> None:
+    def write(*values: object) -> None:
+        for value in values:
+            producer.produce("greetings", json.dumps(value), partition=0)
+        flush(producer)
+
+    producer, rows = dev.producer(), visitor.table("Messages").locator("tbody tr")
+    visitor.open("/messages", topic="greetings")
+    visitor.press("Follow live", {"Filter by field": "n>=0"})
+    write({"n": -1}, {"n": 0, "note": "keep me"})
+    see(rows).to_have_count(1)
+    rows.locator(".expand > summary").click()
+    kept = visitor.row("Messages", "keep me").locator(".record")
+
+    # Fill the list to its limit with empty rows, which is faster than receiving 50 rows per second.
+    rows.evaluate("row => row.before(...Array.from({ length: 500 }, () => document.createElement('tr')))")
+    kept.scroll_into_view_if_needed()
+    top = kept.bounding_box()["y"]
+    write(*({"n": it} for it in range(1, PAGE + 1)))
+    see(rows.first).to_contain_text(f'"n": {PAGE}')
+    see(rows).to_have_count(501)
+    expect("the expanded row stays in place", abs(kept.bounding_box()["y"] - top) < 3, True)
+    visitor.follow("Stop following")
+    expect("the first match", json.loads(visitor.rows("Messages")[0][4])["n"], 0)

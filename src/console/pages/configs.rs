@@ -1,11 +1,13 @@
-//! The pages that show the configs of a topic or broker, with the source and documentation of each
-//! config.
+//! The pages that show the configs of a topic or broker, and the change of a topic's config.
 
-use maud::{Markup, html};
+use maud::html;
 use ottla_admin::cluster_status::BROKER_RESOURCE;
+use ottla_admin::configs::{parse_value, suggest_topic_config};
 use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
+use ottla_command::connect::Failure;
 use ottla_command::value;
 use ottla_config::lenient;
+use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult as Entry,
 };
@@ -13,26 +15,14 @@ use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, 
 use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
 };
-use ottla_state::topic_config::Source;
 
-use super::tabs::tabs;
-use crate::page_request::{PageRequest, PageResult, done, link, page};
-use crate::show::{bytes, choice, input, span, table};
+use super::config_table::{Editing, RejectedEdit, config_table, readable};
+use super::tabs::{Tab, requested_topic, topic_page};
+use crate::page_request::{PageRequest, PageResponse, PageResult, done, link, page};
 
 /// The operation codes of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-
-const SOURCES: [(Source, &str); 5] = [
-    (Source::Topic, "this topic"),
-    (Source::DynamicBroker, "a dynamic broker config"),
-    (
-        Source::DynamicDefaultBroker,
-        "a dynamic cluster-wide config",
-    ),
-    (Source::StaticBroker, "the broker's configuration"),
-    (Source::Default, "the default"),
-];
 
 fn request(resource_type: i8, name: &str) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource {
@@ -63,19 +53,25 @@ fn entries(response: DescribeConfigsResponse, what: &str) -> Result<Vec<Entry>, 
 }
 
 pub(crate) async fn of_topic(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let name = visit.read("topic", value::topic)?;
+    topic_configs(visit, client, None).await
+}
+
+async fn topic_configs(
+    visit: &PageRequest,
+    client: &mut Client,
+    rejected: Option<RejectedEdit<'_>>,
+) -> PageResult {
+    let (name, topic) = requested_topic(visit, client).await?;
     let all = entries(
         client.call_any(&request(TOPIC_RESOURCE, &name)).await?,
         &format!("topic {name}"),
     )?;
-    let mut names: Vec<&str> = all.iter().map(|entry| entry.name.as_str()).collect();
-    names.sort_unstable();
-    let controls = html! {
-        (choice("Config", "config", &names, "retention.ms")) (input("Value", "value", "", ""))
-        button { "Set" } button name="unset" { "Reset to default" }
+    let editing = Editing {
+        topic: &name,
+        rejected,
     };
-    let body = html! { (tabs(visit, &name)) (visit.form("/topic/configs", &[("topic", &name)], &controls)) (config_table(&all)) };
-    page(format!("Topic {name}"), body)
+    let body = config_table(visit, &all, Some(&editing));
+    topic_page(visit, client, &topic, Tab::Configs, &body).await
 }
 
 pub(crate) async fn of_broker(visit: &PageRequest, client: &mut Client) -> PageResult {
@@ -86,54 +82,8 @@ pub(crate) async fn of_broker(visit: &PageRequest, client: &mut Client) -> PageR
     let all = entries(response, &format!("broker {broker}"))?;
     page(
         format!("Broker {broker}"),
-        html! { p { "The broker's configs, under the names that Kafka's tools use." } (config_table(&all)) },
+        html! { p { "The broker's configs, under the names that Kafka's tools use." } (config_table(visit, &all, None)) },
     )
-}
-
-fn config_table(all: &[Entry]) -> Markup {
-    let source = |code: i8| {
-        SOURCES
-            .iter()
-            .find(|(source, _)| source.code() == code)
-            .map_or("elsewhere", |(_, words)| words)
-    };
-    let rows = html! {
-        @for entry in all {
-            @let (name, value) = (entry.name.as_str(), entry.value.as_deref());
-            tr {
-                td { @if entry.config_source == Source::Default.code() { code { (name) } } @else { strong { code { (name) } } } }
-                td { @if let Some(value) = value { div.data { (value) } span.quiet { (human_readable(name, value)) } } @else { span.tag { "not set" } } }
-                td {
-                    (source(entry.config_source))
-                    @if let Some(below) = entry.synonyms.get(1) {
-                        div.quiet { "overrides " (below.value.as_deref().unwrap_or_default()) ", from " (source(below.source)) }
-                    }
-                }
-                td.wide {
-                    @for (at, part) in entry.documentation.as_deref().unwrap_or_default().split('`').enumerate() {
-                        @if at % 2 == 1 { code { (part) } } @else { (part) }
-                    }
-                }
-            }
-        }
-    };
-    table(
-        "Configs",
-        &["Config", "Value", "Source", "Description"],
-        &rows,
-        "No configs found.",
-    )
-}
-
-/// Formats a large `.ms` or `.bytes` value in a readable unit. Returns an empty string for other
-/// values.
-fn human_readable(name: &str, value: &str) -> String {
-    match value.parse::<i64>() {
-        Ok(i64::MAX) => "no limit".to_owned(),
-        Ok(ms @ 1000..) if name.ends_with(".ms") => span(ms),
-        Ok(size @ 1000..) if name.ends_with(".bytes") => bytes(size as f64),
-        _ => String::new(),
-    }
 }
 
 pub(crate) async fn alter(visit: &PageRequest, client: &mut Client) -> PageResult {
@@ -141,16 +91,62 @@ pub(crate) async fn alter(visit: &PageRequest, client: &mut Client) -> PageResul
         visit.read("topic", value::topic)?,
         visit.read("config", value::name)?,
     );
-    let value = (!visit.has("unset")).then(|| lenient::unquoted(visit.field("value").trim()));
+    if ottla_state::topic_config::find(&name).is_none()
+        && let Some(similar) = suggest_topic_config(&name)
+    {
+        return Err(Failure::Usage(format!(
+            "There is no topic config {name}. Did you mean {similar}?"
+        )));
+    }
+
+    let typed = (!visit.has("unset")).then(|| visit.field("value"));
+    let why = match apply(client, &topic, &name, typed).await {
+        Ok(notice) => return done(notice, link("/topic/configs", &[("topic", &topic)])),
+        Err(Failure::Usage(why)) => why,
+        Err(Failure::Client(error)) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
+            error.to_string()
+        }
+        Err(failure) => return Err(failure),
+    };
+
+    // Show the page again with the input in its row, for a browser without JavaScript.
+    let rejected = RejectedEdit {
+        config: &name,
+        typed,
+        why: &why,
+    };
+    match topic_configs(visit, client, Some(rejected)).await {
+        Ok(PageResponse::Page {
+            title,
+            actions,
+            body,
+        }) => Ok(PageResponse::Rejected {
+            title,
+            actions,
+            body,
+        }),
+        _ => Err(Failure::Usage(why)),
+    }
+}
+
+/// Sets a config to the typed value, or resets it. Returns the confirmation message.
+async fn apply(
+    client: &mut Client,
+    topic: &str,
+    name: &str,
+    typed: Option<&str>,
+) -> Result<String, Failure> {
+    let parse = |typed: &str| parse_value(name, lenient::unquoted(typed.trim()));
+    let value = typed.map(parse).transpose().map_err(Failure::Usage)?;
     let config_operation = if value.is_some() { SET } else { DELETE };
     let configs = vec![AlterableConfig {
-        name: name.as_str().into(),
+        name: name.into(),
         config_operation,
-        value: value.map(Into::into),
+        value: value.as_deref().map(Into::into),
     }];
     let resource = AlterConfigsResource {
         resource_type: TOPIC_RESOURCE,
-        resource_name: topic.as_str().into(),
+        resource_name: topic.into(),
         configs,
     };
     let request = IncrementalAlterConfigsRequest {
@@ -167,9 +163,9 @@ pub(crate) async fn alter(visit: &PageRequest, client: &mut Client) -> PageResul
             it.error_message.as_deref(),
         )?;
     }
-    let notice = value.map_or_else(
-        || format!("The topic no longer sets {name}."),
-        |value| format!("{name} is now {value}."),
-    );
-    done(notice, link("/topic/configs", &[("topic", &topic)]))
+    Ok(match value {
+        None => format!("{name} was reset to its default."),
+        Some(value) if value.is_empty() => format!("{name} is now empty."),
+        Some(value) => format!("{name} is now {}.", readable(name, &value)),
+    })
 }

@@ -10,13 +10,12 @@ use ottla_command::connect::Failure;
 use ottla_command::position::Position;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 
-use super::message::headers;
-use super::tabs::{requested_topic, tabs};
+use super::message_list::{message_table, search_form};
+use super::tabs::{Tab, requested_topic, topic_page};
 use crate::lag::{ClusterQuery, name_of};
-use crate::page_request::{PageRequest, PageResult, link, page};
-use crate::record_data::VIEWS;
-use crate::scan::{Filter, Message, PAGE, Ranges, Scan, ScanOptions};
-use crate::show::{checkbox, choice, count, input, time};
+use crate::page_request::{PageRequest, PageResult, page};
+use crate::scan::{Filter, PAGE, Ranges, Scan, ScanOptions};
+use crate::show::count;
 use crate::{record_data, show};
 
 /// The maximum number of bytes shown of each key and value in the list.
@@ -51,10 +50,12 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         Err(Failure::Usage(why)) => html! { p #problem .problem role="alert" { (why) } },
         found => found?,
     };
-    page(
-        format!("Topic {name}"),
-        html! { (tabs(visit, &name)) (search(visit, &name)) (found) },
-    )
+    if visit.has("tail") && visit.has("after") {
+        // This is a poll of a live tail, which needs only the new rows.
+        return page(format!("Topic {name}"), found);
+    }
+    let body = html! { (search_form(visit, &name)) (found) };
+    topic_page(visit, client, &topic, Tab::Messages, &body).await
 }
 
 async fn render_results(
@@ -63,7 +64,11 @@ async fn render_results(
     topic: &MetadataResponseTopic,
 ) -> Result<Markup, Failure> {
     let name = name_of(topic);
-    let filter = Filter::new(visit.field("key"), visit.field("contains"))?;
+    let filter = Filter::new(
+        visit.field("key"),
+        visit.field("contains"),
+        visit.field("filter"),
+    )?;
     client.set_reads_committed(!visit.has("uncommitted"));
     let (bounds, gaps) = bounds(visit, client, topic).await?;
     let is_filtered = filter.is_set();
@@ -131,7 +136,10 @@ async fn render_results(
     Ok(html! {
         (show::gaps(&gaps))
         @if mode == Mode::Tail {
-            p.quiet { "New messages appear at the top, at most " (PAGE) " per second." noscript { " This requires JavaScript." } }
+            p.following {
+                span { "New messages appear at the top, at most " (PAGE) " per second." noscript { " This requires JavaScript." } }
+                a href=(visit.with(&[("tail", ""), ("after", "")])) { "Stop following" }
+            }
             div #tail data-next=(from("after", &ends)) { (message_table(visit, name, &scan, passed_over + scan.left_out + scan.unread())) }
         } @else {
             @if scan.unread() > 0 {
@@ -140,7 +148,8 @@ async fn render_results(
                     @if keeps_last { "Some of the latest records are missing: select a single partition." } @else { "The next page continues from there." }
                 }
             }
-            @if scan.messages.is_empty() { p.quiet { "No messages found." } } @else { (message_table(visit, name, &scan, 0)) }
+            @for field in scan.unseen_fields() { p.warning { "None of the scanned records has the field " code { bdi { (field) } } "." } }
+            @if scan.messages.is_empty() { p.empty { "No messages found." } } @else { (message_table(visit, name, &scan, 0)) }
             (pager(if is_newest_first { [("Newer", later), ("Older", earlier)] } else { [("Previous", earlier), ("Next", later)] }))
         }
     })
@@ -278,57 +287,4 @@ fn encode_cursor(visit: &PageRequest, now: &Cursor) -> String {
         .map(|(partition, offset)| format!("{partition}_{offset}"))
         .collect::<Vec<_>>()
         .join(".")
-}
-
-fn search(visit: &PageRequest, topic: &str) -> Markup {
-    let field = |label, name, hint| input(label, name, visit.field(name), hint);
-    html! {
-        form role="search" action="/messages" {
-            input type="hidden" name="topic" value=(topic);
-            (field("Partition", "partition", "all"))
-            (field("From offset or time (UTC)", "from", "start, 17, 2026-01-31 14:00"))
-            (field("Key is", "key", ""))
-            label { "Contains" input type="search" name="contains" value=(visit.field("contains")); }
-            (choice("Show as", "view", &VIEWS, visit.field("view")))
-            (checkbox("Include aborted and open transactions", "uncommitted", visit.has("uncommitted")))
-            button { "Show" }
-            button name="tail" value="on" { "Follow live" }
-        }
-    }
-}
-
-fn message_table(visit: &PageRequest, topic: &str, scan: &Scan, not_shown: i64) -> Markup {
-    let view = visit.field("view");
-    let whole = |it: &Message| {
-        let (partition, offset) = (it.partition.to_string(), it.offset.to_string());
-        link(
-            "/message",
-            &[
-                ("topic", topic),
-                ("partition", &partition),
-                ("offset", &offset),
-            ],
-        )
-    };
-    html! {
-        div.scroll role="region" aria-label="Messages" tabindex="0" {
-            table {
-                thead { tr {
-                    th.n scope="col" { "Partition" } th.n scope="col" { "Offset" }
-                    @for column in ["Time (UTC)", "Key", "Value", "Headers"] { th scope="col" { (column) } }
-                } }
-                tbody {
-                    @for it in &scan.messages {
-                        tr {
-                            td.n { (it.partition) } td.n { a href=(whole(it)) { (it.offset) } } td.time { (time(it.timestamp)) }
-                            td { (record_data::show(it.key.as_ref(), view)) }
-                            td.wide { (record_data::show(it.value.as_ref(), view)) }
-                            td { (headers(it, view, 3)) }
-                        }
-                    }
-                    @if not_shown > 0 { tr { td.quiet colspan="6" { "Too fast to follow: " (count(not_shown)) " offsets were skipped here." } } }
-                }
-            }
-        }
-    }
 }

@@ -13,8 +13,8 @@ use ottla_protocol::messages::alter_partition_reassignments::{
 };
 
 use super::tabs::timeout_ms;
-use crate::page_request::{PageRequest, PageResult, done, page};
-use crate::show::{count, counted, input, list, state, table, topic_link};
+use crate::page_request::{PageRequest, PageResult, done, link, page};
+use crate::show::{count, counted, input, list, state, table};
 
 const NAMED_MAX: usize = 200;
 
@@ -24,7 +24,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         @for it in health.moving.iter().take(NAMED_MAX) {
             @let hidden = [("topic", it.topic.as_str()), ("partition", &it.partition.to_string()), ("cancel", "on")];
             tr {
-                td { (topic_link(&it.topic)) } td.n { (it.partition) } td { (list(&it.adding)) } td { (list(&it.removing)) }
+                td { (partitions_link(&it.topic)) } td.num { (it.partition) } td { (list(&it.adding)) } td { (list(&it.removing)) }
                 td { (visit.form("/partitions/move", &hidden, &html! { button { "Cancel" } })) }
             }
         }
@@ -33,7 +33,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         (input("Topic", "topic", visit.field("topic"), ""))
         (input("Partition", "partition", visit.field("partition"), "0"))
         (input("Brokers, preferred leader first", "brokers", visit.field("brokers"), "2, 3, 4"))
-        button { "Reassign" }
+        button.primary { "Reassign" }
     };
 
     let all = counted(health.partitions, "partition");
@@ -53,6 +53,11 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     page("Partitions", body)
 }
 
+/// Links to a topic's partitions, which matter more here than its messages.
+fn partitions_link(topic: &str) -> Markup {
+    html! { a href=(link("/topic/partitions", &[("topic", topic)])) { (topic) } }
+}
+
 /// Renders the leaderless and the under-replicated partitions, listing at most `named_max` of each.
 pub(super) fn unhealthy_partitions(health: &Health, named_max: usize) -> Markup {
     let rows = |all: &[Partition]| {
@@ -61,7 +66,7 @@ pub(super) fn unhealthy_partitions(health: &Health, named_max: usize) -> Markup 
             all.iter().partition(|it| it.topic.starts_with("__"));
         html! {
             @for [topic, partition, leader, replicas, in_sync, missing] in others.into_iter().chain(internal).take(named_max).map(Partition::row) {
-                tr { td { (topic_link(&topic)) } td.n { (partition) } td { (leader) } td { (replicas) } td { (in_sync) } td { (missing) } }
+                tr { td { (partitions_link(&topic)) } td.num { (partition) } td { (leader) } td { (replicas) } td { (in_sync) } td { (missing) } }
             }
         }
     };

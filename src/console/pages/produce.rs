@@ -8,25 +8,24 @@ use ottla_command::host::units::now_ms;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::NewRecord;
 
-use super::tabs::{requested_topic, tabs};
-use crate::page_request::{PageRequest, PageResult, done, link, page};
-use crate::record_data::from_hex;
+use super::tabs::{Tab, requested_topic, topic_page_without_activity};
+use crate::binary::from_hex;
+use crate::page_request::{PageRequest, PageResult, done, link};
 use crate::show::{choice, input};
 
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let (name, _) = requested_topic(visit, client).await?;
+    let (name, topic) = requested_topic(visit, client).await?;
     let controls = html! {
         (input("Key", "key", "", "none"))
         (input("Partition", "partition", "", "by key"))
         (choice("Value format", "as", &["text", "json", "hex", "null"], "text"))
         label { "Value" textarea name="value" rows="8" spellcheck="false" autofocus {} }
         label { "Headers, one name=value per line" textarea name="headers" rows="2" spellcheck="false" {} }
-        button { "Produce" }
+        button.primary { "Produce" }
     };
-    page(
-        format!("Topic {name}"),
-        html! { (tabs(visit, &name)) (visit.form("/produce", &[("topic", &name)], &controls)) },
-    )
+    let form = visit.form("/produce", &[("topic", &name)], &controls);
+    let body = html! { div.produce { h2 { "Produce a record" } (form) } };
+    topic_page_without_activity(visit, &topic, Tab::Produce, &body)
 }
 
 pub(crate) async fn send(visit: &PageRequest, client: &mut Client) -> PageResult {

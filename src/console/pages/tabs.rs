@@ -1,4 +1,6 @@
-//! The tabs and helpers shared by the pages of a topic.
+//! The frame that the pages of a topic share: its buttons, its activity and its tabs.
+
+use std::time::Duration;
 
 use maud::{Markup, html};
 use ottla_client::{Client, ClientError};
@@ -6,29 +8,99 @@ use ottla_command::connect::Failure;
 use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_web::guard::Access;
 
-use crate::page_request::{PageRequest, link};
+use super::topic_activity;
+use crate::dialog::dialog;
+use crate::lag::name_of;
+use crate::page_request::{PageRequest, PageResult, link, page_with_actions};
+use crate::show::{counted, input};
 
-const TABS: [(&str, &str); 5] = [
-    ("/topic", "Summary"),
-    ("/messages", "Messages"),
-    ("/produce", "Produce"),
-    ("/topic/subjects", "Subjects"),
-    ("/topic/configs", "Configs"),
+/// How long a page waits for the topic's size and rates. The script fetches them again later.
+const ACTIVITY_TIMEOUT: Duration = Duration::from_millis(200);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tab {
+    Messages,
+    Partitions,
+    Consumers,
+    Configs,
+    Subjects,
+    /// This page is opened by a button and has no tab.
+    Produce,
+}
+
+const TABS: [(Tab, &str, &str); 5] = [
+    (Tab::Messages, "/messages", "Messages"),
+    (Tab::Partitions, "/topic/partitions", "Partitions"),
+    (Tab::Consumers, "/topic/consumers", "Consumers"),
+    (Tab::Configs, "/topic/configs", "Configs"),
+    (Tab::Subjects, "/topic/subjects", "Subjects"),
 ];
 
-pub(super) fn tabs(visit: &PageRequest, topic: &str) -> Markup {
-    let here = if visit.path == "/message" {
-        "/messages"
-    } else {
-        &visit.path
-    };
-    html! {
-        nav aria-label="This topic" {
-            @for (path, name) in TABS {
-                a href=(link(path, &[("topic", topic)])) aria-current=[(here == path).then_some("page")] { (name) }
+/// Returns a page that has `body` below the topic's buttons, activity and tabs.
+pub(super) async fn topic_page(
+    visit: &PageRequest,
+    client: &mut Client,
+    topic: &MetadataResponseTopic,
+    tab: Tab,
+    body: &Markup,
+) -> PageResult {
+    let activity = topic_activity::render(client, topic, ACTIVITY_TIMEOUT).await;
+    frame(visit, topic, tab, &activity, body)
+}
+
+/// Returns a page about a single record or form, which needs the space that the activity takes.
+pub(super) fn topic_page_without_activity(
+    visit: &PageRequest,
+    topic: &MetadataResponseTopic,
+    tab: Tab,
+    body: &Markup,
+) -> PageResult {
+    frame(visit, topic, tab, &html! {}, body)
+}
+
+fn frame(
+    visit: &PageRequest,
+    topic: &MetadataResponseTopic,
+    current: Tab,
+    activity: &Markup,
+    body: &Markup,
+) -> PageResult {
+    let name = name_of(topic);
+    let whole = html! {
+        (activity)
+        nav.topic-tabs aria-label="This topic" {
+            @for (tab, path, label) in TABS {
+                a href=(link(path, &[("topic", name)])) aria-current=[(tab == current).then_some("page")] { (label) }
             }
         }
+        (body)
+    };
+    let actions = html! { @if visit.access == Access::Full { (buttons(visit, topic, current)) } };
+    page_with_actions(format!("Topic {name}"), actions, whole)
+}
+
+fn buttons(visit: &PageRequest, topic: &MetadataResponseTopic, current: Tab) -> Markup {
+    let (name, partitions) = (name_of(topic), topic.partitions.len());
+    let hidden = [("topic", name)];
+    let add = html! {
+        p.warning {
+            "The topic has " (counted(partitions, "partition")) ". "
+            "Adding partitions changes which partition each key maps to, and cannot be undone."
+        }
+        (input("Total partitions", "partitions", "", &(partitions + 1).to_string()))
+        button.primary { "Add" }
+    };
+    let delete = html! {
+        p.warning { "This deletes " strong { (name) } " and all its records. It cannot be undone." }
+        (input("Type the topic name to confirm", "confirm", "", ""))
+        button { "Delete" }
+    };
+    html! {
+        @if current != Tab::Produce { a.button.primary href=(link("/produce", &hidden)) { "Produce" } }
+        (dialog("Add partitions", "", visit.form("/topic/partitions", &hidden, &add)))
+        (dialog("Delete topic", "danger", visit.form("/topic/delete", &hidden, &delete)))
     }
 }
 

@@ -1,8 +1,8 @@
-//! The page for one topic: its consumer groups and partitions.
+//! The pages for a topic's partitions and consumer groups, and the changes to a topic.
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::html;
 use ottla_admin::topics::delete_topics;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
@@ -11,83 +11,131 @@ use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
 use ottla_protocol::messages::describe_log_dirs::DescribableLogDirTopic;
 use ottla_protocol::messages::metadata::MetadataResponsePartition;
 use ottla_protocol::messages::{CreatePartitionsRequest, DescribeLogDirsRequest};
+use ottla_web::guard::Access;
 
-use super::tabs::{requested_topic, tabs, timeout_ms};
+use super::tabs::{Tab, requested_topic, timeout_ms, topic_page};
+use super::{messages, topic_activity};
 use crate::lag::{ClusterQuery, PartitionBounds};
 use crate::page_request::{PageRequest, PageResult, done, link, page};
 use crate::show;
-use crate::show::{
-    UNKNOWN, bytes, count, count_if_known, counted, group_link, input, list, state, table,
-};
+use crate::show::{UNKNOWN, bytes, count, count_if_known, counted, group_link, list, state, table};
+use crate::table::{Column, Table};
 
 const GROUPS_MAX: usize = 100;
 
+/// Opens a topic on its messages or, for a user who may not read them, on its partitions.
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    // Only the list of partitions has numbered pages.
+    if visit.access == Access::Full && !visit.has("page") {
+        match Box::pin(messages::show(visit, client)).await {
+            Err(failure) if failure.is_unauthorized() => client.set_reads_committed(false),
+            outcome => return outcome,
+        }
+    }
+    partitions(visit, client).await
+}
+
+/// Shows only the topic's activity, with which the script refreshes the other pages.
+pub(crate) async fn activity(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (name, topic) = requested_topic(visit, client).await?;
+    // The requests to a broker that hangs time out first, so the others' figures are shown.
+    let timeout = 3 * client.timeout();
+    let body = topic_activity::render(client, &topic, timeout).await;
+    page(format!("Topic {name}"), body)
+}
+
+pub(crate) async fn partitions(visit: &PageRequest, client: &mut Client) -> PageResult {
     let (name, topic) = requested_topic(visit, client).await?;
     let (partitions, pager) = visit.paginate(&topic.partitions);
+    let mut survey = ClusterQuery::new(client);
+    let bounds = survey.bounds(std::slice::from_ref(&topic)).await;
+    let sizes = sizes(&mut survey, &name, partitions).await;
+
+    let rows = partition_table(&name, &bounds, &sizes).render(partitions, "");
+    let body = html! {
+        div #topic data-live {
+            (show::gaps(&survey.gaps))
+            p.quiet { (counted(topic.partitions.len(), "partition")) " with " (count_if_known(bounds.records(&topic))) " offsets from start to end." }
+            (rows)
+            (pager)
+        }
+    };
+    topic_page(visit, client, &topic, Tab::Partitions, &body).await
+}
+
+pub(crate) async fn consumers(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (name, topic) = requested_topic(visit, client).await?;
     let mut survey = ClusterQuery::new(client);
     let groups = survey.groups().await;
     let offsets = survey.offsets(&groups, &|topic| topic == name).await;
     let bounds = survey.bounds(std::slice::from_ref(&topic)).await;
-    let sizes = sizes(&mut survey, &name, partitions).await;
 
     let mut readers: Vec<_> = offsets
         .iter()
         .map(|(group, offsets)| (bounds.lag(offsets), group, offsets.len()))
         .collect();
     readers.sort_by_key(|(lag, ..)| std::cmp::Reverse(*lag));
-    let reading = html! {
+    let rows = html! {
         @for (lag, group, partitions) in readers.iter().take(GROUPS_MAX) {
-            tr { td { (group_link(group)) } td.n { (count(partitions)) } td.n { (count_if_known(*lag)) } }
+            tr { td { (group_link(group)) } td.num { (count(partitions)) } td.num { (count_if_known(*lag)) } }
         }
     };
-    let rows = html! { @for it in partitions { (row(&name, it, &bounds, sizes.get(&it.partition_index).copied())) } };
-    let more = html! {
-        p.warning { "Adding partitions changes which partition each key maps to, and cannot be undone." }
-        (input("Total partitions", "partitions", "", &(topic.partitions.len() + 1).to_string())) button { "Add" }
-    };
-    let delete = html! { (input("Type the topic name to delete it and all its records", "confirm", "", "")) button { "Delete" } };
-
     let body = html! {
-        (tabs(visit, &name))
         div #topic data-live {
             (show::gaps(&survey.gaps))
-            p { (counted(topic.partitions.len(), "partition")) " with " (count_if_known(bounds.records(&topic))) " offsets from start to end." }
-            h2 { "Groups" }
-            (table("Groups", &["Group", "#Partitions", "#Lag"], &reading, "No group has committed an offset here."))
+            (table("Groups", &["Group", "#Partitions", "#Lag"], &rows, "No consumer group has committed an offset in this topic."))
             @if readers.len() > GROUPS_MAX { p.quiet { "And " (count(readers.len() - GROUPS_MAX)) " more, with less lag." } }
-            h2 { "Partitions" }
-            (table("Partitions", &["#Partition", "Leader", "Replicas", "In sync", "#Start", "#End", "#Size"], &rows, ""))
-            (pager)
         }
-        (visit.collapsed_form("Add partitions", "/topic/partitions", &[("topic", &name)], &more))
-        (visit.collapsed_form("Delete this topic", "/topic/delete", &[("topic", &name)], &delete))
     };
-    page(format!("Topic {name}"), body)
+    topic_page(visit, client, &topic, Tab::Consumers, &body).await
 }
 
-fn row(
-    topic: &str,
-    it: &MetadataResponsePartition,
-    bounds: &PartitionBounds,
-    size: Option<i64>,
-) -> Markup {
-    let (number, replicas, range) = (
-        it.partition_index.to_string(),
-        list(&it.replica_nodes),
-        bounds.of(topic, it.partition_index),
-    );
-    html! {
-        tr {
-            td.n { a href=(link("/messages", &[("topic", topic), ("partition", &number)])) title="View messages" { (number) } }
-            td { @if it.leader_id < 0 { (state(false, "none")) } @else { (it.leader_id) } }
-            td { a href=(link("/partitions", &[("topic", topic), ("partition", &number), ("brokers", &replicas)])) title="Reassign replicas" { (replicas) } }
-            td { (state(it.isr_nodes.len() >= it.replica_nodes.len(), &list(&it.isr_nodes))) }
-            td.n { (count_if_known(range.map(|(start, _)| start))) }
-            td.n { (count_if_known(range.map(|(_, end)| end))) }
-            td.n { (size.map_or_else(|| UNKNOWN.to_owned(), |size| bytes(size as f64))) }
-        }
-    }
+fn partition_table<'a>(
+    topic: &'a str,
+    bounds: &'a PartitionBounds,
+    sizes: &'a BTreeMap<i32, i64>,
+) -> Table<'a, MetadataResponsePartition> {
+    type Partition = MetadataResponsePartition;
+    let number = move |it: &Partition| {
+        let number = it.partition_index.to_string();
+        let to = link("/messages", &[("topic", topic), ("partition", &number)]);
+        html! { a href=(to) title="View messages" { (number) } }
+    };
+    let leader = |it: &Partition| html! { @if it.leader_id < 0 { (state(false, "none")) } @else { (it.leader_id) } };
+    let replicas = move |it: &Partition| {
+        let (number, brokers) = (it.partition_index.to_string(), list(&it.replica_nodes));
+        let fields = [
+            ("topic", topic),
+            ("partition", &number),
+            ("brokers", &brokers),
+        ];
+        html! { a href=(link("/partitions", &fields)) title="Reassign replicas" { (brokers) } }
+    };
+    let in_sync = |it: &Partition| {
+        state(
+            it.isr_nodes.len() >= it.replica_nodes.len(),
+            &list(&it.isr_nodes),
+        )
+    };
+    let offset = move |heading, pick: fn((i64, i64)) -> i64| {
+        let cell = move |it: &Partition| html! { (count_if_known(bounds.of(topic, it.partition_index).map(pick))) };
+        Column::plain(heading, cell).with_class("num")
+    };
+    let size = move |it: &Partition| {
+        let size = sizes.get(&it.partition_index);
+        html! { (size.map_or_else(|| UNKNOWN.to_owned(), |size| bytes(*size as f64))) }
+    };
+
+    let columns = vec![
+        Column::plain("Partition", number).with_class("partition-number"),
+        Column::plain("Leader", leader),
+        Column::plain("Replicas", replicas),
+        Column::plain("In sync", in_sync),
+        offset("Start offset", |(start, _)| start),
+        offset("End offset", |(_, end)| end),
+        Column::plain("Size", size).with_class("num"),
+    ];
+    Table::fixed("Partitions", columns)
 }
 
 /// Returns the size of each partition on its leader's disk, in bytes.
@@ -149,7 +197,7 @@ pub(crate) async fn add_partitions(visit: &PageRequest, client: &mut Client) -> 
     }
     done(
         format!("Topic {name} now has {count} partitions."),
-        link("/topic", &[("topic", &name)]),
+        link("/topic/partitions", &[("topic", &name)]),
     )
 }
 
