@@ -59,7 +59,7 @@ pub(super) fn login_page(visit: &PageRequest, status: StatusCode) -> Response {
                 (form(html! {
                     label { "User" input name="user" required autofocus autocomplete="username" autocapitalize="none"; }
                     label { "Password" input type="password" name="password" required autocomplete="current-password"; }
-                    button { "Sign in" }
+                    button.primary { "Sign in" }
                 }))
             }
             @if site.mechanisms.contains(&Mechanism::OauthBearer) {
@@ -70,7 +70,8 @@ pub(super) fn login_page(visit: &PageRequest, status: StatusCode) -> Response {
             }
         }
     };
-    layout::page(visit, status, "Sign in", None, &body)
+    let body = html! { div.card.sign-in { (body) } };
+    layout::page(visit, status, "Sign in", None, &html! {}, &body)
 }
 
 pub(super) fn logout(visit: &PageRequest, sessions: &Sessions) -> Response {

@@ -1,11 +1,10 @@
-// Pages work without this script. It refreshes live sections, tails a topic, and shows form errors inline.
+// Pages work without this script. It refreshes live sections, makes dialogs modal, and shows form errors inline.
 // All HTML is rendered and escaped by the server. This script never builds HTML from text.
 "use strict";
 
 const RENEW_MS = 2000;
-const TAIL_MS = 1000;
-const TAIL_ROWS_MAX = 500;
 const FOCUSABLE = "a, button, input, select, [tabindex]";
+const SCROLLABLE = ".scroll, .sortable thead";
 
 const byId = (id) => document.getElementById(id);
 let isPaused = false;
@@ -21,15 +20,18 @@ async function load(url, options = {}) {
   throw new Error((page.getElementById("problem") ?? page.querySelector("h1"))?.textContent ?? text);
 }
 
+function togglePause() {
+  isPaused = !isPaused;
+  byId("pause").classList.toggle("paused", isPaused);
+  byId("pause").firstElementChild.textContent = isPaused ? "Resume updates" : "Pause updates";
+}
+
 /** Runs `step` periodically while the page is visible and not paused. Shows a banner if `step` fails. */
 function repeat(step, everyMs) {
   const [stale, pause] = [byId("stale"), byId("pause")];
   let renewed = new Date();
   pause.hidden = false;
-  pause.addEventListener("click", () => {
-    isPaused = !isPaused;
-    pause.textContent = isPaused ? "Resume updates" : "Pause updates";
-  });
+  pause.addEventListener("click", togglePause);
   const turn = async () => {
     const began = performance.now();
     if (!isPaused && !document.hidden) {
@@ -49,34 +51,27 @@ function repeat(step, everyMs) {
 }
 
 /** Identifies a control by its link, form or label. Its position is not stable, because rows come and go. */
-const identity = (control) => control.href ?? control.form?.innerHTML ?? control.ariaLabel;
+const identity = (control) =>
+  control.href ?? control.form?.innerHTML ?? control.popoverTargetElement?.id ?? control.ariaLabel;
 
 /** Replaces the content of a live section, preserving the user's selection, focus and scroll position. */
 function replace(part, fresh) {
   const selection = getSelection();
   if (!fresh || part.isEqualNode(fresh) || (!selection.isCollapsed && selection.containsNode(part, true))) return;
+  // The user may be filling in a form.
+  if (part.querySelector("dialog[open]")) return;
   const focused = document.activeElement;
   const twins = () => [...part.querySelectorAll(FOCUSABLE)].filter((it) => identity(it) === identity(focused));
   const place = twins().indexOf(focused);
-  const scrolled = [...part.querySelectorAll(".scroll")].map((it) => it.scrollLeft);
+  const scrolled = [...part.querySelectorAll(SCROLLABLE)].map((it) => it.scrollLeft);
   part.replaceChildren(...fresh.childNodes);
-  part.querySelectorAll(".scroll").forEach((it, at) => (it.scrollLeft = scrolled[at] ?? 0));
+  part.querySelectorAll(SCROLLABLE).forEach((it, at) => (it.scrollLeft = scrolled[at] ?? 0));
   twins()[place]?.focus({ preventScroll: true });
 }
 
 async function renew() {
   const { page } = await load(location.href);
   for (const part of document.querySelectorAll("[data-live]")) replace(part, page.getElementById(part.id));
-}
-
-async function follow() {
-  const tail = byId("tail");
-  const { page } = await load(tail.dataset.next);
-  const fresh = page.getElementById("tail");
-  const rows = tail.querySelector("tbody");
-  tail.dataset.next = fresh.dataset.next;
-  rows.prepend(...fresh.querySelector("tbody").children);
-  while (rows.children.length > TAIL_ROWS_MAX) rows.lastElementChild.remove();
 }
 
 async function submit(event) {
@@ -97,6 +92,16 @@ async function submit(event) {
   form.ariaBusy = "false";
 }
 
+/** Opens or closes a dialog as a modal one, which unlike a popover keeps the focus and blocks the page behind it. */
+function toggleDialog(event) {
+  const dialog = event.target.closest("button")?.popoverTargetElement;
+  if (!(dialog instanceof HTMLDialogElement)) return;
+  event.preventDefault();
+  if (dialog.open) return dialog.close();
+  dialog.showModal();
+  dialog.querySelector("input:not([type=hidden]), select, textarea")?.focus();
+}
+
 function offerTheme() {
   const root = document.documentElement;
   if (localStorage.theme) root.dataset.theme = localStorage.theme;
@@ -108,12 +113,12 @@ function offerTheme() {
 }
 
 document.addEventListener("submit", submit);
+document.addEventListener("click", toggleDialog);
 document.addEventListener("keydown", (event) => {
   const search = document.querySelector("input[type=search]");
   if (event.key !== "/" || !search || event.target.matches("input, textarea, select")) return;
   event.preventDefault();
   search.focus();
 });
-if (byId("tail")) repeat(follow, TAIL_MS);
-else if (document.querySelector("[data-live]")) repeat(renew, RENEW_MS);
+if (document.querySelector("[data-live]")) repeat(renew, RENEW_MS);
 offerTheme();

@@ -14,7 +14,7 @@ use ottla_client::ClientError;
 use ottla_command::connect::Failure;
 use ottla_command::exit::Exit;
 use ottla_http::admin::{PeerAddress, SMALL_BODY_BYTES, announced_bytes};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::auth::LoginHandler;
 use crate::page_request::{PageRequest, PageResponse, PageResult, link};
@@ -24,8 +24,7 @@ use crate::{auth, layout, routes};
 use ottla_web::guard::{self, Access};
 use ottla_web::site::Site;
 
-/// The broker request timeouts for read-only pages and for changes.
-const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The broker request timeout for changes.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeouts for a whole HTTP request and for receiving its form body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
@@ -221,39 +220,14 @@ impl Dispatcher {
         let outcome = if is_change {
             self.run_change(visit, route).await
         } else {
-            self.run_page(visit, route).await
+            visit
+                .with_client(async |client| (route.run)(visit, client).await)
+                .await
         };
         match outcome {
             Ok(answer) => self.respond(visit, answer),
             Err(failure) => self.fail(visit, &failure),
         }
-    }
-
-    /// Runs a read-only page handler with the session's cached client, or with a new client.
-    async fn run_page(&self, visit: &PageRequest, route: &Route) -> PageResult {
-        let mut kept = visit.session.take_client();
-        if let Some((client, _)) = &mut kept {
-            let before = client.brokers().clone();
-            // Discard the cached client if a broker may have restarted, because its connections
-            // would be dead.
-            if client.metadata(Some(&[]), false).await.is_err() || *client.brokers() != before {
-                kept = None;
-            }
-        }
-
-        let (mut client, connected) = match kept {
-            Some(kept) => kept,
-            None => (
-                self.site
-                    .connect(visit.session.login.as_ref(), READ_TIMEOUT)
-                    .await?,
-                Instant::now(),
-            ),
-        };
-        client.set_reads_committed(false);
-        let answer = (route.run)(visit, &mut client).await?;
-        visit.session.keep_client(Some((client, connected)));
-        Ok(answer)
     }
 
     /// Runs a change handler with a new client. Changes are never retried, so they cannot risk a
@@ -269,13 +243,29 @@ impl Dispatcher {
     fn respond(&self, visit: &PageRequest, answer: PageResponse) -> Response {
         let mut notices = self.notices.borrow_mut();
         match answer {
-            PageResponse::Page { title, body } => {
+            PageResponse::Page {
+                title,
+                actions,
+                body,
+            } => {
                 let notice = notices
                     .iter()
                     .find(|(id, _)| id == visit.field("done"))
                     .map(|(_, notice)| notice.as_str());
-                layout::page(visit, StatusCode::OK, &title, notice, &body)
+                layout::page(visit, StatusCode::OK, &title, notice, &actions, &body)
             }
+            PageResponse::Rejected {
+                title,
+                actions,
+                body,
+            } => layout::page(
+                visit,
+                StatusCode::BAD_REQUEST,
+                &title,
+                None,
+                &actions,
+                &body,
+            ),
             PageResponse::Done { notice, next } => {
                 let id = secret();
                 let next = if next.contains('?') {

@@ -7,29 +7,60 @@ use maud::{DOCTYPE, Markup, html};
 use crate::page_request::PageRequest;
 use ottla_web::guard::Access;
 
-/// The navigation sections. Each has a name, a main page, and the path prefixes of its other pages.
-const SECTIONS: [(&str, &str, &[&str]); 11] = [
-    ("Overview", "/", &["/broker"]),
-    ("Topics", "/topics", &["/topic", "/message", "/produce"]),
-    ("Groups", "/groups", &["/group"]),
-    ("Queues", "/queues", &["/queue"]),
-    ("Schemas", "/schemas", &["/subject"]),
-    ("Partitions", "/partitions", &[]),
-    ("Transactions", "/transactions", &[]),
-    ("Users", "/users", &[]),
-    ("ACLs", "/acls", &[]),
-    ("Quotas", "/quotas", &[]),
-    ("Slow requests", "/slow", &[]),
+/// A section of the navigation.
+struct Section {
+    name: &'static str,
+    /// The section's main page, followed by the path prefixes of its other pages.
+    paths: &'static [&'static str],
+    /// The outline of the icon, as an SVG path in a 16 by 16 box.
+    icon: &'static str,
+}
+
+const fn section(
+    name: &'static str,
+    paths: &'static [&'static str],
+    icon: &'static str,
+) -> Section {
+    Section { name, paths, icon }
+}
+
+#[rustfmt::skip]
+const NAVIGATION: [(&str, &[Section]); 4] = [
+    ("", &[
+        section("Overview", &["/", "/broker"], "M2 2h5v6H2zM10 2h4v3h-4zM10 8h4v6h-4zM2 11h5v3H2z"),
+    ]),
+    ("Data", &[
+        section("Topics", &["/topics", "/topic", "/message", "/produce"], "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3"),
+        section("Groups", &["/groups", "/group"], "M6 2h4v4H6zM1.5 10h4v4h-4zM10.5 10h4v4h-4zM8 6v2M3.5 10V8h9v2"),
+        section("Queues", &["/queues", "/queue"], "M2 4v8M5 4v8M8 8h6M11.5 5.5L14 8l-2.5 2.5"),
+        section("Schemas", &["/schemas", "/subject"], "M6 2Q4 2 4 4v2L2 8l2 2v2q0 2 2 2M10 2q2 0 2 2v2l2 2-2 2v2q0 2-2 2"),
+    ]),
+    ("Operations", &[
+        section("Partitions", &["/partitions"], "M2 3h12v10H2zM6 3v10M10 3v10"),
+        section("Transactions", &["/transactions"], "M2 5h11M11 2l3 3-3 3M14 11H3M5 8l-3 3 3 3"),
+        section("Slow requests", &["/slow"], "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 5v3l2 2"),
+    ]),
+    ("Security", &[
+        section("Users", &["/users"], "M5 5a3 3 0 1 0 6 0a3 3 0 1 0-6 0M2 14q1-4 6-4t6 4"),
+        section("ACLs", &["/acls"], "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2"),
+        section("Quotas", &["/quotas"], "M3 13a6.4 6.4 0 1 1 10 0M8 9l3-3"),
+    ]),
 ];
 
-const ICON: &str = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><circle cx="8" cy="8" r="5.5" fill="none" stroke="#1b7f79" stroke-width="4"/></svg>"##;
+const MENU_ICON: &str = "M2 4h12M2 8h12M2 12h12";
+const THEME_ICON: &str = "M7 2a6 6 0 1 0 7 7a5 5 0 0 1-7-7";
+const LOGO: &str = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><rect width="16" height="16" rx="4" fill="#12a594"/><circle cx="8" cy="8" r="3.6" fill="none" stroke="#fff" stroke-width="2.2"/></svg>"##;
 
 /// Returns the content type and content of a static asset.
 pub(super) fn asset(path: &str) -> Option<(&'static str, &'static str)> {
+    const CSS: &str = "text/css; charset=utf-8";
+    const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
     match path {
-        "/console.css" => Some(("text/css; charset=utf-8", include_str!("console.css"))),
-        "/console.js" => Some(("text/javascript; charset=utf-8", include_str!("console.js"))),
-        "/icon.svg" => Some(("image/svg+xml", ICON)),
+        "/console.css" => Some((CSS, include_str!("console.css"))),
+        "/records.css" => Some((CSS, include_str!("records.css"))),
+        "/console.js" => Some((JAVASCRIPT, include_str!("console.js"))),
+        "/records.js" => Some((JAVASCRIPT, include_str!("records.js"))),
+        "/icon.svg" => Some(("image/svg+xml", LOGO)),
         _ => None,
     }
 }
@@ -40,6 +71,7 @@ pub(super) fn problem(visit: &PageRequest, status: StatusCode, why: &str) -> Res
         status,
         "Request failed",
         None,
+        &html! {},
         &html! { p #problem .problem role="alert" { (why) } },
     )
 }
@@ -49,6 +81,7 @@ pub(super) fn page(
     status: StatusCode,
     title: &str,
     notice: Option<&str>,
+    actions: &Markup,
     body: &Markup,
 ) -> Response {
     let whole = html! {
@@ -60,15 +93,22 @@ pub(super) fn page(
                 title { (title) " · Ottla" }
                 link rel="icon" href="/icon.svg";
                 link rel="stylesheet" href="/console.css";
-                script defer src="/console.js" {}
+                link rel="stylesheet" href="/records.css";
+                // The script applies the selected theme, so the first paint waits for it.
+                script defer blocking="render" src="/console.js" {}
+                script defer src="/records.js" {}
             }
             body {
                 a.skip href="#main" { "Skip to content" }
-                (top(visit))
+                @if visit.access > Access::None { (sidebar(visit)) }
+                (top_bar(visit))
                 main #main tabindex="-1" {
                     p #stale .problem role="alert" hidden {}
                     @if let Some(notice) = notice { p.notice role="status" { (notice) } }
-                    h1 { bdi { (title) } }
+                    div.page-title {
+                        h1 { bdi { (title) } }
+                        @if !actions.0.is_empty() { div.page-actions { (actions) } }
+                    }
                     (body)
                 }
             }
@@ -82,30 +122,43 @@ pub(super) fn page(
         .into_response()
 }
 
-fn top(visit: &PageRequest) -> Markup {
-    let site = &visit.site;
-    let is_in = |home: &str, others: &[&str]| {
-        visit.path == home || others.iter().any(|it| visit.path.starts_with(it))
+fn icon(outline: &str) -> Markup {
+    html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(outline) {} } }
+}
+
+/// Renders the navigation. On a narrow screen it is a popover that the menu button opens.
+fn sidebar(visit: &PageRequest) -> Markup {
+    let is_current = |it: &Section| {
+        visit.path == it.paths[0] || it.paths[1..].iter().any(|it| visit.path.starts_with(it))
     };
     html! {
-        header {
-            div.bar {
-                a.brand href="/" { "Ottla" }
-                span.quiet { @if visit.access > Access::None { "Cluster " bdi { (site.cluster) } ", seen from broker " (site.broker) } }
-                button #pause type="button" hidden { "Pause updates" }
-                button #theme type="button" hidden { "Toggle theme" }
-                @if let Some(login) = &visit.session.login {
-                    (visit.any_form("/sign-out", &[], &html! { button { "Sign out " bdi { (login.user) } } }))
-                } @else if site.closed.is_some() || visit.access < Access::Full {
-                    a href="/sign-in" { "Sign in" }
+        nav #sidebar popover="auto" aria-label="Sections" {
+            a.brand href="/" { "Ottla" }
+            @for (heading, sections) in NAVIGATION {
+                @if !heading.is_empty() { span.nav-heading { (heading) } }
+                @for it in sections {
+                    a href=(it.paths[0]) aria-current=[is_current(it).then_some("page")] { (icon(it.icon)) (it.name) }
                 }
             }
-            @if visit.access > Access::None {
-                nav aria-label="Sections" {
-                    @for (name, home, others) in SECTIONS {
-                        a href=(home) aria-current=[is_in(home, others).then_some("page")] { (name) }
-                    }
-                }
+        }
+    }
+}
+
+fn top_bar(visit: &PageRequest) -> Markup {
+    let (site, has_access) = (&visit.site, visit.access > Access::None);
+    html! {
+        header.top-bar {
+            @if has_access { button #menu type="button" popovertarget="sidebar" aria-label="Menu" { (icon(MENU_ICON)) } }
+            a.brand href="/" { "Ottla" }
+            span.cluster {
+                @if has_access { "Cluster " strong { bdi { (site.cluster) } } ", seen from broker " (site.broker) }
+            }
+            button #pause type="button" hidden { span { "Pause updates" } }
+            button #theme type="button" aria-label="Toggle theme" title="Toggle theme" hidden { (icon(THEME_ICON)) }
+            @if let Some(login) = &visit.session.login {
+                (visit.any_form("/sign-out", &[], &html! { button { "Sign out " bdi { (login.user) } } }))
+            } @else if site.closed.is_some() || visit.access < Access::Full {
+                a.button href="/sign-in" { "Sign in" }
             }
         }
     }

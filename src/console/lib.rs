@@ -5,9 +5,13 @@
 //! and a bug in a page fails only that request.
 
 mod auth;
+mod binary;
 mod chart;
 mod decoding;
+mod dialog;
 mod dispatcher;
+mod field_filter;
+mod json;
 mod lag;
 mod layout;
 mod login_limits;
@@ -18,6 +22,7 @@ mod routes;
 mod scan;
 mod sessions;
 mod show;
+mod table;
 
 use std::io;
 use std::rc::Rc;

@@ -1,11 +1,15 @@
 //! The request and response types of page handlers.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::str::FromStr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use maud::{Markup, html};
+use ottla_client::Client;
 use ottla_command::connect::Failure;
+use tokio::time::Instant;
 
 use crate::sessions::Session;
 use ottla_web::guard::Access;
@@ -13,6 +17,8 @@ use ottla_web::site::Site;
 
 /// The number of list rows per page.
 const ROWS: usize = 50;
+/// The broker request timeout for read-only pages.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct PageRequest {
     pub(super) site: Rc<Site>,
@@ -28,6 +34,14 @@ pub(super) struct PageRequest {
 pub(super) enum PageResponse {
     Page {
         title: String,
+        /// The buttons beside the title.
+        actions: Markup,
+        body: Markup,
+    },
+    /// A change was rejected. The page shows the form again, with its input and the error.
+    Rejected {
+        title: String,
+        actions: Markup,
         body: Markup,
     },
     /// A change succeeded. The browser is redirected to `next`, which shows `notice`.
@@ -44,8 +58,17 @@ pub(super) enum PageResponse {
 pub(super) type PageResult = Result<PageResponse, Failure>;
 
 pub(super) fn page(title: impl Into<String>, body: Markup) -> PageResult {
+    page_with_actions(title, html! {}, body)
+}
+
+pub(super) fn page_with_actions(
+    title: impl Into<String>,
+    actions: Markup,
+    body: Markup,
+) -> PageResult {
     Ok(PageResponse::Page {
         title: title.into(),
+        actions,
         body,
     })
 }
@@ -68,6 +91,35 @@ pub(super) fn link(path: &str, fields: &[(&str, &str)]) -> String {
 }
 
 impl PageRequest {
+    /// Runs read-only work with one of the session's cached clients, or with a new client.
+    ///
+    /// A client has one request in flight per broker, so a page calls this for work that should run
+    /// concurrently with its other requests.
+    pub(super) async fn with_client<T>(
+        &self,
+        work: impl AsyncFnOnce(&mut Client) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (mut client, connected) = Box::pin(self.cached_or_new_client()).await?;
+        client.set_reads_committed(false);
+        let outcome = Box::pin(work(&mut client)).await?;
+        self.session.keep_client(client, connected);
+        Ok(outcome)
+    }
+
+    async fn cached_or_new_client(&self) -> Result<(Client, Instant), Failure> {
+        if let Some((mut client, connected)) = self.session.take_client() {
+            let before = client.brokers().clone();
+            // Discard the cached client if a broker may have restarted, because its connections
+            // would be dead.
+            if client.metadata(Some(&[]), false).await.is_ok() && *client.brokers() == before {
+                return Ok((client, connected));
+            }
+        }
+        let login = self.session.login.as_ref();
+        let client = self.site.connect(login, READ_TIMEOUT).await?;
+        Ok((client, Instant::now()))
+    }
+
     /// Returns the raw value of a field, or an empty string if the field is missing.
     pub(super) fn field(&self, name: &str) -> &str {
         self.fields
@@ -134,37 +186,31 @@ impl PageRequest {
 
     /// Paginates a list. Returns the items on the current page and the pager links.
     pub(super) fn paginate<'a, T>(&self, all: &'a [T]) -> (&'a [T], Markup) {
-        let last = all.len().div_ceil(ROWS).max(1);
+        let (range, links) = self.page_range(all.len());
+        (&all[range], links)
+    }
+
+    /// Returns the positions on the current page in a list of `total` items, and the pager links.
+    pub(super) fn page_range(&self, total: usize) -> (Range<usize>, Markup) {
+        let last = total.div_ceil(ROWS).max(1);
         let number = self.field("page").parse().unwrap_or(1).clamp(1, last);
-        let (start, end) = ((number - 1) * ROWS, all.len().min(number * ROWS));
+        let (start, end) = ((number - 1) * ROWS, total.min(number * ROWS));
         let to = |number: usize| self.with(&[("page", &number.to_string())]);
         let links = html! {
             @if last > 1 {
                 nav.pager aria-label="Pages" {
+                    span { (start + 1) " to " (end) " of " (total) }
                     @if number > 1 { a href=(to(number - 1)) rel="prev" { "Previous" } }
-                    span { (start + 1) " to " (end) " of " (all.len()) }
                     @if number < last { a href=(to(number + 1)) rel="next" { "Next" } }
                 }
             }
         };
-        (&all[start..end], links)
+        (start..end, links)
     }
 
     /// Renders a POST form, or nothing if the user lacks full access.
     pub(super) fn form(&self, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
         html! { @if self.access == Access::Full { (self.any_form(action, hidden, controls)) } }
-    }
-
-    /// Renders a POST form in a collapsed section with a title, or nothing if the user lacks full
-    /// access.
-    pub(super) fn collapsed_form(
-        &self,
-        title: &str,
-        action: &str,
-        hidden: &[(&str, &str)],
-        controls: &Markup,
-    ) -> Markup {
-        html! { @if self.access == Access::Full { details { summary { (title) } (self.any_form(action, hidden, controls)) } } }
     }
 
     pub(super) fn any_form(
@@ -182,11 +228,14 @@ impl PageRequest {
         }
     }
 
-    /// Renders a search form that filters this page's list by name.
+    /// Renders a search form that filters this page's list by name, and keeps its sort order.
     pub(super) fn search_form(&self, label: &str, more: &Markup) -> Markup {
         html! {
-            form role="search" action=(self.path) {
-                label { (label) input type="search" name="find" value=(self.field("find")); }
+            form.search role="search" action=(self.path) {
+                input type="search" name="find" value=(self.field("find")) aria-label=(label) placeholder=(label);
+                @for name in ["sort", "order"] {
+                    @if self.has(name) { input type="hidden" name=(name) value=(self.field(name)); }
+                }
                 (more)
                 button { "Find" }
             }

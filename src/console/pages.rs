@@ -1,10 +1,12 @@
 //! The console's pages, one file per page, each with the handlers for its forms.
 
 pub(super) mod acls;
+mod config_table;
 pub(super) mod configs;
 pub(super) mod group;
 pub(super) mod groups;
 pub(super) mod message;
+mod message_list;
 pub(super) mod messages;
 pub(super) mod overview;
 pub(super) mod partitions;
@@ -17,6 +19,7 @@ pub(super) mod subject;
 pub(super) mod subjects;
 mod tabs;
 pub(super) mod topic;
+mod topic_activity;
 pub(super) mod topics;
 pub(super) mod transactions;
 pub(super) mod users;

@@ -15,6 +15,8 @@ use tokio::time::Instant;
 /// How long broker connections are reused. After that the console reconnects, so the brokers check
 /// the password again.
 pub(super) const CLIENT_TTL: Duration = Duration::from_secs(60);
+/// A page uses at most two clients at a time.
+const IDLE_CLIENTS_MAX: usize = 2;
 const SESSION_TTL: Duration = Duration::from_secs(8 * 3600);
 const SESSIONS_MAX: usize = 256;
 /// The maximum number of sessions per user. At this limit the user's own oldest session is evicted,
@@ -32,8 +34,8 @@ pub(super) struct Session {
     /// The CSRF token that this session's forms must include.
     pub(super) token: String,
     began: Instant,
-    /// A cached client that no request is using, and the time at which it connected.
-    idle: RefCell<Option<(Client, Instant)>>,
+    /// The cached clients that no request is using, each with the time at which it connected.
+    idle: RefCell<Vec<(Client, Instant)>>,
 }
 
 impl Session {
@@ -51,18 +53,22 @@ impl Session {
     }
 
     pub(super) fn take_client(&self) -> Option<(Client, Instant)> {
-        self.idle
-            .take()
-            .filter(|(_, connected)| connected.elapsed() < CLIENT_TTL)
+        self.sweep();
+        self.idle.borrow_mut().pop()
     }
 
-    pub(super) fn keep_client(&self, client: Option<(Client, Instant)>) {
-        self.idle.replace(client);
+    pub(super) fn keep_client(&self, client: Client, connected: Instant) {
+        let mut idle = self.idle.borrow_mut();
+        if idle.len() < IDLE_CLIENTS_MAX {
+            idle.push((client, connected));
+        }
     }
 
-    /// Closes the cached client if it has expired.
+    /// Closes the cached clients that have expired.
     pub(super) fn sweep(&self) {
-        self.keep_client(self.take_client());
+        self.idle
+            .borrow_mut()
+            .retain(|(_, connected)| connected.elapsed() < CLIENT_TTL);
     }
 
     /// Returns the key for the per-user session limit. The console does not know which user a

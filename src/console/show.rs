@@ -1,7 +1,7 @@
 //! Formatting helpers for numbers, times, names, tables and form controls. `html!` escapes all
 //! interpolated text.
 
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 use ottla_command::position::Position;
 use ottla_command::times::parse_time;
 pub(super) use ottla_command::times::{format_span as span, format_time as time};
@@ -27,6 +27,23 @@ pub(super) fn count(number: impl ToString) -> String {
 
 pub(super) fn count_if_known(number: Option<i64>) -> String {
     number.map_or_else(|| UNKNOWN.to_owned(), count)
+}
+
+/// Formats a number that was converted to floating point for sorting or for a chart.
+pub(super) fn rounded(number: f64) -> String {
+    count(number.round())
+}
+
+/// Formats events per second. A slow rate keeps one decimal, so that it does not look like none.
+pub(super) fn per_second(rate: f64) -> String {
+    match rate {
+        _ if rate <= 0.0 || rate >= 9.95 => format!("{}/s", rounded(rate)),
+        _ => format!("{}/s", ((rate * 10.0).round() / 10.0).max(0.1)),
+    }
+}
+
+pub(super) fn bytes_per_second(rate: f64) -> String {
+    bytes(rate) + "/s"
 }
 
 /// Formats a count with its noun: "1 topic", "2 topics".
@@ -58,8 +75,8 @@ pub(super) fn bytes(mut amount: f64) -> String {
 pub(super) fn position(text: &str) -> Result<Position, String> {
     let wanted = || {
         format!(
-            "{text:?} is not one of start, end, an offset, +N, -N, or a time in UTC like \
-             2026-01-31 14:00"
+            "{text:?} is not one of start, end, an offset, +N, -N, an age like -1h, or a time in \
+             UTC like 2026-01-31 14:00"
         )
     };
     if text.as_bytes().get(4) != Some(&b'-') {
@@ -95,18 +112,44 @@ pub(super) fn state(is_good: bool, words: &str) -> Markup {
     html! { span class=(if is_good { "good" } else { "bad" }) { (words) } }
 }
 
+/// Renders a group's state as a badge.
+pub(super) fn group_state(state: &str) -> Markup {
+    let class = match state {
+        "Stable" => "badge ok",
+        "Empty" | "Dead" => "badge",
+        _ => "badge warn",
+    };
+    html! { span class=(class) { (state) } }
+}
+
+/// Renders one figure for a row of `.stats`.
+pub(super) fn stat(label: &str, value: impl Render) -> Markup {
+    html! { div.stat { span { (label) } strong { (value) } } }
+}
+
 /// Renders a table, or the text `empty` if there are no rows. A column name that starts with `#`
 /// marks a numeric column.
 pub(super) fn table(name: &str, columns: &[&str], rows: &Markup, empty: &str) -> Markup {
+    let head = html! {
+        @for column in columns {
+            th scope="col" class=[column.starts_with('#').then_some("num")] { (column.trim_start_matches('#')) }
+        }
+    };
+    table_frame(name, None, &head, rows, empty)
+}
+
+/// Renders a table from its heading cells and rows, in a region that scrolls if it is too wide.
+pub(super) fn table_frame(
+    name: &str,
+    class: Option<&str>,
+    head: &Markup,
+    rows: &Markup,
+    empty: &str,
+) -> Markup {
     html! {
-        @if rows.0.is_empty() { p.quiet { (empty) } } @else {
+        @if rows.0.is_empty() { p.empty { (empty) } } @else {
             div.scroll role="region" aria-label=(name) tabindex="0" {
-                table {
-                    thead { tr { @for column in columns {
-                        th scope="col" class=[column.starts_with('#').then_some("n")] { (column.trim_start_matches('#')) }
-                    } } }
-                    tbody { (rows) }
-                }
+                table class=[class] { thead { tr { (head) } } tbody { (rows) } }
             }
         }
     }
@@ -144,13 +187,17 @@ mod tests {
             ["0 B", "999 B", "1.0 kB", "12 kB", "2.5 GB"]
         );
         assert_eq!(
+            [0.0, 0.01, 2.0, 2.46, 1234.5].map(per_second),
+            ["0/s", "0.1/s", "2/s", "2.5/s", "1,235/s"]
+        );
+        assert_eq!(
             [5, 1000, 90_000, 604_800_000].map(span),
             ["5 ms", "1 second", "1.5 minutes", "7 days"]
         );
     }
 
     #[test]
-    fn timestamps_round_trip_and_non_utc_offsets_are_rejected() {
+    fn timestamps_round_trip_and_invalid_ones_are_rejected() {
         assert_eq!(time(1_700_000_000_050), "2023-11-14 22:13:20.050");
         assert_eq!(
             [time(-1), time(i64::MAX)],
@@ -159,6 +206,7 @@ mod tests {
         for typed in [
             "2023-11-14 22:13:20.050",
             "2023-11-14T22:13:20.05Z",
+            "2023-11-14T23:13:20.05+01:00",
             "2023-11-14 22:13:20.050999 UTC",
         ] {
             assert_eq!(
@@ -170,8 +218,6 @@ mod tests {
         assert_eq!(position("1970-01-02"), Ok(Position::Time(86_400_000)));
         assert_eq!(position("-5"), Ok(Position::BeforeEnd(5)));
         for typed in [
-            "2023-11-14T22:13+01:00",
-            "2023-11-14 22:13:20.5-01",
             "2023-02-30",
             "2023-1-1 2",
             "2023-1-1 1:1:1.é",

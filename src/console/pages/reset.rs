@@ -28,8 +28,8 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     };
     let field = |label, name, hint| input(label, name, visit.field(name), hint);
     let body = html! {
-        p { "Resets the committed offsets of group " (group_link(name)) ". Nothing changes until you confirm the preview." }
-        form action="/group/reset" {
+        p.intro { "Resets the committed offsets of group " (group_link(name)) ". Nothing changes until you confirm the preview." }
+        form.card action="/group/reset" {
             input type="hidden" name="group" value=(name);
             (field("To offset or time (UTC)", "to", "start, end, 2026-01-31 14:00"))
             (field("Or shift by this many records", "shift", "-10"))
@@ -73,8 +73,8 @@ async fn preview(visit: &PageRequest, client: &mut Client, group: &str) -> Resul
     let rows = html! {
         @for (key @ (topic, partition), after) in &after {
             tr {
-                td { (topic_link(topic)) } td.n { (partition) }
-                td.n { (before.get(key).map_or_else(|| "none".to_owned(), count)) } td.n { (count(after)) }
+                td { (topic_link(topic)) } td.num { (partition) }
+                td.num { (before.get(key).map_or_else(|| "none".to_owned(), count)) } td.num { (count(after)) }
                 td { @match before.get(key).map(|before| after - before) {
                     None => {}
                     Some(0) => "unchanged",
@@ -89,7 +89,7 @@ async fn preview(visit: &PageRequest, client: &mut Client, group: &str) -> Resul
         h2 { "Preview" }
         (table("Preview", &["Topic", "#Partition", "#Before", "#After", "Effect"], &rows, ""))
         @if let Some(members) = in_the_way { p.warning { "Stop " (members) " first: while a group has members, only its members can commit offsets." } }
-        (visit.form("/group/reset", &[("group", group), ("offsets", &encode_offsets(&after))], &html! { button { "Set these offsets" } }))
+        (visit.form("/group/reset", &[("group", group), ("offsets", &encode_offsets(&after))], &html! { button.primary { "Set these offsets" } }))
     })
 }
 

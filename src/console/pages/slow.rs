@@ -21,7 +21,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     let rows = html! {
         @for (broker, it) in shown {
             tr {
-                td.time { (time(it.time_ms)) } td.n { (broker) } td { (it.api) } td.n { (count(it.took_ms)) " ms" }
+                td.time { (time(it.time_ms)) } td.num { (broker) } td { (it.api) } td.num { (count(it.took_ms)) " ms" }
                 td { bdi { (it.principal) } } td { (it.address) }
             }
         }
@@ -35,7 +35,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         "From",
     ];
     let body = html! {
-        p {
+        p.intro {
             "Each broker's latest 100 requests that took 100 ms or more, excluding fetches and joins, which wait by design. "
             "Slow writes are usually caused by a disk or a replica: " code { "ottla doctor" } " checks both."
         }

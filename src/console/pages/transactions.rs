@@ -39,12 +39,12 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         @for known in shown {
             @let more = known.partitions().count().saturating_sub(PARTITIONS_NAMED_MAX);
             tr {
-                td { bdi { (known.told.transactional_id.as_str()) } } td { (known.told.transaction_state.as_str()) } td.n { (known.open_for()) }
+                td { bdi { (known.told.transactional_id.as_str()) } } td { (known.told.transaction_state.as_str()) } td.num { (known.open_for()) }
                 td {
                     @for (topic, partition) in known.partitions().take(PARTITIONS_NAMED_MAX) { div { (topic_link(topic)) ": " (partition) } }
                     @if more > 0 { div.quiet { "and " (count(more)) " more" } }
                 }
-                td.n { (known.told.producer_id) } td.n { (known.coordinator) }
+                td.num { (known.told.producer_id) } td.num { (known.coordinator) }
             }
         }
     };
@@ -69,7 +69,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         // every partition.
         div #transactions data-live[hanging.is_none()] { (listed) }
         h2 { "Hanging transactions" }
-        p { "A hanging transaction is open in a partition, but no coordinator will complete it. It blocks read_committed consumers." }
+        p.quiet { "A hanging transaction is open in a partition, but no coordinator will complete it. It blocks read_committed consumers." }
         form action="/transactions" { (input("In topic", "hanging", visit.field("hanging"), "all")) button { "Search" } }
         @if let Some(hanging) = hanging { (hanging) }
     };
@@ -94,7 +94,7 @@ async fn hanging(visit: &PageRequest, client: &mut Client) -> Result<Markup, Fai
     let rows = html! {
         @for it in &found {
             tr {
-                td { (topic_link(&it.start.topic)) } td.n { (it.start.partition) } td { bdi { (it.reason) } }
+                td { (topic_link(&it.start.topic)) } td.num { (it.start.partition) } td { bdi { (it.reason) } }
                 td { code { "ottla txn abort --hanging " (it.start.topic) } }
             }
         }
