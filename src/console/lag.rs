@@ -307,11 +307,3 @@ impl<'a> ClusterQuery<'a> {
         found
     }
 }
-
-/// Returns a group's committed offsets for one topic.
-pub(super) fn in_topic<'a>(
-    offsets: &'a BTreeMap<Partition, i64>,
-    topic: &str,
-) -> std::collections::btree_map::Range<'a, Partition, i64> {
-    offsets.range((topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX))
-}

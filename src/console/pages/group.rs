@@ -1,10 +1,10 @@
-//! The page for one group: its lag history, members and committed offsets.
+//! The page for one group: its lag history, its members, and the offset and owner of each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use ottla_admin::group_description::{Assignment, Member, describe_group};
-use ottla_admin::group_offsets::committed;
+use ottla_admin::group_offsets::{Partition, committed};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_command::host::units::now_ms;
@@ -12,13 +12,28 @@ use ottla_metrics::report::LagSample;
 use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_state::metadata::names::OFFSETS_TOPIC;
 
-use crate::chart::chart;
-use crate::lag::ClusterQuery;
-use crate::page_request::{PageRequest, PageResult, done, link, page};
+use crate::chart;
+use crate::dialog::dialog;
+use crate::lag::{ClusterQuery, PartitionBounds};
+use crate::page_request::{PageRequest, PageResult, done, link, page_with_actions};
 use crate::show;
-use crate::show::{count, count_if_known, counted, input, list, table, topic_link};
+use crate::show::{
+    count, count_if_known, counted, group_state, input, list, rounded, stat, topic_link,
+};
+use crate::table::{Column, Table};
 
 const MEMBERS_MAX: usize = 100;
+
+/// A partition that the group has an offset in, or that is assigned to one of its members.
+struct Row {
+    topic: String,
+    partition: i32,
+    committed: Option<i64>,
+    end: Option<i64>,
+    lag: Option<i64>,
+    /// The client id and the member id of the member that the partition is assigned to.
+    owner: Option<(String, String)>,
+}
 
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.field("group");
@@ -27,9 +42,11 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         describe_group(client, name).await?,
         committed(client, name).await?,
     );
+    let owners = owners(&group.members);
+    let topics = offsets.keys().chain(owners.keys());
     let mut survey = ClusterQuery::new(client);
     let bounds = survey
-        .bounds_by_name(offsets.keys().map(|(topic, _)| topic.as_str()).collect())
+        .bounds_by_name(topics.map(|(topic, _)| topic.as_str()).collect())
         .await?;
     let (lag, samples) = (bounds.lag(&offsets), history(&mut survey, name).await);
 
@@ -38,44 +55,119 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     let whole = samples
         .iter()
         .filter(|sample| usize::try_from(sample.partitions).is_ok_and(|it| it >= offsets.len()));
+    let now_ms = now_ms();
     let mut points: Vec<_> = whole
-        .map(|sample| ((now_ms() - sample.time_ms).max(0), sample.lag as f64))
+        .map(|sample| (sample.time_ms.min(now_ms), sample.lag as f64))
         .collect();
     let is_partial = points.is_empty() && !samples.is_empty();
-    points.extend(lag.map(|lag| (0, lag as f64)));
+    points.extend(lag.map(|lag| (now_ms, lag as f64)));
 
-    let all: Vec<_> = offsets.iter().collect();
-    let (shown, pager) = visit.paginate(&all);
-    let rows = html! {
-        @for (key @ (topic, partition), offset) in shown {
-            tr {
-                td { (topic_link(topic)) } td.n { (partition) }
-                td.n { a href=(link("/messages", &[("topic", topic), ("partition", &partition.to_string()), ("from", &offset.to_string())])) title="View the records from this offset" { (count(offset)) } }
-                td.n { (count_if_known(bounds.of(topic, *partition).map(|(_, end)| end))) }
-                td.n { (count_if_known(bounds.lag([(*key, *offset)]))) }
-            }
-        }
-    };
-    let delete = html! { (input("Type the group name to delete it and its offsets", "confirm", "", "")) button { "Delete" } };
+    let table = Table::sortable("Offsets", visit, columns());
+    let mut rows = rows(&offsets, &owners, &bounds);
+    table.sort(&mut rows);
+    let (shown, pager) = visit.paginate(&rows);
+    let protocol = html! { (group.kind.name()) @if let Some(it) = group.assignor() { " " small { bdi { (it) } } } };
     let body = html! {
-        p { a href=(link("/group/reset", &[("group", name)])) { "Reset offsets" } }
         div #group data-live {
             (show::gaps(&survey.gaps))
-            p {
-                (group.state) ", with " (counted(group.members.len(), "member")) ". Protocol: " (group.kind.name())
-                @if let Some(assignor) = group.assignor() { ", " bdi { (assignor) } } ". Coordinator: broker " (group.coordinator) "."
+            div.stats {
+                (stat("State", group_state(&group.state)))
+                (stat("Lag", count_if_known(lag)))
+                (stat("Members", count(group.members.len())))
+                (stat("Protocol", protocol))
+                (stat("Coordinator", format!("Broker {}", group.coordinator)))
             }
-            (chart("Lag", &points, |lag| count(lag.round()) + " records"))
+            div.charts { (chart::line("Lag", &[("Lag", points)], rounded)) }
             @if is_partial { p.quiet { "Earlier samples are omitted because they cover only some of these partitions." } }
             h2 { "Offsets" }
-            (table("Offsets", &["Topic", "#Partition", "#Committed", "#End", "#Lag"], &rows, "No committed offsets."))
+            (table.render(shown, "No committed offsets."))
             (pager)
             h2 { "Members" }
             (members(&group.members))
         }
-        (visit.collapsed_form("Delete this group", "/group/delete", &[("group", name)], &delete))
     };
-    page(format!("Group {name}"), body)
+    page_with_actions(format!("Group {name}"), actions(visit, name), body)
+}
+
+fn actions(visit: &PageRequest, name: &str) -> Markup {
+    let delete = html! {
+        p { "This deletes the group " strong { bdi { (name) } } " and its committed offsets, and cannot be undone. The group must have no members." }
+        (input("Type the group name to confirm", "confirm", "", ""))
+        button { "Delete" }
+    };
+    html! {
+        a.button href=(link("/group/reset", &[("group", name)])) { "Reset offsets" }
+        (dialog("Delete group", "danger", visit.form("/group/delete", &[("group", name)], &delete)))
+    }
+}
+
+/// Returns the member that each partition is assigned to.
+fn owners(members: &[Member]) -> BTreeMap<Partition, &Member> {
+    let mut owners = BTreeMap::new();
+    for member in members {
+        if let Assignment::Partitions(topics) = &member.share {
+            for (topic, partitions) in topics {
+                owners.extend(partitions.iter().map(|it| ((topic.clone(), *it), member)));
+            }
+        }
+    }
+    owners
+}
+
+fn rows(
+    offsets: &BTreeMap<Partition, i64>,
+    owners: &BTreeMap<Partition, &Member>,
+    bounds: &PartitionBounds,
+) -> Vec<Row> {
+    let partitions: BTreeSet<&Partition> = offsets.keys().chain(owners.keys()).collect();
+    let row = |key: &Partition| Row {
+        topic: key.0.clone(),
+        partition: key.1,
+        committed: offsets.get(key).copied(),
+        end: bounds.of(&key.0, key.1).map(|(_, end)| end),
+        lag: offsets.get(key).and_then(|it| bounds.lag([(key, it)])),
+        owner: owners
+            .get(key)
+            .map(|it| (it.client.clone(), member_name(it).to_owned())),
+    };
+    partitions.into_iter().map(row).collect()
+}
+
+#[rustfmt::skip]
+fn columns<'a>() -> Vec<Column<'a, Row>> {
+    vec![
+        Column::text("topic", "Topic", |it: &Row| &it.topic).with_cell(|it| topic_link(&it.topic)),
+        Column::number("partition", "Partition", |it: &Row| Some(it.partition.into()), rounded).with_cell(|it| html! { (it.partition) }),
+        Column::number("committed", "Committed", |it: &Row| Some(it.committed? as f64), rounded).with_cell(committed_cell),
+        Column::number("end", "End", |it: &Row| Some(it.end? as f64), rounded),
+        Column::number("lag", "Lag", |it: &Row| Some(it.lag? as f64), rounded),
+        Column::text("member", "Member", |it: &Row| it.owner.as_ref().map_or("", |it| &it.1)).with_cell(owner_cell).with_class("double"),
+    ]
+}
+
+fn committed_cell(row: &Row) -> Markup {
+    let Some(offset) = row.committed else {
+        return html! { span.quiet { "none" } };
+    };
+    let (partition, from) = (row.partition.to_string(), offset.to_string());
+    let fields = [
+        ("topic", &*row.topic),
+        ("partition", &partition),
+        ("from", &from),
+    ];
+    html! { a href=(link("/messages", &fields)) title="View the records from this offset" { (count(offset)) } }
+}
+
+fn owner_cell(row: &Row) -> Markup {
+    html! {
+        @if let Some((client, id)) = &row.owner { bdi { (id) } small { "client " bdi { (client) } } }
+        @else { span.quiet { "unassigned" } }
+    }
+}
+
+/// Returns the instance id of a static member, and the member id of any other.
+fn member_name(member: &Member) -> &str {
+    member.instance.as_ref().unwrap_or(&member.id)
 }
 
 /// Fails with `NoGroup` if the offsets topic does not exist yet. The first coordinator lookup
@@ -112,21 +204,24 @@ async fn history(survey: &mut ClusterQuery<'_>, group: &str) -> Vec<LagSample> {
 }
 
 fn members(all: &[Member]) -> Markup {
-    let rows = html! {
-        @for member in all.iter().take(MEMBERS_MAX) {
-            tr {
-                td { bdi { (member.instance.as_ref().unwrap_or(&member.id)) } } td { bdi { (member.client) } } td { (member.host.trim_start_matches('/')) }
-                td {
-                    @match &member.share {
-                        Assignment::Partitions(share) => @for (topic, partitions) in share { div { (topic_link(topic)) ": " (list(partitions)) } },
-                        Assignment::Other(bytes) => { (counted(*bytes, "byte")) }
-                    }
-                }
+    let assignment = |member: &Member| {
+        html! {
+            @match &member.share {
+                Assignment::Partitions(share) => @for (topic, partitions) in share { div { (topic_link(topic)) ": " (list(partitions)) } },
+                Assignment::Other(bytes) => { (counted(*bytes, "byte")) }
             }
         }
     };
+    let columns = vec![
+        Column::text("member", "Member", member_name),
+        Column::text("client", "Client", |it: &Member| &it.client).with_class("double"),
+        Column::text("host", "Host", |it: &Member| {
+            it.host.trim_start_matches('/')
+        }),
+        Column::plain("Partitions", assignment).with_class("whole"),
+    ];
     html! {
-        (table("Members", &["Member", "Client", "Host", "Partitions"], &rows, "No members."))
+        (Table::fixed("Members", columns).render(&all[..all.len().min(MEMBERS_MAX)], "No members."))
         @if all.len() > MEMBERS_MAX { p.quiet { "And " (count(all.len() - MEMBERS_MAX)) " more: " code { "ottla group members" } " shows all." } }
     }
 }

@@ -1,38 +1,30 @@
 //! The pages that list the share groups and show one of them.
 
 use maud::{Markup, html};
+use ottla_admin::configs::humanize;
 use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem};
 use ottla_admin::redrive::redrive as redrive_letters;
 use ottla_client::Client;
 use ottla_command::connect::Failure;
+use ottla_protocol::messages::admin::QueuePartition;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::groups::share::SHARE;
 use tokio::time::{Duration, Instant};
 
 use super::group::check_creates_nothing;
+use crate::dialog::dialog;
 use crate::lag::ClusterQuery;
-use crate::page_request::{PageRequest, PageResult, done, link, page};
+use crate::page_request::{PageRequest, PageResult, done, link, page, page_with_actions};
 use crate::show;
-use crate::show::{count, count_if_known, counted, queue_link, span, table, topic_link};
-use ottla_web::guard::Access;
+use crate::show::{
+    count, count_if_known, counted, group_state, queue_link, rounded, span, stat, topic_link,
+};
+use crate::table::{Column, Table};
 
 /// How long one redrive from the console sends letters.
 const REDRIVE_TIME: Duration = Duration::from_secs(10);
-
-fn figures(totals: Totals) -> Markup {
-    html! {
-        @for figure in [totals.waiting, totals.in_flight, totals.delayed, totals.dead_letters] { td.n { (count(figure)) } }
-        td.n { (totals.oldest_age_ms.map(span).unwrap_or_default()) }
-    }
-}
-
-const FIGURES: [&str; 5] = [
-    "#Waiting",
-    "#In flight",
-    "#Delayed",
-    "#Dead letters",
-    "#Oldest",
-];
+/// How long the list describes queues. Each takes its own requests.
+const DESCRIBE_TIME: Duration = Duration::from_secs(3);
 
 fn problems(queue: &Queue) -> impl Iterator<Item = String> {
     queue.partitions.iter().filter_map(|it| {
@@ -46,39 +38,107 @@ fn problems(queue: &Queue) -> impl Iterator<Item = String> {
     })
 }
 
-pub(crate) async fn list(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let (mut query, is_found) = (ClusterQuery::new(client), visit.name_filter());
-    let mut all = query.groups().await;
-    all.retain(|(_, group)| group.group_type == SHARE && is_found(&group.group_id));
-    let (groups, pager) = visit.paginate(&all);
+fn oldest(totals: Totals) -> String {
+    totals.oldest_age_ms.map_or_else(|| "–".to_owned(), span)
+}
 
-    let (mut queues, mut warnings) = (Vec::new(), std::mem::take(&mut query.gaps));
-    for (_, group) in groups {
-        match describe_queue(client, &group.group_id).await {
+/// A queue's row. Its figures are `None` until the queue has been described.
+#[derive(Default)]
+struct Row {
+    name: String,
+    members: Option<usize>,
+    totals: Option<Totals>,
+    lag: Option<i64>,
+}
+
+#[rustfmt::skip]
+fn columns<'a>() -> Vec<Column<'a, Row>> {
+    vec![
+        Column::text("name", "Queue", |it: &Row| &it.name).with_cell(|it| queue_link(&it.name)),
+        Column::number("members", "Members", |it: &Row| Some(it.members? as f64), rounded),
+        Column::number("waiting", "Waiting", |it: &Row| Some(it.totals?.waiting as f64), rounded),
+        Column::number("in-flight", "In flight", |it: &Row| Some(it.totals?.in_flight as f64), rounded),
+        Column::number("delayed", "Delayed", |it: &Row| Some(it.totals?.delayed as f64), rounded),
+        Column::number("dead-letters", "Dead letters", |it: &Row| Some(it.totals?.dead_letters as f64), rounded),
+        Column::number("lag", "Lag", |it: &Row| Some(it.lag? as f64), rounded),
+        Column::number("oldest", "Oldest", |it: &Row| Some(it.totals?.oldest_age_ms? as f64), rounded)
+            .with_cell(|it| html! { (oldest(it.totals.unwrap_or_default())) }),
+    ]
+}
+
+/// Fetches the figures of the queues in `rows`, and adds what went wrong to `warnings`.
+async fn describe_all(client: &mut Client, rows: &mut [Row], warnings: &mut Vec<String>) {
+    let until = Instant::now() + DESCRIBE_TIME;
+    for row in rows {
+        if Instant::now() > until {
+            warnings.push("describing all queues takes too long".to_owned());
+            break;
+        }
+        match describe_queue(client, &row.name).await {
             Ok(queue) => {
                 warnings.extend(problems(&queue).take(1));
-                queues.push(queue);
+                row.members = Some(queue.members);
+                row.totals = Some(Totals::of(&queue.partitions));
+                row.lag = Some(queue.partitions.iter().map(|it| it.lag.max(0)).sum());
             }
+            // The queue was deleted meanwhile.
             Err(Failure::NoGroup(_)) => {}
             Err(failure) => warnings.push(failure.to_string()),
         }
     }
+}
 
-    let rows = html! {
-        @for queue in &queues {
-            tr { td { (queue_link(&queue.group)) } td.n { (count(queue.members)) } (figures(Totals::of(&queue.partitions))) }
-        }
-    };
-    let columns = [&["Queue", "#Members"][..], &FIGURES].concat();
+pub(crate) async fn list(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (mut query, is_found) = (ClusterQuery::new(client), visit.name_filter());
+    let groups = query.groups().await.into_iter();
+    let mut all: Vec<Row> = groups
+        .filter(|(_, group)| group.group_type == SHARE && is_found(&group.group_id))
+        .map(|(_, group)| Row {
+            name: group.group_id.to_string(),
+            ..Row::default()
+        })
+        .collect();
+
+    let (table, mut warnings) = (Table::sortable("Queues", visit, columns()), query.gaps);
+    let (range, pager) = visit.page_range(all.len());
+    if table.sorted_by() == "name" {
+        table.sort(&mut all);
+        describe_all(client, &mut all[range.clone()], &mut warnings).await;
+    } else {
+        describe_all(client, &mut all, &mut warnings).await;
+        table.sort(&mut all);
+    }
+
     let body = html! {
         (visit.search_form("Name contains", &html! {}))
         div #queues data-live {
             (show::gaps(&warnings))
-            (table("Queues", &columns, &rows, "No queues found. A share consumer creates one."))
+            (table.render(&all[range], "No queues found. A share consumer creates one."))
             (pager)
         }
     };
     page("Queues", body)
+}
+
+fn partition_columns<'a>() -> Vec<Column<'a, QueuePartition>> {
+    fn offset(offset: i64) -> String {
+        count_if_known((offset >= 0).then_some(offset))
+    }
+    let figure = |heading, of: fn(&QueuePartition) -> String| {
+        Column::plain(heading, move |it: &QueuePartition| html! { (of(it)) }).with_class("num")
+    };
+    vec![
+        Column::plain("Topic", |it: &QueuePartition| topic_link(&it.topic)),
+        figure("Partition", |it| it.partition_index.to_string()),
+        figure("Waiting", |it| count(Totals::of([it]).waiting)),
+        figure("In flight", |it| count(it.in_flight)),
+        figure("Delayed", |it| count(it.delayed)),
+        figure("Dead letters", |it| count(it.dead_letters)),
+        figure("Oldest", |it| oldest(Totals::of([it]))),
+        figure("Lost", |it| count(it.lost)),
+        figure("Start", |it| offset(it.start_offset)),
+        figure("End", |it| offset(it.end_offset)),
+    ]
 }
 
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
@@ -93,44 +153,50 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         .filter(|it| !it.is_empty());
 
     let (shown, pager) = visit.paginate(&queue.partitions);
-    let known = |offset: i64| count_if_known((offset >= 0).then_some(offset));
-    let rows = html! {
-        @for it in shown {
-            tr {
-                td { (topic_link(&it.topic)) } td.n { (it.partition_index) } (figures(Totals::of([it])))
-                td.n { (count(it.lost)) } td.n { (known(it.start_offset)) } td.n { (known(it.end_offset)) }
-            }
-        }
-    };
-    let columns = [
-        &["Topic", "#Partition"][..],
-        &FIGURES,
-        &["#Lost", "#Start", "#End"],
-    ]
-    .concat();
-    let settings = html! {
-        @for (name, (value, _)) in configs.iter().filter(|(_, it)| it.1) { tr { td { (name) } td { bdi { (value) } } } }
-    };
+    let settings: Vec<(String, String)> = configs
+        .iter()
+        .filter(|(_, (_, is_set))| *is_set)
+        .map(|(name, (value, _))| {
+            (
+                name.clone(),
+                humanize(name, value).unwrap_or_else(|| value.clone()),
+            )
+        })
+        .collect();
+    let setting_columns = vec![
+        Column::plain("Name", |it: &(String, String)| html! { code { (it.0) } }),
+        Column::text("value", "Value", |it: &(String, String)| &it.1).with_class("whole"),
+    ];
+    let totals = Totals::of(&queue.partitions);
     let body = html! {
+        @if let Some(topic) = dead_letter_topic { p.intro { "Dead letters go to " (topic_link(topic)) "." } }
         div #queue data-live {
             (show::gaps(&problems(&queue).take(10).collect::<Vec<_>>()))
-            p { (queue.state) ", with " (counted(queue.members, "member")) "." }
-            (table("Totals", &FIGURES, &html! { tr { (figures(Totals::of(&queue.partitions))) } }, ""))
+            div.stats {
+                (stat("Members", html! { (count(queue.members)) " " (group_state(&queue.state)) }))
+                (stat("Waiting", count(totals.waiting)))
+                (stat("In flight", count(totals.in_flight)))
+                (stat("Delayed", count(totals.delayed)))
+                (stat("Dead letters", count(totals.dead_letters)))
+                (stat("Oldest", oldest(totals)))
+            }
             h2 { "Partitions" }
-            (table("Partitions", &columns, &rows, "The queue reads no topic."))
+            (Table::fixed("Partitions", partition_columns()).render(shown, "The queue reads no topic."))
             (pager)
-        }
-        @if let Some(topic) = dead_letter_topic {
-            h2 { "Dead letters" }
-            p { "Dead letters go to " (topic_link(topic)) "." @if visit.access == Access::Full { " Redrive sends the new ones back to their partitions, where plain consumers see them again." } }
-            (visit.form("/queue/redrive", &[("group", name)], &html! { button { "Redrive" } }))
         }
         @if !configs.is_empty() {
             h2 { "Configs" }
-            (table("Configs", &["Name", "Value"], &settings, "All configs have their default values."))
+            (Table::fixed("Configs", setting_columns).render(&settings, "All configs have their default values."))
         }
     };
-    page(format!("Queue {name}"), body)
+    let redrive = html! {
+        p { "This sends the new dead letters back to their partitions, where plain consumers also see them again." }
+        button.primary { "Redrive" }
+    };
+    let actions = html! {
+        @if dead_letter_topic.is_some() { (dialog("Redrive dead letters", "", visit.form("/queue/redrive", &[("group", name)], &redrive))) }
+    };
+    page_with_actions(format!("Queue {name}"), actions, body)
 }
 
 pub(crate) async fn redrive(visit: &PageRequest, client: &mut Client) -> PageResult {
