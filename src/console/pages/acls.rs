@@ -13,8 +13,10 @@ use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeConfigsRequest};
 use ottla_state::access::{Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceType};
 
-use crate::page_request::{PageRequest, PageResult, done, page};
-use crate::show::{checkbox, choice, input, table};
+use crate::dialog::dialog;
+use crate::page_request::{PageRequest, PageResult, done, page, page_with_actions};
+use crate::show::{checkbox, choice, input};
+use crate::table::{Column, Table};
 
 const RESOURCES: [ResourceType; 4] = [
     ResourceType::Topic,
@@ -29,45 +31,70 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
             let how = html! { code { "ottla cluster certs --dir certs" } " prints the settings that secure the cluster." };
             return page(
                 "ACLs",
-                html! { p { "This cluster has no ACLs: all clients have full access. " (how) } },
+                html! { p.empty { "This cluster has no ACLs: all clients have full access. " (how) } },
             );
         }
         all => (all?, visit.name_filter()),
     };
     all.retain(|acl| is_found(&acl.principal) || is_found(&acl.name));
+    let table = Table::sortable("ACLs", visit, columns(visit));
+    table.sort(&mut all);
     let (shown, pager) = visit.paginate(&all);
 
     let operations: Vec<&str> = Operation::ALL.iter().map(|it| it.name()).collect();
     let controls = html! {
         (input("User, or * for all", "principal", "", ""))
-        (choice("Permission", "permission", &[Permission::Allow.name(), Permission::Deny.name()], ""))
-        (choice("Operation", "operation", &operations, Operation::Read.name()))
-        (choice("Resource type", "resource", &RESOURCES.map(ResourceType::name), ""))
-        (input("Resource name, or * for all", "name", "", ""))
-        (checkbox("Match as a prefix", "prefix", false))
+        div.field-row {
+            (choice("Permission", "permission", &[Permission::Allow.name(), Permission::Deny.name()], ""))
+            (choice("Operation", "operation", &operations, Operation::Read.name()))
+        }
+        div.field-row {
+            (choice("Resource type", "resource", &RESOURCES.map(ResourceType::name), ""))
+            (input("Resource name, or * for all", "name", "", ""))
+        }
+        (checkbox("Match the name as a prefix", "prefix", false))
         (input("Host", "host", rules::ALL, ""))
-        button { "Add" }
+        button.primary { "Create" }
     };
-    let columns = [
-        "User",
-        "Permission",
-        "Operation",
-        "Resource type",
-        "Name",
-        "Host",
-        "Action",
-    ];
     let body = html! {
+        p.intro { "An operation is allowed if an ACL allows it and no ACL denies it. " code { "ottla acl why" } " explains a specific decision." }
         @if is_enforced(client).await? == Some(false) {
             p.warning { "These ACLs are not enforced: all clients have full access. Run " code { "ottla acl enforce" } " to enforce them." }
         }
-        p { "An operation is allowed if an ACL allows it and no ACL denies it. " code { "ottla acl why" } " explains a specific decision." }
         (visit.search_form("User or name contains", &html! {}))
-        (visit.collapsed_form("Add an ACL", "/acls/add", &[], &controls))
-        (table("ACLs", &columns, &html! { @for acl in shown { (row(visit, acl)) } }, "No ACLs found."))
+        (table.render(shown, "No ACLs found."))
         (pager)
     };
-    page("ACLs", body)
+    let create = dialog(
+        "Create ACL",
+        "primary",
+        visit.form("/acls/add", &[], &controls),
+    );
+    page_with_actions("ACLs", create, body)
+}
+
+fn columns(visit: &PageRequest) -> Vec<Column<'_, Acl>> {
+    let permission = |acl: &Acl| {
+        let is_allowed = acl.permission == Permission::Allow;
+        html! { span.badge.ok[is_allowed].danger[!is_allowed] { (acl.permission.name()) } }
+    };
+    let name = |acl: &Acl| {
+        html! { @if acl.pattern == Pattern::Prefixed { span.badge { "prefix" } " " } bdi { (acl.name) } }
+    };
+    vec![
+        Column::text("user", "User", |it: &Acl| &it.principal),
+        Column::text("permission", "Permission", |it: &Acl| it.permission.name())
+            .with_cell(permission),
+        Column::text("operation", "Operation", |it: &Acl| it.operation.name()),
+        Column::text("resource", "Resource type", |it: &Acl| {
+            it.resource_type.name()
+        }),
+        Column::text("name", "Name", |it: &Acl| &it.name)
+            .with_cell(name)
+            .with_class("double"),
+        Column::text("host", "Host", |it: &Acl| &it.host),
+        Column::actions(|acl: &Acl| delete_dialog(visit, acl)),
+    ]
 }
 
 /// Returns whether ACLs are enforced, or `None` if the user is not allowed to query the setting.
@@ -91,7 +118,7 @@ async fn is_enforced(client: &mut Client) -> Result<Option<bool>, ClientError> {
         .map(|told| !told.configs.is_empty()))
 }
 
-fn row(visit: &PageRequest, acl: &Acl) -> Markup {
+fn delete_dialog(visit: &PageRequest, acl: &Acl) -> Markup {
     let is_prefix = acl.pattern == Pattern::Prefixed;
     let hidden = [
         ("principal", acl.principal.as_str()),
@@ -102,14 +129,13 @@ fn row(visit: &PageRequest, acl: &Acl) -> Markup {
         ("host", &acl.host),
         (if is_prefix { "prefix" } else { "literal" }, "on"),
     ];
-    html! {
-        tr {
-            @for (_, text) in &hidden[..4] { td { bdi { (text) } } }
-            td { @if is_prefix { span.tag { "prefix" } " " } bdi { (acl.name) } }
-            td { (acl.host) }
-            td { (visit.form("/acls/delete", &hidden, &html! { button { "Delete" } })) }
-        }
-    }
+    let controls =
+        html! { p { "Delete this ACL?" } p { code { bdi { (acl) } } } button { "Delete ACL" } };
+    dialog(
+        "Delete",
+        "danger",
+        visit.form("/acls/delete", &hidden, &controls),
+    )
 }
 
 /// Builds an ACL from the form fields, without trimming or normalizing its names.

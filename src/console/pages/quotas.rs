@@ -8,8 +8,10 @@ use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpDa
 use ottla_protocol::messages::describe_client_quotas::{EntityData, EntryData};
 use ottla_state::access::{EntityType, Quota};
 
-use crate::page_request::{PageRequest, PageResult, done, page};
-use crate::show::{choice, input, table};
+use crate::dialog::dialog;
+use crate::page_request::{PageRequest, PageResult, done, page_with_actions};
+use crate::show::{choice, count, input};
+use crate::table::{Column, Table};
 
 const KINDS: [(EntityType, &str); 3] = [
     (EntityType::User, "User"),
@@ -28,48 +30,90 @@ fn name(entry: &EntryData, kind: EntityType) -> &str {
     part.map_or("", |part| part.entity_name.as_deref().unwrap_or(DEFAULT))
 }
 
+/// One quota of one entity.
+struct Row {
+    /// The entity's name for each of [`KINDS`], or an empty string.
+    names: [String; 3],
+    quota: String,
+    rate: f64,
+}
+
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let (mut all, is_found) = (describe(client, &[]).await?, visit.name_filter());
-    all.retain(|entry| KINDS.iter().any(|(kind, _)| is_found(name(entry, *kind))));
-    all.sort_by_cached_key(|entry| KINDS.map(|(kind, _)| name(entry, kind).to_owned()));
+    let (entries, is_found) = (describe(client, &[]).await?, visit.name_filter());
+    let mut all = Vec::new();
+    for entry in &entries {
+        all.extend(entry.values.iter().map(|it| Row {
+            names: KINDS.map(|(kind, _)| name(entry, kind).to_owned()),
+            quota: it.key.to_string(),
+            rate: it.value,
+        }));
+    }
+    all.retain(|row| row.names.iter().any(|name| is_found(name)));
+    all.sort_by(|a, b| a.names.cmp(&b.names));
+
+    let columns = vec![
+        Column::text("user", "User", |it: &Row| &it.names[0]),
+        Column::text("client", "Client id", |it: &Row| &it.names[1]).with_class("double"),
+        Column::text("address", "Address", |it: &Row| &it.names[2]),
+        Column::text("quota", "Quota", |it: &Row| &it.quota).with_class("double"),
+        Column::number(
+            "rate",
+            "Rate per second",
+            |it: &Row| Some(it.rate),
+            format_rate,
+        ),
+        Column::actions(|row: &Row| delete_dialog(visit, row)),
+    ];
+    let table = Table::sortable("Quotas", visit, columns);
+    table.sort(&mut all);
     let (shown, pager) = visit.paginate(&all);
 
     let quotas: Vec<&str> = Quota::ALL.iter().map(|quota| quota.name()).collect();
     let controls = html! {
         @for (kind, label) in KINDS { (input(label, kind.name(), "", &format!("a name, or {DEFAULT}"))) }
-        (choice("Quota", "quota", &quotas, "")) (input("Rate per second", "rate", "", "10000000"))
-        button { "Set" }
+        div.field-row { (choice("Quota", "quota", &quotas, "")) (input("Rate per second", "rate", "", "10000000")) }
+        button.primary { "Set" }
     };
-    let columns = [
-        "User",
-        "Client id",
-        "Address",
-        "Quota",
-        "#Rate per second",
-        "Action",
-    ];
     let body = html! {
-        p { "Each broker enforces quotas independently. " (DEFAULT) " applies to every user, client id or address without its own quota." }
+        p.intro { "Each broker enforces quotas independently. " (DEFAULT) " applies to every user, client id or address without its own quota." }
         (visit.search_form("Name contains", &html! {}))
-        (visit.collapsed_form("Set a quota", "/quotas/set", &[], &controls))
-        (table("Quotas", &columns, &html! { @for entry in shown { (rows(visit, entry)) } }, "No quotas found."))
+        (table.render(shown, "No quotas found."))
         (pager)
     };
-    page("Quotas", body)
+    let set = dialog(
+        "Set quota",
+        "primary",
+        visit.form("/quotas/set", &[], &controls),
+    );
+    page_with_actions("Quotas", set, body)
 }
 
-fn rows(visit: &PageRequest, entry: &EntryData) -> Markup {
-    let [user, client, address] = KINDS.map(|(kind, _)| (kind.name(), name(entry, kind)));
-    html! {
-        @for set in &entry.values {
-            @let hidden = [user, client, address, ("quota", set.key.as_str()), ("delete", "on")];
-            tr {
-                @for (_, text) in &hidden[..4] { td { bdi { (text) } } }
-                td.n { (set.value) }
-                td { (visit.form("/quotas/set", &hidden, &html! { button { "Delete" } })) }
-            }
-        }
+fn format_rate(rate: f64) -> String {
+    match rate.fract() == 0.0 {
+        true => count(rate),
+        false => rate.to_string(),
     }
+}
+
+fn delete_dialog(visit: &PageRequest, row: &Row) -> Markup {
+    let parts = || KINDS.iter().zip(&row.names);
+    let mut hidden = vec![("quota", row.quota.as_str()), ("delete", "on")];
+    hidden.extend(parts().map(|((kind, _), name)| (kind.name(), name.as_str())));
+    let controls = html! {
+        p {
+            "Delete " code { (row.quota) } " for "
+            @for (at, ((_, label), name)) in parts().filter(|it| !it.1.is_empty()).enumerate() {
+                @if at > 0 { " and " } (label.to_lowercase()) " " strong { bdi { (name) } }
+            }
+            "?"
+        }
+        button { "Delete quota" }
+    };
+    dialog(
+        "Delete",
+        "danger",
+        visit.form("/quotas/set", &hidden, &controls),
+    )
 }
 
 pub(crate) async fn set(visit: &PageRequest, client: &mut Client) -> PageResult {

@@ -4,16 +4,16 @@ use maud::{Markup, html};
 use ottla_admin::registry::{self, RegisteredSchema, RegistryError, escape};
 use ottla_admin::schema_diff::{diff, pretty};
 use ottla_client::Client;
-use ottla_command::connect::Failure;
 use ottla_state::schemas::names::{context_of, qualify};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::subjects::{
-    ROWS_TIME, VERSION_COLUMNS, deleted_tag, error_page, id_link, latest_version, subject_link,
-    version_cells,
+    ROWS_TIME, deleted_tag, error_page, id_link, latest_version, register_dialog,
+    requested_subject, subject_link,
 };
-use crate::page_request::{PageRequest, PageResponse, PageResult, link, page};
+use crate::dialog::dialog;
+use crate::page_request::{PageRequest, PageResponse, PageResult, link, page, page_with_actions};
 use crate::show::{UNKNOWN, counted, input, table, time};
 
 /// The maximum number of bytes shown of a schema or a difference.
@@ -21,14 +21,6 @@ const SHOWN_BYTES_MAX: usize = 512 << 10;
 /// The number of unchanged lines shown before and after each change.
 const CONTEXT_LINES: usize = 8;
 const REFERRERS_MAX: usize = 50;
-
-fn requested_subject(visit: &PageRequest) -> Result<&str, Failure> {
-    // The name is not trimmed, because a subject may begin or end with a space.
-    match visit.field("subject") {
-        "" => Err(Failure::Usage("subject: expected a name".to_owned())),
-        name => Ok(name),
-    }
-}
 
 /// Fetches a version even if it is soft-deleted. `None` means the latest.
 async fn fetch(
@@ -79,20 +71,20 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     let text = pretty(it.schema_type(), &it.schema);
     let shown = &text[..text.floor_char_boundary(SHOWN_BYTES_MAX)];
     let body = html! {
-        p {
+        p.intro {
             "Compatibility " strong { (config["compatibilityLevel"].as_str().unwrap_or(UNKNOWN)) }
             ", mode " strong { (mode["mode"].as_str().unwrap_or(UNKNOWN)) } "."
             @if it.subject != name { " This name stands for " (subject_link(&it.subject)) "." }
         }
         h2 { "Version " (it.version) (deleted_tag(it.deleted)) }
-        p {
+        p.quiet {
             (it.schema_type()) ", " (id_link(it.id, &it.subject))
             @if let Some(guid) = &it.guid { ", GUID " code { (guid) } }
             @if let Some(at) = it.ts { ", registered " (time(at)) " UTC" }
         }
         (text_block("Schema", &html! { (shown) }))
         @if shown.len() < text.len() { p.warning { "The schema is too long to show in full." } }
-        p { a href=(version_url("/subject/schema", &it.subject, it.version)) { "Download the schema" } }
+        p { a.button href=(version_url("/subject/schema", &it.subject, it.version)) { "Download the schema" } }
         (references(&it, &referrers))
         @for (heading, value) in [("Metadata", &it.metadata), ("Rules", &it.rule_set)] {
             @if let Some(value) = value { h2 { (heading) } (text_block(heading, &html! { (format!("{value:#}")) })) }
@@ -100,7 +92,22 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         @if !numbers.is_empty() { h2 { "Versions" } (history) }
         @if let [.., old, new] = numbers[..] { (compare_form(&it.subject, old, new)) }
     };
-    page(title, body)
+    let actions = html! {
+        // The form contains the whole schema, so it has the same size limit.
+        @if shown.len() == text.len() { (register_dialog(visit, "New version", &it)) }
+        @if !it.deleted { (delete_dialog(visit, &it.subject)) }
+    };
+    page_with_actions(title, actions, body)
+}
+
+fn delete_dialog(visit: &PageRequest, subject: &str) -> Markup {
+    let controls = html! {
+        p { "This soft-deletes all versions of " strong { bdi { (subject) } } ". Existing records can still be read, because their schemas remain available by id." }
+        (input("Type the subject name to confirm", "confirm", "", ""))
+        button { "Delete" }
+    };
+    let form = visit.form("/subject/delete", &[("subject", subject)], &controls);
+    dialog("Delete subject", "danger", form)
 }
 
 fn text_block(label: &str, text: &Markup) -> Markup {
@@ -114,7 +121,7 @@ fn references(version: &RegisteredSchema, referrers: &[i32]) -> Markup {
             tr {
                 td { bdi { (it.name) } }
                 td { a href=(version_url("/subject", &subject, it.version)) { bdi { (subject) } } }
-                td.n { (it.version) }
+                td.num { (it.version) }
             }
         }
     };
@@ -174,6 +181,19 @@ async fn version_table(
     };
     let columns = [&["Version"][..], &VERSION_COLUMNS, &["Difference"]].concat();
     html! { (table("Versions", &columns, &rows, "")) (pager) }
+}
+
+/// The columns that [`version_cells`] fills.
+const VERSION_COLUMNS: [&str; 3] = ["#Id", "Type", "Registered (UTC)"];
+
+fn version_cells(version: Option<&RegisteredSchema>) -> Markup {
+    html! {
+        @if let Some(it) = version {
+            td.num { (it.id) } td { (it.schema_type()) } td.time { (it.ts.map(time).unwrap_or_default()) }
+        } @else {
+            td.num { (UNKNOWN) } td { (UNKNOWN) } td { (UNKNOWN) }
+        }
+    }
 }
 
 fn compare_form(subject: &str, old: i32, new: i32) -> Markup {

@@ -1,16 +1,21 @@
-//! The pages that list the schema registry's subjects: all of them, or those of one topic.
+//! The pages that list the schema registry's subjects: all of them, or those of one topic, and
+//! the forms that register a schema and delete a subject.
 
 use maud::{Markup, html};
-use ottla_admin::registry::{self, RegisteredSchema, RegistryError, escape};
+use ottla_admin::registry::{self, Reference, RegisteredSchema, RegistryError, escape};
+use ottla_admin::schema_diff::pretty;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_state::schemas::names::split;
+use serde_json::{Value, json};
 use tokio::time::{Duration, Instant};
 
-use super::tabs::{requested_topic, tabs};
-use crate::page_request::{PageRequest, PageResult, link, page};
-use crate::show::{UNKNOWN, checkbox, counted, input, table, time};
+use super::tabs::{Tab, requested_topic, topic_page};
+use crate::dialog::dialog;
+use crate::page_request::{PageRequest, PageResult, done, link, page, page_with_actions};
+use crate::show::{UNKNOWN, checkbox, choice, counted, input, time};
+use crate::table::{Column, Table};
 
 /// How long a table's rows are fetched. Each takes a request, which returns a whole schema.
 pub(super) const ROWS_TIME: Duration = Duration::from_secs(3);
@@ -42,14 +47,15 @@ pub(crate) async fn list(visit: &PageRequest, client: &mut Client) -> PageResult
     };
     let empty = "No subjects found. A serializer or `ottla schema register` creates one.";
     let subjects = subject_table(visit, client, &names, empty).await;
-    page(
+    page_with_actions(
         "Schemas",
+        register_dialog(visit, "Register schema", &RegisteredSchema::default()),
         html! { (visit.search_form("Subject contains", &filters)) (subjects) },
     )
 }
 
 pub(crate) async fn of_topic(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let (topic, _) = requested_topic(visit, client).await?;
+    let (topic, metadata) = requested_topic(visit, client).await?;
     let title = format!("Topic {topic}");
     let target = format!(
         "/subjects?subjectPrefix={}",
@@ -63,7 +69,7 @@ pub(crate) async fn of_topic(visit: &PageRequest, client: &mut Client) -> PageRe
 
     let empty = format!("No subject is named after this topic, such as {topic}-value.");
     let subjects = subject_table(visit, client, &names, &empty).await;
-    page(title, html! { (tabs(visit, &topic)) (subjects) })
+    topic_page(visit, client, &metadata, Tab::Subjects, &subjects).await
 }
 
 /// Returns whether a subject, in any context, is the topic's name followed by `key`, `value` or a
@@ -89,20 +95,28 @@ async fn subject_table(
         subjects.push((name, latest));
     }
 
-    let rows = html! {
-        @for (name, latest) in &subjects {
-            tr {
-                td { (subject_link(name)) (deleted_tag(latest.as_ref().is_some_and(|it| it.deleted))) }
-                td.n { (latest.as_ref().map_or_else(|| UNKNOWN.to_owned(), |it| it.version.to_string())) }
-                (version_cells(latest.as_ref()))
-            }
-        }
+    type Row<'a> = (&'a String, Option<RegisteredSchema>);
+    let name = |(name, latest): &Row| {
+        html! { (subject_link(name)) (deleted_tag(latest.as_ref().is_some_and(|it| it.deleted))) }
     };
-    let columns = [&["Subject", "#Latest version"][..], &VERSION_COLUMNS].concat();
+    let of_latest = |heading, class, of: fn(&RegisteredSchema) -> String| {
+        let cell = move |it: &Row| html! { (it.1.as_ref().map_or_else(|| UNKNOWN.to_owned(), of)) };
+        Column::plain(heading, cell).with_class(class)
+    };
+    let columns = vec![
+        Column::plain("Subject", name),
+        of_latest("Latest version", "num", |it| it.version.to_string()),
+        of_latest("Id", "num", |it| it.id.to_string()),
+        of_latest("Type", "nowrap", |it| it.schema_type().to_owned()),
+        of_latest("Registered (UTC)", "time whole", |it| {
+            it.ts.map(time).unwrap_or_default()
+        }),
+    ];
+    let table = Table::fixed("Subjects", columns);
     html! {
-        @if !names.is_empty() { p { (counted(names.len(), "subject")) "." } }
-        (table("Subjects", &columns, &rows, empty))
+        (table.render(&subjects, empty))
         (pager)
+        @if !names.is_empty() && pager.0.is_empty() { p.quiet { (counted(names.len(), "subject")) "." } }
     }
 }
 
@@ -119,21 +133,8 @@ pub(super) async fn latest_version(
     }
 }
 
-/// The columns that [`version_cells`] fills.
-pub(super) const VERSION_COLUMNS: [&str; 3] = ["#Id", "Type", "Registered (UTC)"];
-
-pub(super) fn version_cells(version: Option<&RegisteredSchema>) -> Markup {
-    html! {
-        @if let Some(it) = version {
-            td.n { (it.id) } td { (it.schema_type()) } td.time { (it.ts.map(time).unwrap_or_default()) }
-        } @else {
-            td.n { (UNKNOWN) } td { (UNKNOWN) } td { (UNKNOWN) }
-        }
-    }
-}
-
 pub(super) fn deleted_tag(is_deleted: bool) -> Markup {
-    html! { @if is_deleted { " " span.tag { "soft-deleted" } } }
+    html! { @if is_deleted { " " span.badge.warn { "soft-deleted" } } }
 }
 
 pub(super) fn subject_link(subject: &str) -> Markup {
@@ -146,20 +147,103 @@ pub(super) fn id_link(id: i32, subject: &str) -> Markup {
     html! { a href=(to) { "schema " (id) } }
 }
 
+/// Renders the form that registers a schema, filled in with an existing version or with nothing.
+pub(super) fn register_dialog(
+    visit: &PageRequest,
+    button: &str,
+    from: &RegisteredSchema,
+) -> Markup {
+    let (subject, references) = (
+        &from.subject,
+        from.references.as_deref().unwrap_or_default(),
+    );
+    let text = match from.schema.is_empty() {
+        true => String::new(),
+        false => pretty(from.schema_type(), &from.schema),
+    };
+    let controls = html! {
+        div.field-row {
+            (input("Subject", "subject", subject, "orders-value"))
+            (choice("Type", "type", &["AVRO", "PROTOBUF", "JSON"], from.schema_type()))
+        }
+        label { "Schema" textarea name="schema" rows="14" required spellcheck="false" { (text) } }
+        @if !references.is_empty() { (input("References, as JSON", "references", &json!(references).to_string(), "")) }
+        button.primary { "Register" }
+    };
+    dialog(
+        button,
+        "primary",
+        visit.form("/subject/register", &[], &controls),
+    )
+}
+
+pub(super) fn requested_subject(visit: &PageRequest) -> Result<&str, Failure> {
+    // The name is not trimmed, because a subject may begin or end with a space.
+    match visit.field("subject") {
+        "" => Err(Failure::Usage("subject: expected a name".to_owned())),
+        name => Ok(name),
+    }
+}
+
+pub(crate) async fn register(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let subject = requested_subject(visit)?;
+    let references: Vec<Reference> = visit.read("references", |text| match text {
+        "" => Ok(Vec::new()),
+        _ => serde_json::from_str(text).map_err(|error| error.to_string()),
+    })?;
+    // Browsers submit the line breaks of a text area as CRLF.
+    let schema = visit.field("schema").replace("\r\n", "\n");
+    let body =
+        json!({"schema": schema, "schemaType": visit.field("type"), "references": references});
+
+    let target = format!("/subjects/{}/versions", escape(subject));
+    let response: Value = registry::call(client, "POST", &target, Some(&body))
+        .await
+        .map_err(|error| failure("registering the schema", error))?;
+    done(
+        format!("The schema is registered with id {}.", response["id"]),
+        link("/subject", &[("subject", subject)]),
+    )
+}
+
+/// Soft-deletes a subject. Its schemas stay available by id, so existing records remain readable.
+pub(crate) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let subject = requested_subject(visit)?;
+    if visit.field("confirm").trim() != subject.trim() {
+        return Err(Failure::Usage(format!(
+            "Nothing was deleted: type {subject} to confirm."
+        )));
+    }
+    let target = format!("/subjects/{}", escape(subject));
+    registry::call::<Value>(client, "DELETE", &target, None)
+        .await
+        .map_err(|error| failure("deleting the subject", error))?;
+    done(
+        format!("Subject {subject} was soft-deleted."),
+        "/schemas".to_owned(),
+    )
+}
+
 /// Returns the page for a failed registry request. A cluster without a registry is not a failure:
 /// the page says how to enable it.
 pub(super) fn error_page(title: &str, error: RegistryError) -> PageResult {
-    let (status, code, message) = match error {
-        RegistryError::Failed(failure) => return Err(failure),
+    match error {
+        RegistryError::Api { code, message, .. } if NOT_ENABLED.contains(&code) => {
+            page(title, html! { p.warning { (message) } })
+        }
+        error => Err(failure("reading the schema registry", error)),
+    }
+}
+
+fn failure(what: &str, error: RegistryError) -> Failure {
+    let (status, message) = match error {
+        RegistryError::Failed(failure) => return failure,
         RegistryError::Api {
-            status,
-            code,
-            message,
-        } => (status, code, message),
+            status, message, ..
+        } => (status, message),
     };
-    let what = "reading the schema registry".to_owned();
-    Err(match status {
-        _ if NOT_ENABLED.contains(&code) => return page(title, html! { p.warning { (message) } }),
+    let what = what.to_owned();
+    match status {
         403 => Failure::Client(ClientError::Refused {
             what,
             code: ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -171,7 +255,7 @@ pub(super) fn error_page(title: &str, error: RegistryError) -> PageResult {
             what,
             problem: message,
         },
-    })
+    }
 }
 
 #[cfg(test)]

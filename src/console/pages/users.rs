@@ -1,13 +1,18 @@
 //! The page for managing users who authenticate with a password.
 
-use maud::html;
+use maud::{Markup, html};
 use ottla_admin::users::{delete_password, describe, mechanisms, set_password};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
 use ottla_command::value;
 
-use crate::page_request::{PageRequest, PageResult, done, link, page};
-use crate::show::{input, table};
+use crate::dialog::dialog;
+use crate::page_request::{PageRequest, PageResult, done, link, page_with_actions};
+use crate::show::input;
+use crate::table::{Column, Table};
+
+/// A user's name and mechanisms.
+type Row = (String, String);
 
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let (mut all, is_found) = (describe(client, None).await?, visit.name_filter());
@@ -15,30 +20,50 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     all.sort_by(|a, b| a.user.cmp(&b.user));
     let (shown, pager) = visit.paginate(&all);
 
-    let rows = html! {
-        @for it in shown {
-            tr {
-                td { bdi { (it.user.as_str()) } } td { (mechanisms(it).join(", ")) }
-                td { a href=(link("/acls", &[("find", &format!("User:{}", it.user))])) { "ACLs" } }
-            }
-        }
-    };
-    let set = html! {
-        (input("User", "user", "", ""))
-        label { "Password" input type="password" name="password" required autocomplete="new-password"; }
-        button { "Set the password" }
-    };
-    let delete =
-        html! { (input("User (ACLs and quotas are kept)", "user", "", "")) button { "Delete" } };
+    let rows: Vec<Row> = shown
+        .iter()
+        .map(|it| (it.user.to_string(), mechanisms(it).join(", ")))
+        .collect();
+    let columns = vec![
+        Column::text("name", "User", |it: &Row| &it.0),
+        Column::text("mechanisms", "Mechanisms", |it: &Row| &it.1).with_class("whole"),
+        Column::actions(|it: &Row| row_actions(visit, &it.0)),
+    ];
     let body = html! {
+        p.intro { "Users who authenticate with a password. The list excludes the admin user from the broker configuration, and users who authenticate with a certificate or token." }
         (visit.search_form("Name contains", &html! {}))
-        (table("Users", &["User", "Mechanisms", "More"], &rows, "No users found."))
+        (Table::fixed("Users", columns).render(&rows, "No users found."))
         (pager)
-        p.quiet { "This list excludes the admin user from the broker configuration, and users who authenticate with a certificate or token." }
-        (visit.collapsed_form("Create a user, or change a password", "/users/set", &[], &set))
-        (visit.collapsed_form("Delete a user", "/users/delete", &[], &delete))
     };
-    page("Users", body)
+    let create = html! {
+        (input("User", "user", "", "")) (password_input())
+        p.quiet { "If the user exists, this replaces the password." }
+        button.primary { "Create" }
+    };
+    let create = dialog(
+        "Create user",
+        "primary",
+        visit.form("/users/set", &[], &create),
+    );
+    page_with_actions("Users", create, body)
+}
+
+fn password_input() -> Markup {
+    html! { label { "Password" input type="password" name="password" required autocomplete="new-password"; } }
+}
+
+fn row_actions(visit: &PageRequest, user: &str) -> Markup {
+    let (hidden, name) = ([("user", user)], html! { strong { bdi { (user) } } });
+    let change = html! { p { "Set a new password for " (name) "." } (password_input()) button.primary { "Set the password" } };
+    let delete = html! {
+        p { (name) " will no longer be able to authenticate. The user's ACLs and quotas are kept." }
+        button { "Delete user" }
+    };
+    html! {
+        a.button href=(link("/acls", &[("find", &format!("User:{user}"))])) { "View ACLs" }
+        (dialog("Change password", "", visit.form("/users/set", &hidden, &change)))
+        (dialog("Delete", "danger", visit.form("/users/delete", &hidden, &delete)))
+    }
 }
 
 pub(crate) async fn set(visit: &PageRequest, client: &mut Client) -> PageResult {
