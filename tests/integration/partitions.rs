@@ -124,7 +124,7 @@ fn mistakes_are_rejected(dev: &Dev) {
             2,
             "partition 0 of topic moved is listed twice",
         ),
-        ("reassign movde --to 2", 4, "did you mean moved?"),
+        ("reassign movde --to 2", 4, "did you mean `moved`?"),
         ("reassign moved:7 --to 2", 4, "no partition 7"),
         (
             "reassign moved --replication-factor 4",

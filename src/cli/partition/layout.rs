@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::cluster_status::{self, fetch_health, of_metadata};
+use ottla_admin::cluster_status::{fetch_health, of_metadata};
 use ottla_admin::health::{Broker, Partition};
 use ottla_admin::outcome::Outcome;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
-use ottla_command::suggest::closest;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
@@ -129,16 +128,7 @@ impl Partitions {
         for topic in client.metadata(Some(&names), false).await?.topics {
             let name = topic.name.as_deref().unwrap_or_default().to_owned();
             if topic.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-                let known = cluster_status::topic_names(client)
-                    .await
-                    .unwrap_or_default();
-                let hint = closest(&name, known.iter().map(|it| &**it));
-                let hint = hint
-                    .map(|it| format!("; did you mean {it}?"))
-                    .unwrap_or_default();
-                return Err(Failure::NotFound(format!(
-                    "topic {name} does not exist{hint}"
-                )));
+                return Err(Failure::NotFound(format!("topic {name} does not exist")));
             }
             ClientError::check(&format!("topic {name}"), topic.error_code, None)?;
             all.insert(
