@@ -59,10 +59,13 @@ pub fn entries(text: &str, environment: &[(String, String)]) -> Vec<ConfigEntry>
         .iter()
         .filter(|(name, _)| name.starts_with("OTTLA_"))
         .map(|(name, value)| {
-            let key = KEYS
-                .iter()
-                .find(|key| env_name(key) == *name)
-                .map_or_else(|| name.clone(), full_name);
+            let key = match listener::split_variable(name) {
+                Some((_, key)) => format!("{}.{key}", listener::KEY),
+                None => KEYS
+                    .iter()
+                    .find(|key| env_name(key) == *name)
+                    .map_or_else(|| name.clone(), full_name),
+            };
             let taken = accepts_value(&key, &RawValue::Text(value));
             ConfigEntry {
                 line: None,

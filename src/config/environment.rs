@@ -121,6 +121,46 @@ mod tests {
     }
 
     #[test]
+    fn variables_add_a_named_listener_or_override_the_one_in_the_file() {
+        let file = "[kafka]\nlisten = \"127.0.0.1:1\"\n[[kafka.listener]]\nname = \"in-house\"\n\
+                    listen = \"127.0.0.1:2\"\nprotocol = \"SASL_PLAINTEXT\"\n";
+        let load = |all: &[(&str, &str)]| {
+            Config::load(&Sources {
+                file: Some(("ottla.toml", file)),
+                env: environment(all),
+                ..Sources::default()
+            })
+        };
+        let listen = ("OTTLA_KAFKA_LISTENER_MY_HOST_LISTEN", "127.0.0.1:3");
+        let config = load(&[
+            listen,
+            ("OTTLA_KAFKA_LISTENER_MY_HOST_PROTOCOL", "plaintext"),
+            ("OTTLA_KAFKA_LISTENER_IN_HOUSE_ADVERTISE", "house:4"),
+        ]);
+        let listeners = config.unwrap().kafka.listeners;
+        let describe = |it: &crate::Listener| {
+            format!("{} {} {}", it.name, it.protocol.name(), it.advertised(3))
+        };
+        assert_eq!(
+            listeners.iter().map(describe).collect::<Vec<_>>(),
+            [
+                "IN-HOUSE SASL_PLAINTEXT house:4",
+                "MY_HOST PLAINTEXT 127.0.0.1:3"
+            ]
+        );
+
+        for (variable, hint) in [
+            (listen, "needs OTTLA_KAFKA_LISTENER_MY_HOST_PROTOCOL"),
+            (("OTTLA_KAFKA_LISTENER_LISTEN", "a:1"), "<NAME>_<KEY>"),
+            (("OTTLA_KAFKA_LISTENERS", "A://a:1"), "<NAME>_<KEY>"),
+            (("OTTLA_KAFKA_LISTENER_IN_HOUSE_LISTEN", "a"), "with a port"),
+        ] {
+            let problems = load(&[variable]).unwrap_err().to_string();
+            assert!(problems.contains(hint), "{problems}");
+        }
+    }
+
+    #[test]
     fn kafka_variables_get_a_hint_that_names_a_valid_ottla_variable() {
         assert!(
             EQUIVALENTS

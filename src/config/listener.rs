@@ -17,6 +17,21 @@ pub(super) const KEYS: [&str; 8] = [
     "ca",
 ];
 
+/// The prefix of the environment variables `OTTLA_KAFKA_LISTENER_<NAME>_<KEY>`.
+pub(super) const ENV_PREFIX: &str = "OTTLA_KAFKA_LISTENER_";
+/// The keys that have no default.
+pub(super) const REQUIRED_KEYS: [&str; 2] = ["listen", "protocol"];
+
+/// Splits the name of an environment variable into a listener name and one of [`KEYS`].
+pub(super) fn split_variable(variable: &str) -> Option<(&str, &'static str)> {
+    let rest = variable.strip_prefix(ENV_PREFIX)?;
+    let mut keys = KEYS.into_iter().filter(|key| *key != "name");
+    keys.find_map(|key| {
+        let name = rest.strip_suffix(&key.to_uppercase())?.strip_suffix('_')?;
+        (!name.is_empty()).then_some((name, key))
+    })
+}
+
 /// A listener for Kafka clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {

@@ -42,6 +42,13 @@ pub struct Sources<'a> {
 /// The source of each key that was set, by full key name.
 pub(super) type Origins = BTreeMap<String, ValueOrigin>;
 
+/// An environment variable that sets one key of a named listener.
+struct ListenerVariable<'a> {
+    name: &'a str,
+    key: &'static str,
+    value: &'a str,
+}
+
 struct Reader<'a> {
     config: &'a mut Config,
     origins: Origins,
@@ -59,12 +66,23 @@ pub(super) fn read(sources: &Sources<'_>, config: &mut Config) -> (Origins, Vec<
     if let Some((name, text)) = sources.file {
         reader.file(name, text);
     }
+    // Sorted by name, because the order of the environment is arbitrary.
+    let mut listeners: BTreeMap<String, Vec<ListenerVariable<'_>>> = BTreeMap::new();
     for (name, value) in sources
         .env
         .iter()
         .filter(|(name, value)| !is_injected(name, value))
     {
-        reader.env(name, value);
+        match listener::split_variable(name) {
+            Some((listener, key)) => listeners
+                .entry(listener.to_uppercase())
+                .or_default()
+                .push(ListenerVariable { name, key, value }),
+            None => reader.env(name, value),
+        }
+    }
+    for (name, variables) in &listeners {
+        reader.env_listener(name, variables);
     }
     for flag in &sources.flags {
         let key = KEYS
@@ -215,7 +233,7 @@ impl Reader<'_> {
             let DeValue::Table(entries) = table.get_ref() else {
                 return self.problem(origin(at), listener::KEY, NO_TABLES, None);
             };
-            let (mut listener, mut left) = (Listener::blank(), vec!["listen", "protocol"]);
+            let (mut listener, mut left) = (Listener::blank(), listener::REQUIRED_KEYS.to_vec());
             let mut files = CertificateFiles::default();
             for (name, value) in entries {
                 let (name, at) = (name.get_ref(), name.span().start);
@@ -248,6 +266,58 @@ impl Reader<'_> {
         }
     }
 
+    /// Overrides keys of the file's listener with this name, or adds a listener. `variables` must
+    /// not be empty.
+    fn env_listener(&mut self, name: &str, variables: &[ListenerVariable<'_>]) {
+        let origin = |variable: &ListenerVariable<'_>| ValueOrigin::Env(variable.name.into());
+        let kafka = &self.config.kafka;
+        // A shell cannot set a variable whose name contains a dash.
+        let is_same = |it: &Listener| it.name == name || it.name.replace('-', "_") == name;
+        let position = kafka.listeners.iter().position(is_same);
+        let (mut listener, mut missing) = match position {
+            Some(at) => (kafka.listeners[at].clone(), Vec::new()),
+            None => {
+                let mut listener = Listener::blank();
+                listener.name = name.to_owned();
+                (listener, listener::REQUIRED_KEYS.to_vec())
+            }
+        };
+        let files = kafka.listener_certificates.get(&listener.name);
+        let mut files = files.cloned().unwrap_or_default();
+
+        for variable in variables {
+            missing.retain(|key| *key != variable.key);
+            let outcome = if variable.value.contains(char::REPLACEMENT_CHARACTER) {
+                Err("is not UTF-8".to_owned())
+            } else {
+                listener.set(&mut files, variable.key, &RawValue::Text(variable.value))
+            };
+            if let Err(what) = outcome {
+                let key = format!("{}.{}", listener::KEY, variable.key);
+                self.problem(origin(variable), key, what, None);
+            }
+        }
+        for key in missing {
+            let variable = format!("{}{name}_{}", listener::ENV_PREFIX, key.to_uppercase());
+            let what = format!("a new listener also needs {variable}");
+            self.problem(origin(&variables[0]), listener::KEY, what, None);
+        }
+
+        self.origins
+            .insert(listener::KEY.to_owned(), origin(&variables[0]));
+        let kafka = &mut self.config.kafka;
+        kafka.listener_certificates.remove(&listener.name);
+        if files != CertificateFiles::default() {
+            kafka
+                .listener_certificates
+                .insert(listener.name.clone(), files);
+        }
+        match position {
+            Some(at) => kafka.listeners[at] = listener,
+            None => kafka.listeners.push(listener),
+        }
+    }
+
     fn env(&mut self, name: &str, value: &str) {
         if let Some(key) = KEYS.iter().find(|key| env_name(key) == name) {
             let origin = ValueOrigin::Env(name.into());
@@ -256,6 +326,14 @@ impl Reader<'_> {
                 true => self.problem(origin, full_name(key), "is not UTF-8", None),
                 false => self.set(key, &RawValue::Text(value), origin),
             };
+        }
+        if name.starts_with(listener::ENV_PREFIX) || name == "OTTLA_KAFKA_LISTENERS" {
+            let what = format!(
+                "unknown key: a named listener is set with {}<NAME>_<KEY>, where <KEY> is one of {}",
+                listener::ENV_PREFIX,
+                listener::KEYS[1..].join(", ").to_uppercase()
+            );
+            return self.problem(ValueOrigin::Env(name.into()), "", what, None);
         }
         let Some(rest) = name.strip_prefix(ENV_PREFIX) else {
             return;
