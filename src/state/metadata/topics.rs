@@ -256,11 +256,22 @@ impl ClusterMetadata {
         let is_enough =
             replicas <= alive.len() + away.len() && replicas < 2 * alive.len().min(replicas);
         if replicas == 0 || !is_enough {
+            let placeable = alive.len() + away.len();
+            let cause = if replicas <= placeable {
+                format!(
+                    "only {} of {placeable} broker(s) are online, and a majority of the replicas \
+                     must be. Start the offline brokers",
+                    alive.len()
+                )
+            } else if placeable < self.broker_count() {
+                format!("only {placeable} broker(s) are registered and not draining. Add brokers")
+            } else {
+                format!("only {placeable} broker(s) are registered. Add brokers")
+            };
             let message = format!(
                 "Unable to replicate the partition {replicas} time(s): The target replication \
-                 factor of {replicas} cannot be reached because only {} broker(s) are registered \
-                 or some brokers have all their log directories cordoned.",
-                alive.len()
+                 factor of {replicas} cannot be reached because {cause} or lower the replication \
+                 factor."
             );
             return Err(ControllerError::new(
                 ErrorKind::InvalidReplicationFactor,

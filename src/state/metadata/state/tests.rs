@@ -186,8 +186,8 @@ fn invalid_partition_counts_and_replication_factors_are_rejected_with_kafkas_mes
         );
     }
     let message = "Unable to replicate the partition 3 time(s): The target replication factor of \
-                   3 cannot be reached because only 2 broker(s) are registered or some brokers \
-                   have all their log directories cordoned.";
+                   3 cannot be reached because only 2 broker(s) are registered. Add brokers or \
+                   lower the replication factor.";
     assert_eq!(
         rejected(decide(&state, with(1, 3))),
         (ErrorKind::InvalidReplicationFactor, message.to_owned())
