@@ -1,53 +1,112 @@
 //! The replication throttle that `kafka-reassign-partitions --throttle` sets.
 //!
-//! Each broker keeps the two throttle configs in memory only, so a restart clears a throttle that
-//! an operator forgot to remove.
+//! Each broker keeps its own rates in memory only, so a restart clears a throttle that an operator
+//! forgot to remove. The controller stores the cluster-wide defaults.
 
 use std::collections::BTreeMap;
 
-use ottla_base::sync::Mutex;
+use ottla_controller::handle::ControllerHandle;
+use ottla_raft::Node;
+use ottla_state::metadata::configs::{THROTTLE_RATES, parse_throttle_rate};
 use ottla_state::topic_config::Values;
+use tokio::sync::watch;
 
 /// The names of the two throttle configs. Kafka limits follower fetches and leader sends
 /// separately; Ottla applies the lower rate to leaders.
-pub const RATES: [&str; 2] = [
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-];
+pub const RATES: [&str; 2] = THROTTLE_RATES;
+
+type Rates = BTreeMap<&'static str, u64>;
 
 /// The replication throttle rates that are set on this broker.
 #[derive(Debug, Default)]
 pub struct Throttle {
-    rates: Mutex<BTreeMap<&'static str, u64>>,
+    rates: watch::Sender<Rates>,
 }
 
 impl Throttle {
-    /// Sets the given rates, where `None` removes a rate. Returns the effective rate in bytes per
-    /// second.
+    /// Sets the given rates, where `None` removes a rate. Returns the lowest rate that is set on
+    /// this broker, in bytes per second.
     pub fn change(&self, changes: &[(&'static str, Option<u64>)]) -> Option<u64> {
-        let mut rates = self.rates.lock();
-        for (name, rate) in changes {
-            match rate {
-                Some(rate) => rates.insert(*name, *rate),
-                None => rates.remove(name),
-            };
-        }
-        rates.values().min().copied()
+        let mut lowest = None;
+        self.rates.send_modify(|rates| {
+            for (name, rate) in changes {
+                match rate {
+                    Some(rate) => rates.insert(*name, *rate),
+                    None => rates.remove(name),
+                };
+            }
+            lowest = rates.values().min().copied();
+        });
+        lowest
     }
 
     /// Returns the configured rates as strings.
     #[must_use]
     pub fn values(&self) -> Values {
         self.rates
-            .lock()
+            .borrow()
             .iter()
             .map(|(name, rate)| ((*name).to_owned(), rate.to_string()))
             .collect()
     }
+
+    /// Applies the effective rate to `node` whenever this broker's rates or the defaults change.
+    pub async fn enforce(&self, controller: &ControllerHandle, node: &Node) {
+        let (mut own, mut decided) = (self.rates.subscribe(), controller.decided());
+        let mut applied = None;
+        loop {
+            let rates = own.borrow_and_update().clone();
+            let rate = controller.read(|it| effective_rate(&rates, it.default_broker_configs()));
+            // Setting the same rate again would reset the limiter and allow a burst.
+            if rate != applied {
+                node.peers().bound_pace(rate);
+                applied = rate;
+                match rate {
+                    Some(bytes_per_second) => {
+                        tracing::info!(bytes_per_second, "set the replication throttle");
+                    }
+                    None => tracing::info!("removed the replication throttle"),
+                }
+            }
+
+            let changed = tokio::select! {
+                biased;
+                changed = own.changed() => changed,
+                changed = decided.changed() => changed,
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns the lower of the two rates, each of which overrides its cluster-wide default.
+fn effective_rate(own: &Rates, defaults: &Values) -> Option<u64> {
+    let default = |name: &str| parse_throttle_rate(name, defaults.get(name)?).ok();
+    let rate = |name: &'static str| own.get(name).copied().or_else(|| default(name));
+    RATES.into_iter().filter_map(rate).min()
 }
 
 /// Returns the entry of [`RATES`] that equals `name`, if any.
 #[must_use]
 pub fn rate(name: &str) -> Option<&'static str> {
     RATES.into_iter().find(|rate| *rate == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rate_overrides_its_default_and_the_lower_rate_applies() {
+        let [follower, leader] = RATES;
+        let defaults = Values::from([(follower.into(), "50".into()), (leader.into(), "9".into())]);
+        let rate =
+            |own: &[(&'static str, u64)]| effective_rate(&own.iter().copied().collect(), &defaults);
+        assert_eq!(rate(&[]), Some(9));
+        assert_eq!(rate(&[(leader, 70)]), Some(50));
+        assert_eq!(rate(&[(leader, 70), (follower, 80)]), Some(70));
+        assert_eq!(effective_rate(&Rates::new(), &Values::new()), None);
+    }
 }

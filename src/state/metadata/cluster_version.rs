@@ -29,10 +29,12 @@ impl ClusterVersion {
     pub const SCHEMAS: Self = Self(8);
     /// Adds tiered storage, backups and restores.
     pub const STORAGE: Self = Self(9);
+    /// Adds the cluster-wide default replication throttle to the default broker configs.
+    pub const DEFAULT_THROTTLE: Self = Self(10);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =
-        Self(Self::STORAGE.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+        Self(Self::DEFAULT_THROTTLE.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         match from.u64("cluster version")?.try_into() {

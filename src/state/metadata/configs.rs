@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use ottla_base::ids::BrokerId;
 
+use super::cluster_version::ClusterVersion;
 use super::error::{ControllerError, ErrorKind};
 use super::record::{Record, Resource};
 use super::state::ClusterMetadata;
@@ -20,6 +21,29 @@ pub const DRAIN: &str = "ottla.drain";
 /// The broker config that declares a broker permanently lost when set to `true`
 /// (`ottla cluster unsafe-recover --running`). The value is not stored.
 pub const DECLARE_LOST: &str = "ottla.given-up";
+/// The broker configs that throttle replication, in bytes per second. The controller stores only
+/// their cluster-wide defaults.
+pub const THROTTLE_RATES: [&str; 2] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+];
+
+/// Parses the value of one of the [`THROTTLE_RATES`].
+///
+/// # Errors
+/// Returns [`ErrorKind::InvalidRequest`] unless the value is a non-negative 64-bit integer.
+pub fn parse_throttle_rate(name: &str, value: &str) -> Result<u64, ControllerError> {
+    match value.trim().parse::<i64>() {
+        Ok(bytes) if bytes >= 0 => Ok(bytes.unsigned_abs()),
+        _ => Err(ControllerError::new(
+            ErrorKind::InvalidRequest,
+            format!(
+                "Invalid value {value} for configuration {name}: expected a non-negative number \
+                 of bytes per second."
+            ),
+        )),
+    }
+}
 
 /// A change to one config (KIP-339).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,6 +228,13 @@ impl ClusterMetadata {
                 }
             }
         }
+        if resource == Resource::AllBrokers {
+            for name in THROTTLE_RATES {
+                if let Some(rate) = others.remove(name) {
+                    self.check_default_throttle(name, &rate)?;
+                }
+            }
+        }
         check_values(resource, present, &others)?;
         match resource {
             Resource::Topic(id) => self.check_tiering(&self.topics[&id].name, present, values),
@@ -211,6 +242,20 @@ impl ClusterMetadata {
                 self.check_default_policy(present, values)
             }
         }
+    }
+
+    /// An older release would ignore the rate, and reject every later change to the defaults.
+    fn check_default_throttle(&self, name: &str, rate: &str) -> Result<(), ControllerError> {
+        if self.level < ClusterVersion::DEFAULT_THROTTLE {
+            let message = format!(
+                "A cluster-wide default for {name} needs cluster version {}, but this cluster has \
+                 {}: run `ottla cluster upgrade`, or set it on each broker.",
+                ClusterVersion::DEFAULT_THROTTLE,
+                self.level
+            );
+            return Err(ControllerError::new(ErrorKind::InvalidRequest, message));
+        }
+        parse_throttle_rate(name, rate).map(drop)
     }
 }
 
@@ -273,7 +318,10 @@ fn check_values(
 
     for (name, value) in values {
         let Some(definition) = find_definition(resource, name) else {
-            let message = format!("Cannot update these configs dynamically: Set({name})");
+            let message = format!(
+                "Cannot update these configs dynamically: [{name}]. The config is unknown or \
+                 read-only: `ottla broker config get` lists the broker configs."
+            );
             return Err(ControllerError::new(ErrorKind::InvalidRequest, message));
         };
         // Kafka brokers validate their own configs and return the same error code for every
