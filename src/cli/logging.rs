@@ -1,9 +1,15 @@
 //! Sets up logging to stderr, as text or JSON. Stdout is reserved for a command's result.
 
-use std::io::{self, IsTerminal};
+mod levels;
 
+use std::io::{self, IsTerminal};
+use std::sync::Arc;
+
+pub(crate) use levels::ROOT_LOGGER;
+use levels::{LogLevels, Reload};
 use ottla_config::{Log, LogFormat};
-use tracing_subscriber::EnvFilter;
+use ottla_server::Loggers;
+use tracing_subscriber::{EnvFilter, reload};
 
 /// The default log filter for openraft, which allows only errors. At more verbose levels, openraft
 /// logs every step and every message to an unreachable broker.
@@ -14,24 +20,37 @@ use tracing_subscriber::EnvFilter;
 const QUIET: &str = "openraft=error,openraft::raft=off,openraft::core::heartbeat=off";
 
 /// Initializes logging for the process. Call this before anything is logged. Later calls have no
-/// effect.
-pub fn init(log: &Log) {
+/// effect. Returns the handle that changes the log levels.
+pub fn init(log: &Log) -> Arc<dyn Loggers> {
     // If `log.level` mentions openraft, the operator wants openraft's logs.
     let quiet = if log.level.contains("openraft") {
         "openraft=error"
     } else {
         QUIET
     };
-    let filter = EnvFilter::new(format!("{quiet},{}", with_crate_targets(&log.level)));
+    let filter = format!("{quiet},{}", with_crate_targets(&log.level));
     let lines = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+        .with_env_filter(EnvFilter::new(&filter))
         .with_writer(io::stderr);
-    let set = match log.format {
-        LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).try_init(),
-        LogFormat::Json => lines.json().flatten_event(true).try_init(),
+    let (reload, set) = match log.format {
+        LogFormat::Text => {
+            let lines = lines.with_ansi(io::stderr().is_terminal());
+            let lines = lines.with_filter_reloading();
+            (reloader(lines.reload_handle()), lines.try_init())
+        }
+        LogFormat::Json => {
+            let lines = lines.json().flatten_event(true).with_filter_reloading();
+            (reloader(lines.reload_handle()), lines.try_init())
+        }
     };
     // `try_init` fails only if logging is already initialized.
     drop(set);
+    Arc::new(LogLevels::new(filter, reload))
+}
+
+fn reloader<S: 'static>(handle: reload::Handle<EnvFilter, S>) -> Reload {
+    // `modify` fails only for a subscriber that was never installed.
+    Box::new(move |build| drop(handle.modify(|filter| *filter = build())))
 }
 
 /// Log targets of the 0.1.0 releases, without `ottla::`, whose code has moved.

@@ -16,6 +16,7 @@ use ottla_console as console;
 use ottla_gateway::Gateway;
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
+use ottla_server::Loggers;
 use ottla_web::port::OpenPort;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
@@ -101,7 +102,7 @@ pub fn run(args: &Args) -> Exit {
         }
     };
 
-    logging::init(&config.log);
+    let loggers = logging::init(&config.log);
     if let Some(hint) = kafka_hint(&environment()) {
         tracing::warn!(hint, "KAFKA_* environment variables are ignored");
     }
@@ -118,13 +119,13 @@ pub fn run(args: &Args) -> Exit {
             return Exit::Failed;
         }
     };
-    let exit = runtime.block_on(serve(config));
+    let exit = runtime.block_on(serve(config, loggers));
     // Do not wait for remaining blocking work, such as a DNS lookup.
     runtime.shutdown_background();
     exit
 }
 
-async fn serve(mut config: Config) -> Exit {
+async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
     let started = Instant::now();
     let budget = DescriptorBudget {
         limit: raise_descriptor_limit(),
@@ -175,6 +176,7 @@ async fn serve(mut config: Config) -> Exit {
             return Exit::Failed;
         }
     };
+    broker.context().loggers.get_or_init(|| loggers);
     if let Err(error) = watchdog::start_watchdog(Handle::current(), Arc::clone(broker.context())) {
         tracing::error!(%error, "could not start the watchdog thread");
         return Exit::Failed;

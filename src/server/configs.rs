@@ -12,6 +12,18 @@ use ottla_state::topic_config::ConfigType;
 /// The name of the config for the default replication factor.
 pub const DEFAULT_REPLICATION: &str = "default.replication.factor";
 
+/// The number of partitions of the group and transaction coordinators' topics.
+pub(crate) const COORDINATOR_PARTITIONS: i32 = 16;
+/// Their topic configs, which match Kafka's with two exceptions. Segments are smaller, because old
+/// segments are deleted once a coordinator snapshot covers their records. Writes are always
+/// fsynced, regardless of the broker's default durability.
+pub(crate) const COORDINATOR_TOPIC_CONFIGS: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("compression.type", "producer"),
+    ("segment.bytes", "33554432"),
+    ("ottla.durability", "fsync"),
+];
+
 /// A config that does not change while the broker runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerConfig {
@@ -26,6 +38,76 @@ pub struct BrokerConfig {
     /// The documentation string that DescribeConfigs returns.
     pub doc: &'static str,
 }
+
+impl BrokerConfig {
+    /// Returns the documentation, followed by the key of the configuration file that sets this
+    /// config, if there is one.
+    #[must_use]
+    pub fn documentation(&self) -> String {
+        match FILE_KEYS.iter().find(|(name, _)| *name == self.name) {
+            Some((_, key)) => format!(
+                "{} To change it, set {key} in the configuration file, or OTTLA_{}, and restart \
+                 the broker.",
+                self.doc,
+                key.replace('.', "_").to_uppercase()
+            ),
+            None => self.doc.to_owned(),
+        }
+    }
+}
+
+/// The key of the configuration file for each Kafka config that has one.
+const FILE_KEYS: &[(&str, &str)] = &[
+    ("advertised.listeners", "kafka.advertise"),
+    ("auto.create.topics.enable", "topics.auto_create"),
+    ("broker.id", "broker.id"),
+    ("broker.rack", "broker.rack"),
+    ("connections.max.idle.ms", "limits.idle_seconds"),
+    ("default.replication.factor", "topics.replication_factor"),
+    ("fetch.max.bytes", "limits.fetch_bytes"),
+    (
+        "group.consumer.heartbeat.interval.ms",
+        "groups.consumer_heartbeat_interval_ms",
+    ),
+    (
+        "group.consumer.session.timeout.ms",
+        "groups.consumer_session_timeout_ms",
+    ),
+    (
+        "group.initial.rebalance.delay.ms",
+        "groups.initial_rebalance_delay_ms",
+    ),
+    (
+        "group.max.session.timeout.ms",
+        "groups.session_timeout_max_ms",
+    ),
+    ("group.max.size", "groups.members"),
+    (
+        "group.min.session.timeout.ms",
+        "groups.session_timeout_min_ms",
+    ),
+    ("listeners", "kafka.listen"),
+    ("log.dirs", "broker.data_dir"),
+    ("max.connections", "limits.connections"),
+    (
+        "max.incremental.fetch.session.cache.slots",
+        "limits.fetch_sessions",
+    ),
+    ("node.id", "broker.id"),
+    ("num.partitions", "topics.partitions"),
+    (
+        "offsets.retention.minutes",
+        "groups.offsets_retention_minutes",
+    ),
+    ("producer.id.expiration.ms", "limits.producer_idle_seconds"),
+    ("socket.request.max.bytes", "limits.request_bytes"),
+    ("super.users", "security.super_users"),
+    ("transaction.max.timeout.ms", "transactions.timeout_max_ms"),
+    (
+        "transaction.partition.verification.enable",
+        "transactions.verify_partitions",
+    ),
+];
 
 /// Returns the default replication factor: 3, which tolerates one broker failure, or fewer if fewer
 /// brokers are available for placement.
@@ -43,7 +125,13 @@ pub fn broker_configs(
 ) -> Vec<BrokerConfig> {
     let mut all = fixed_configs(config, advertised_host, advertised_port);
     all.extend(file_configs(config));
-    if config.broker.rack.is_some() {
+    if let Some(rack) = &config.broker.rack {
+        all.push(explicit_config(
+            "broker.rack",
+            ConfigType::String,
+            rack.clone(),
+            "This broker's rack.",
+        ));
         all.push(default_config(
             "replica.selector.class",
             ConfigType::String,
@@ -318,6 +406,17 @@ mod tests {
     use ottla_state::topic_config;
 
     use super::*;
+
+    #[test]
+    fn every_config_from_the_file_names_a_key_that_exists() {
+        for (name, ..) in FILE_CONFIGS {
+            assert!(FILE_KEYS.iter().any(|(it, _)| it == name), "{name}");
+        }
+        for (_, key) in FILE_KEYS {
+            let entries = ottla_config::entries(&format!("{key} = 1"), &[]);
+            assert!(entries[0].is_known, "{key}");
+        }
+    }
 
     #[test]
     fn no_config_is_listed_twice() {

@@ -15,6 +15,7 @@ use crate::error;
 
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
+pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const GROUP: i8 = 32;
 
 /// An error code and a human-readable error message.

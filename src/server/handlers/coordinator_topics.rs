@@ -9,17 +9,8 @@ use tokio::time::{Duration, Instant};
 
 use super::create_topics;
 use crate::call::Call;
+use crate::configs::{COORDINATOR_PARTITIONS, COORDINATOR_TOPIC_CONFIGS};
 
-const PARTITIONS: i32 = 16;
-/// The topic configs, which match Kafka's with two exceptions. Segments are smaller, because old
-/// segments are deleted once a coordinator snapshot covers their records. Writes are always
-/// fsynced, regardless of the broker's default durability.
-const CONFIGS: [(&str, &str); 4] = [
-    ("cleanup.policy", "compact"),
-    ("compression.type", "producer"),
-    ("segment.bytes", "33554432"),
-    ("ottla.durability", "fsync"),
-];
 /// How long a request waits for the topic to be created before it fails with a retriable error.
 const CREATE_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -29,13 +20,13 @@ pub(super) async fn create(call: &Call, kind: CoordinatorKind) -> Result<(), Err
     if call.context.controller.topic_id(name).is_some() {
         return Ok(());
     }
-    let configs = CONFIGS.map(|(name, value)| CreatableTopicConfig {
+    let configs = COORDINATOR_TOPIC_CONFIGS.map(|(name, value)| CreatableTopicConfig {
         name: Text::from_static(name),
         value: Some(Text::from_static(value)),
     });
     let topic = CreatableTopic {
         name: Text::from_static(name),
-        num_partitions: PARTITIONS,
+        num_partitions: COORDINATOR_PARTITIONS,
         replication_factor: -1,
         configs: configs.into(),
         ..Default::default()

@@ -20,11 +20,13 @@ use ottla_state::topic_config::{
     BrokerValues, ConfigType, ConfigValue, DEFINITIONS, Definition, Source, Values,
 };
 
-use super::alter::{BROKER, GROUP, TOPIC, check_configs, controller_error};
-use super::{compaction, group_configs, report};
+use super::alter::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_configs, controller_error};
+use super::derived_configs::{self, DerivedConfig};
+use super::{broker_loggers, compaction, group_configs, report};
 use crate::call::Call;
 use crate::configs::{BrokerConfig, DEFAULT_REPLICATION, default_replication_factor};
 use crate::context::Context;
+use crate::throttle;
 
 /// The optional details that the client requested for each config entry.
 #[derive(Clone, Copy)]
@@ -59,6 +61,8 @@ pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeCon
         let described = match resource.resource_type {
             TOPIC => allowed().and_then(|()| topic(call, &resource.resource_name, detail)),
             BROKER => allowed().and_then(|()| broker(call, &resource, detail)),
+            BROKER_LOGGER => broker_loggers::describe(call, &resource.resource_name)
+                .map_err(|(code, message)| (code, Some(message))),
             GROUP => group_configs::describe(
                 call,
                 &resource.resource_name,
@@ -210,13 +214,16 @@ fn broker(
         return Ok(context.controller.read(|controller| {
             let values = context.broker_values(controller).dynamic_default;
             let set = values.iter().filter_map(|(name, value)| {
-                let definition = topic_config::find_by_broker_name(name)?;
+                let kind = match throttle::rate(name) {
+                    Some(_) => ConfigType::Long,
+                    None => topic_config::find_by_broker_name(name)?.kind,
+                };
                 let found = ConfigValue {
                     name,
                     value,
                     source: Source::DynamicDefaultBroker,
                 };
-                Some(entry(name, found, definition.kind, &[found], detail))
+                Some(entry(name, found, kind, &[found], detail))
             });
             let on = ConfigValue {
                 name: ENFORCE,
@@ -252,14 +259,7 @@ fn broker(
         .iter()
         .map(|config| fixed_entry(config, detail))
         .collect();
-    entries.extend(context.throttle.values().iter().map(|(name, value)| {
-        let found = ConfigValue {
-            name,
-            value,
-            source: Source::DynamicBroker,
-        };
-        entry(name, found, ConfigType::Long, &[found], detail)
-    }));
+    let rates = context.throttle.values();
     context.controller.read(|controller| {
         if let Some(unsaid) = entries
             .iter_mut()
@@ -276,6 +276,11 @@ fn broker(
         for definition in DEFINITIONS {
             entries.extend(default_entry(definition, values, detail));
         }
+        for name in throttle::RATES {
+            entries.extend(throttle_entry(name, &rates, values.dynamic_default, detail));
+        }
+        let derived = derived_configs::all(context, controller);
+        entries.extend(derived.iter().map(|config| derived_entry(config, detail)));
     });
     entries.push(drain_entry(context, context.broker, detail));
     entries.sort_by(|a, b| a.name.cmp(&b.name));
@@ -284,6 +289,51 @@ fn broker(
 
 fn is_unset_replication_factor(entry: &DescribeConfigsResourceResult) -> bool {
     *entry.name == *DEFAULT_REPLICATION && entry.value.as_deref() == Some("")
+}
+
+/// Returns the entry for a throttle rate, if it is set on this broker or as a cluster-wide default.
+fn throttle_entry(
+    name: &str,
+    own: &Values,
+    defaults: &Values,
+    detail: IncludeOptions,
+) -> Option<DescribeConfigsResourceResult> {
+    let sources = [
+        (own, Source::DynamicBroker),
+        (defaults, Source::DynamicDefaultBroker),
+    ];
+    let synonyms = sources.into_iter().filter_map(|(values, source)| {
+        let value = values.get(name)?;
+        Some(ConfigValue {
+            name,
+            value,
+            source,
+        })
+    });
+    let synonyms: Vec<_> = synonyms.collect();
+    let mut entry = entry(
+        name,
+        *synonyms.first()?,
+        ConfigType::Long,
+        &synonyms,
+        detail,
+    );
+    let doc = "The maximum rate at which a broker sends data to new replicas, in bytes per second. \
+               The lower of the leader rate and the follower rate applies.";
+    entry.documentation = detail.documentation.then(|| doc.into());
+    Some(entry)
+}
+
+fn derived_entry(config: &DerivedConfig, detail: IncludeOptions) -> DescribeConfigsResourceResult {
+    let found = ConfigValue {
+        name: config.name,
+        value: &config.value,
+        source: config.source,
+    };
+    let mut entry = entry(config.name, found, config.kind, &[found], detail);
+    entry.read_only = true;
+    entry.documentation = detail.documentation.then(|| config.doc.into());
+    entry
 }
 
 /// Returns the entry for the config that drains a broker's replicas.
@@ -352,7 +402,7 @@ fn fixed_entry(config: &BrokerConfig, detail: IncludeOptions) -> DescribeConfigs
     };
     let mut entry = entry(config.name, found, config.kind, &[found], detail);
     entry.read_only = true;
-    entry.documentation = detail.documentation.then(|| config.doc.into());
+    entry.documentation = detail.documentation.then(|| config.documentation().into());
     entry
 }
 

@@ -10,11 +10,11 @@ use ottla_protocol::messages::incremental_alter_configs::{
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use ottla_state::access::Operation;
 use ottla_state::metadata::ClusterMetadata;
-use ottla_state::metadata::configs::{ConfigOp, DECLARE_LOST};
+use ottla_state::metadata::configs::{ConfigOp, DECLARE_LOST, parse_throttle_rate};
 
-use super::alter::{self, BROKER, GROUP, Outcome};
+use super::alter::{self, BROKER, BROKER_LOGGER, GROUP, Outcome};
 use super::compaction::{COMPACT, request_compaction};
-use super::{enforce, group_configs};
+use super::{broker_loggers, enforce, group_configs};
 use crate::call::Call;
 use crate::throttle::rate;
 
@@ -59,6 +59,11 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     alter::check_names(&names, nulls.map(|config| &*config.name))?;
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
 
+    if resource_type == BROKER_LOGGER {
+        let changes = resource.configs.iter().map(operation);
+        let changes = changes.collect::<Result<Vec<_>, _>>()?;
+        return broker_loggers::alter(call, name, &changes, validate_only);
+    }
     if resource_type == GROUP {
         let changes: Vec<_> = resource
             .configs
@@ -112,14 +117,14 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
         };
     }
 
-    // Replication throttle rates are stored on each broker, not in the controller.
+    // A broker's own throttle rates are kept in its memory, not in the controller.
     let is_rate = |config: &&AlterableConfig| {
         resource_type == BROKER && !name.is_empty() && rate(&config.name).is_some()
     };
     let (rates, others): (Vec<_>, Vec<_>) = resource.configs.iter().partition(is_rate);
     let rates = rates
         .into_iter()
-        .map(parse_throttle_rate)
+        .map(parse_rate_change)
         .collect::<Result<Vec<_>, _>>()?;
     let changes = others
         .into_iter()
@@ -130,34 +135,25 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     };
     alter::change(call, (resource_type, name), validate_only, decide).await?;
     if !rates.is_empty() && !validate_only {
-        let holds = call.context.throttle.change(&rates);
-        call.context.node.peers().bound_pace(holds);
+        call.context.throttle.change(&rates);
     }
     Ok(())
 }
 
 /// Parses a change to a replication throttle rate. Returns the config name and the new rate, or
 /// `None` as the rate to remove the throttle.
-fn parse_throttle_rate(
+fn parse_rate_change(
     config: &AlterableConfig,
 ) -> Result<(&'static str, Option<u64>), alter::ApiError> {
     let name = rate(&config.name).expect("the caller passes only throttle configs");
-    let invalid = |what: String| Err((ErrorCode::INVALID_REQUEST, what));
-    match (
-        config.config_operation,
-        config
-            .value
-            .as_deref()
-            .map(|value| (value, value.trim().parse::<i64>())),
-    ) {
+    match (config.config_operation, config.value.as_deref()) {
         (DELETE, _) => Ok((name, None)),
-        (SET, Some((_, Ok(bytes)))) if bytes >= 0 => Ok((name, Some(bytes.unsigned_abs()))),
-        (SET, Some((value, _))) => invalid(format!(
-            "Invalid value {value} for configuration {name}: expected a non-negative number of \
-             bytes per second."
-        )),
-        _ => invalid(format!(
-            "{name} is not a list: it can only be set or deleted."
+        (SET, Some(value)) => parse_throttle_rate(name, value)
+            .map(|rate| (name, Some(rate)))
+            .map_err(alter::controller_error),
+        _ => Err((
+            ErrorCode::INVALID_REQUEST,
+            format!("{name} is not a list: it can only be set or deleted."),
         )),
     }
 }

@@ -9,11 +9,10 @@ use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
 use ottla_state::metadata::ClusterMetadata;
 
-use super::alter::{BROKER, GROUP, TOPIC};
+use super::alter::{BROKER, BROKER_LOGGER, GROUP, TOPIC};
 use crate::call::Call;
 
-/// The resource types that Kafka has, and of which Ottla has no resources.
-const BROKER_LOGGER: i8 = 8;
+/// A resource type that Kafka has, and of which Ottla has no resources.
 const CLIENT_METRICS: i8 = 16;
 
 /// Handles one ListConfigResources request.
@@ -40,7 +39,7 @@ fn list(
     call.check_cluster(Operation::DescribeConfigs)?;
     let types: BTreeSet<i8> = match call.version() {
         0 => [CLIENT_METRICS].into(),
-        _ if request.resource_types.is_empty() => [GROUP, BROKER, TOPIC].into(),
+        _ if request.resource_types.is_empty() => [GROUP, BROKER_LOGGER, BROKER, TOPIC].into(),
         _ => request.resource_types.into_iter().collect(),
     };
 
@@ -59,7 +58,7 @@ fn list(
 fn names(controller: &ClusterMetadata, resource_type: i8) -> Option<Vec<Text>> {
     Some(match resource_type {
         GROUP => controller.queues().configured_groups().cloned().collect(),
-        BROKER => controller
+        BROKER | BROKER_LOGGER => controller
             .brokers()
             .map(|(id, _)| id.to_string().into())
             .collect(),
@@ -67,7 +66,7 @@ fn names(controller: &ClusterMetadata, resource_type: i8) -> Option<Vec<Text>> {
             .topics()
             .map(|topic| topic.name.as_str().into())
             .collect(),
-        BROKER_LOGGER | CLIENT_METRICS => Vec::new(),
+        CLIENT_METRICS => Vec::new(),
         _ => return None,
     })
 }

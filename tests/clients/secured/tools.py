@@ -121,9 +121,25 @@ def quota(tools: Tools, entity: tuple[str, ...], limits: dict[str, float]) -> No
     expect("deleted", described(), {})
 
 
+def brokers(tools: Tools) -> None:
+    """A broker's logger, and the throttle that is the default for all brokers."""
+    loggers = partial(tools.run, Tool.CONFIGS, "--entity-type", "broker-loggers", NAMED, "1")
+    defaults = partial(tools.run, Tool.CONFIGS, "--entity-type", "brokers", DEFAULT)
+    for configs, name, value, before in (
+        (loggers, "ottla_store", "TRACE", ["INFO"]),
+        (defaults, "leader.replication.throttled.rate", "40000000", []),
+    ):
+        setting = re.compile(rf"^ +{re.escape(name)}=(\w+) ", re.M)
+        configs("--alter", "--add-config", f"{name}={value}")
+        expect(f"{name} when set", setting.findall(configs("--describe")), [value])
+        configs("--alter", "--delete-config", name)
+        expect(f"{name} when deleted", setting.findall(configs("--describe")), before)
+
+
 def results(broker: Secured, home: Path, command: list[str]) -> Iterator[Result]:
     with closing(Tools(command, broker, home)) as tools:
         yield attempt("kafka-acls", partial(acls, broker, tools))
         yield attempt("kafka-configs, SCRAM users", partial(users, broker, tools))
+        yield attempt("kafka-configs, loggers and default throttle", partial(brokers, tools))
         for whose, (entity, limits) in QUOTAS.items():
             yield attempt(f"kafka-configs, quota by {whose}", partial(quota, tools, entity, limits))

@@ -238,18 +238,6 @@ pub const DIFFERENCES: &[Difference] = &[
         "NONE",
         "INVALID_CONFIG",
     ),
-    differs(
-        "resource-types",
-        "group_configs/ListConfigResources: * | *.resource_type",
-        "8",
-        "absent",
-    ),
-    differs(
-        "resource-types",
-        "group_configs/ListConfigResources: broker loggers | config_resources",
-        "absent",
-        "none",
-    ),
     differs("order", "group_configs/*.order", "*", "*"),
     // Transactions.
     differs(

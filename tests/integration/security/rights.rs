@@ -9,12 +9,14 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::extension::LEVEL_FEATURE;
 use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_protocol::messages::delete_acls::DeleteAclsFilter;
+use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::update_features::FeatureUpdateKey;
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteAclsRequest,
-    DescribeClientQuotasRequest, FetchRequest, FindCoordinatorRequest, UpdateFeaturesRequest,
+    DescribeClientQuotasRequest, DescribeConfigsRequest, FetchRequest, FindCoordinatorRequest,
+    UpdateFeaturesRequest,
 };
-use ottla_state::access::Operation::{Alter, AlterConfigs, Read, Write};
+use ottla_state::access::Operation::{Alter, AlterConfigs, DescribeConfigs, Read, Write};
 use ottla_state::access::ResourceType::{Cluster, Group, Topic};
 use ottla_state::access::{CLUSTER_NAME, Pattern, Permission, Quota, ScramHash};
 use ottla_state::metadata::ClusterVersion;
@@ -24,7 +26,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::security::kit::{admin, password, plain, until, user};
 use crate::security::requests::{
     ANY, FETCH, OK, acl, add_user, allow, count_acls, create_acls, delete_user, enforce, fetch,
-    is_unrestricted, set_broker_config, set_password, set_quota,
+    is_unrestricted, set_broker_config, set_config, set_password, set_quota,
 };
 use crate::security::site::{NO_ADMIN, SASL, Site, builder_of, first_release};
 use crate::support::client::Client;
@@ -326,6 +328,41 @@ fn alter_configs_permission_does_not_allow_draining_a_broker_or_declaring_it_los
             set_broker_config(&mut ann, "1", config, "true"),
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED
         );
+    }
+}
+
+#[test]
+fn broker_loggers_need_config_permissions_on_the_cluster() {
+    const LOGGERS: i8 = 8;
+    const FORBIDDEN: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    let site = Site::new();
+    let broker = site.process(&[SASL]);
+    let mut admin = admin(broker.address());
+    add_user(&mut admin, "ann");
+    let mut ann = user(broker.address(), "ann");
+    let mut describe_and_alter = |broker: &str| {
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type: LOGGERS,
+                resource_name: broker.into(),
+                configuration_keys: None,
+            }],
+            ..Default::default()
+        };
+        let described = ann.ask(&request).results[0].error_code;
+        (
+            described,
+            set_config(&mut ann, LOGGERS, broker, "root", "WARN"),
+        )
+    };
+    assert_eq!(describe_and_alter("1"), (FORBIDDEN, FORBIDDEN));
+    allow(&mut admin, "ann", DescribeConfigs, Cluster, CLUSTER_NAME);
+    assert_eq!(describe_and_alter("1"), (OK, FORBIDDEN));
+    allow(&mut admin, "ann", AlterConfigs, Cluster, CLUSTER_NAME);
+    assert_eq!(describe_and_alter("1"), (OK, OK));
+    for other in ["", "2", "01"] {
+        let invalid = ErrorCode::INVALID_REQUEST;
+        assert_eq!(describe_and_alter(other), (invalid, invalid));
     }
 }
 
