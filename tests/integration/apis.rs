@@ -1,5 +1,6 @@
 //! Tests each API against one in-process broker, over a socket and with Ottla's own codec.
 
+mod broker_commands;
 mod compaction;
 mod configs;
 mod consumer_groups;
