@@ -18,7 +18,7 @@ from harness.routes import Routes
 from harness.table import expect
 from harness.wire import EARLIEST, LATEST
 
-from . import level, registry, tiering
+from . import level, registry, throttle, tiering
 from .records import REPLICAS, TOPIC, Rounds, Settings, clock
 
 READ, READ_PARTITIONS = "read", 4
@@ -158,9 +158,12 @@ class Upgrade(Rounds):
             registry.has_no_validation(broker)
         if self.level < tiering.STORAGE_FROM:
             tiering.is_refused(broker)
+        if self.level < throttle.DEFAULT_FROM:
+            throttle.is_refused(broker)
         self.back_at = time.monotonic()
         level.upgrade(broker, ottla_binary(), 0, level.RAISED, "--apply")
         level.has_formats(self.cluster, level.NEWEST, "after the cluster version is raised")
+        throttle.can_be_set(self.cluster)
         self.work()
         self.use_queue()
 
@@ -181,8 +184,10 @@ class Upgrade(Rounds):
         level.refused(broker, self.settings.old, refusal)
         expect("format after a refused rollback", level.format_of(broker), stored)
 
+        throttled = throttle.times_applied(broker)
         self.back_at = time.monotonic()
         ready = broker.start()
+        throttle.await_applied(broker, throttled)
         self.work()
         self.use_queue()
         if self.level < registry.SCHEMAS_FROM:
@@ -277,6 +282,7 @@ class Upgrade(Rounds):
         print(f"\n{clock()} all restarted at once: {verdict}")
         registry.has_registry(self.cluster)
         tiering.can_be_enabled(self.cluster)
+        throttle.reaches_a_new_broker(self.cluster)
         self.wrong += self.said()
         for wrong in self.wrong[:20]:
             print(f"  {wrong}")

@@ -18,10 +18,10 @@ fn golden(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Runs `test` on a broker that has a copy of the golden store, and of `data` if it is given.
-fn with_golden_store(data: Option<&Path>, test: impl FnOnce(&Process)) {
+/// Runs `test` on a broker that has a copy of a golden store, and of `data` if it is given.
+fn with_golden_store(name: &str, data: Option<&Path>, test: impl FnOnce(&Process)) {
     let store = tempfile::tempdir().unwrap();
-    copy(&golden("store-level-9"), store.path());
+    copy(&golden(name), store.path());
     let url = format!("file://{}", store.path().display());
     let settings = [
         ("STORAGE_URL", url.as_str()),
@@ -55,7 +55,7 @@ fn check(broker: &Process) {
 
 #[test]
 fn a_broker_of_cluster_version_9_reads_its_tiered_records() {
-    with_golden_store(Some(&golden("data-level-9")), |broker| {
+    with_golden_store("store-level-9", Some(&golden("data-level-9")), |broker| {
         check(broker);
         // This fails unless the broker still owns the prefix.
         text(broker, "cluster restore --topic tiered --as copy");
@@ -66,11 +66,30 @@ fn a_broker_of_cluster_version_9_reads_its_tiered_records() {
 
 #[test]
 fn a_cluster_is_restored_from_a_store_of_cluster_version_9() {
-    with_golden_store(None, |broker| {
+    with_golden_store("store-level-9", None, |broker| {
         let report = text(broker, "cluster restore --format json");
         let report: Value = serde_json::from_str(&report).unwrap();
         let lost = report["topics_without_backup"].as_array().unwrap();
         assert!(lost.contains(&Value::from("codecs")), "{report}");
         check(broker);
+    });
+}
+
+#[test]
+fn the_default_throttles_of_cluster_version_10_are_read_and_restored() {
+    let check_throttles = |broker: &Process| {
+        check(broker);
+        // In the data directory, one rate is in the checkpoint and the other only in the log.
+        for (side, rate) in [("follower", "30000000"), ("leader", "20000000")] {
+            let line = format!("broker config get {side}.replication.throttled.rate");
+            assert!(text(broker, &line).contains(rate), "{side}");
+        }
+        broker.wait_for_line(&["set the replication throttle", "=20000000"]);
+    };
+    let data = golden("data-level-10");
+    with_golden_store("store-level-10", Some(&data), check_throttles);
+    with_golden_store("store-level-10", None, |broker| {
+        text(broker, "cluster restore");
+        check_throttles(broker);
     });
 }

@@ -21,20 +21,26 @@ use crate::support::client::produce;
 use crate::support::server::copy;
 use crate::support::share;
 
-const RELEASED: [&str; 6] = [
+const RELEASED: [&str; 7] = [
     "data-5cbd310",
     "data-level-5",
     "data-level-6",
     "data-level-7",
     "data-level-8",
     "data-level-9",
+    "data-level-10",
 ];
 /// The directories that were written with `--queue`.
-const WITH_QUEUES: [&str; 3] = ["data-level-7", "data-level-8", "data-level-9"];
+const WITH_QUEUES: [&str; 4] = [
+    "data-level-7",
+    "data-level-8",
+    "data-level-9",
+    "data-level-10",
+];
 /// The directories that were written with `--schemas`, whose brokers were killed.
-const KILLED: [&str; 2] = ["data-level-8", "data-level-9"];
+const KILLED: [&str; 3] = ["data-level-8", "data-level-9", "data-level-10"];
 /// The directories that were written with `--storage`. Their other topics need no store.
-const WITH_STORAGE: [&str; 1] = ["data-level-9"];
+const WITH_STORAGE: [&str; 2] = ["data-level-9", "data-level-10"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
