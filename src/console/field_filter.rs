@@ -40,13 +40,13 @@ impl FieldFilter {
         let value = value_json.map(str::as_bytes).or(record.value.as_deref());
         let holds = |(condition, is_seen): &(Condition, Cell<bool>)| {
             let outcome = match &condition.source {
-                Source::Value => test(condition, value),
-                Source::Key => test(condition, key),
+                Source::Value => evaluate(condition, value),
+                Source::Key => evaluate(condition, key),
                 Source::Header(name) => record
                     .headers
                     .iter()
                     .filter(|header| header.key == name.as_bytes())
-                    .filter_map(|header| test(condition, header.value.as_deref()))
+                    .filter_map(|header| evaluate(condition, header.value.as_deref()))
                     .max(),
             };
             is_seen.set(is_seen.get() || outcome.is_some());
@@ -69,7 +69,7 @@ impl FieldFilter {
 }
 
 /// Tests a key, value or header. Returns `None` if it lacks the condition's field.
-fn test(condition: &Condition, data: Option<&[u8]>) -> Option<bool> {
+fn evaluate(condition: &Condition, data: Option<&[u8]>) -> Option<bool> {
     let Some(data) = data else {
         let (kind, text) = (Kind::Literal, "null");
         return condition
@@ -80,7 +80,7 @@ fn test(condition: &Condition, data: Option<&[u8]>) -> Option<bool> {
     let text = std::str::from_utf8(data).ok()?;
     // Without a path, the data is compared as text, but a JSON string without its quotes.
     if (!condition.path.is_empty() || text.starts_with('"')) && is_json(text) {
-        condition.test_json(text)
+        condition.evaluate_json(text)
     } else {
         condition
             .path

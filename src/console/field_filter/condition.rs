@@ -62,14 +62,14 @@ pub(super) struct Condition {
 impl Condition {
     /// Returns whether any value at the path satisfies the condition, or `None` if valid JSON has
     /// no value there. A path leads into every item of an array unless it has an index.
-    pub(super) fn test_json(&self, json: &str) -> Option<bool> {
+    pub(super) fn evaluate_json(&self, json: &str) -> Option<bool> {
         let mut tokens = Tokens(json).filter(|it| !matches!(it.kind, Kind::Space | Kind::Comma));
         let first = tokens.next()?;
-        self.test_value(first, &mut tokens, &self.path, 0)
+        self.evaluate_value(first, &mut tokens, &self.path, 0)
     }
 
     /// Tests the value that starts with `first`, and consumes its other tokens.
-    fn test_value<'a>(
+    fn evaluate_value<'a>(
         &self,
         first: Token<'a>,
         tokens: &mut impl Iterator<Item = Token<'a>>,
@@ -95,7 +95,7 @@ impl Condition {
             };
             match rest {
                 Some(rest) => {
-                    outcome = outcome.max(self.test_value(value, tokens, rest, depth + 1))
+                    outcome = outcome.max(self.evaluate_value(value, tokens, rest, depth + 1))
                 }
                 None => skip_value(value, tokens),
             }
