@@ -23,13 +23,14 @@ use crate::table::{Column, Table};
 
 const GROUPS_MAX: usize = 100;
 
-/// Opens a topic on its messages or, for a user who may not read them, on its partitions.
+/// Opens a topic on its messages. If they cannot be read, for lack of permission or because the
+/// topic is damaged, it opens on its partitions, so that the other tabs stay reachable.
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     // Only the list of partitions has numbered pages.
     if visit.access == Access::Full && !visit.has("page") {
         match Box::pin(messages::show(visit, client)).await {
-            Err(failure) if failure.is_unauthorized() => client.set_reads_committed(false),
-            outcome => return outcome,
+            Ok(page) => return Ok(page),
+            Err(_) => client.set_reads_committed(false),
         }
     }
     partitions(visit, client).await
