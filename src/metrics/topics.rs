@@ -151,6 +151,10 @@ mod tests {
         assert!(collector.traffic(id(2)).is_unused());
 
         drop(second);
+        // The sampler keeps the counters until their rates have fallen to zero.
+        for _ in 0..10 {
+            collector.sampler.sample(0, std::time::Duration::ZERO);
+        }
         assert!(collector.traffic(id(1)).is_unused());
     }
 
