@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 from dev_cluster import PATIENCE, Dev
 from harness.table import eventually, expect
@@ -38,14 +39,15 @@ def nothing_is_shown_before_signing_in(visitor: Visitor, dev: Dev) -> None:
 def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
     visitor.follow("Users")
     for user in ("ann", MARKUP):
-        form = visitor.unfold("Create a user, or change a password")
-        visitor.press("Set the password", {"User": user, "Password": PASSWORD}, form)
+        visitor.press("Create", {"User": user, "Password": "the first password"}, visitor.unfold("Create user"))
+    form = visitor.unfold("Change password", visitor.row("Users", re.compile("^ann")))
+    visitor.press("Set the password", {"Password": PASSWORD}, form)
     expect("the users", [row[0] for row in visitor.rows("Users")], [MARKUP, "ann"])
     visitor.inspect("users")
     visitor.follow("ACLs")
     for user, name in (("ann", "news"), (MARKUP, MARKUP)):
         fields = {"User": user, "Operation": "Read", "Resource type": "Topic" if user == "ann" else "Group", "Resource name": name}
-        visitor.press("Add", fields, visitor.unfold("Add an ACL"))
+        visitor.press("Create", fields, visitor.unfold("Create ACL"))
     shown = sorted(row[:5] for row in visitor.rows("ACLs"))
     expect(
         "the ACLs",
@@ -53,17 +55,20 @@ def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
         [[f"User:{MARKUP}", "Allow", "Read", "Group", MARKUP], ["User:ann", "Allow", "Read", "Topic", "news"]],
     )
     visitor.inspect("rights")
-    visitor.press("Delete", within=visitor.row("ACLs", "planted"))
+    form = visitor.unfold("Delete", visitor.row("ACLs", "planted"))
+    form.get_by_role("button", name="Close").click()
+    see(form).to_be_hidden()
+    visitor.press("Delete ACL", within=visitor.unfold("Delete", visitor.row("ACLs", "planted")))
     expect("the ACLs left", [row[0] for row in visitor.rows("ACLs")], ["User:ann"])
     visitor.follow("Quotas")
     fields = {"User": "ann", "Client id": MARKUP, "Quota": "consumer_byte_rate", "Rate per second": "5000000"}
-    visitor.press("Set", fields, visitor.unfold("Set a quota"))
+    visitor.press("Set", fields, visitor.unfold("Set quota"))
     expect("the quotas", [row[:4] for row in visitor.rows("Quotas")], [["ann", MARKUP, "", "consumer_byte_rate"]])
     visitor.inspect("quotas")
     eventually(
         "the command has the quota", lambda: "5000000" in dev.ottla("quota", "list", "--format", "json"), True, PATIENCE
     )
-    visitor.press("Delete")
+    visitor.press("Delete quota", within=visitor.unfold("Delete"))
     visitor.sees("No quotas found")
     eventually(
         "the command's quotas",
@@ -86,9 +91,11 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
             ann.draw(f"ann-{section.lower()}")
             expect(f"{section} names the other topic", "salaries" in ann.page.content(), False)
         expect("her topics", [row[0] for row in ann.rows("Topics")], ["news"])
-        ann.refused("Create", "acl why", {"Name": "hers"}, ann.unfold("Create a topic"))
+        ann.refused("Create", "acl why", {"Name": "hers"}, ann.unfold("Create topic"))
+        ann.page.keyboard.press("Escape")
         ann.follow("news")
-        ann.refused("Delete", "acl why", {"Type the topic name": "news"}, ann.unfold("Delete this topic"))
+        ann.refused("Delete", "acl why", {"Type the topic name": "news"}, ann.unfold("Delete topic"))
+        ann.page.keyboard.press("Escape")
         ann.follow("Messages")
         expect("the values", [row[4] for row in ann.rows("Messages")], ["for all"])
         for path in ("/messages", "/topic", "/topic/configs", "/users", "/acls", "/quotas"):
@@ -98,7 +105,8 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         ann.follow("Topics", "news", "Produce")
         ann.refused("Produce", "acl why", {"Value": "from ann", "Partition": "0"})
         visitor.follow("ACLs")
-        visitor.press("Add", {"User": "ann", "Operation": "Write", "Resource name": "news"}, visitor.unfold("Add an ACL"))
+        fields = {"User": "ann", "Operation": "Write", "Resource name": "news"}
+        visitor.press("Create", fields, visitor.unfold("Create ACL"))
         for address in dev.addresses.values():
             eventually(
                 "a broker has the right",
@@ -111,7 +119,7 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         ann.press("Sign out ann")
         expect("the status after signing out", ann.open("/messages", topic="news"), 403)
         visitor.follow("Users")
-        visitor.press("Delete", {"User": "ann"}, visitor.unfold("Delete a user"))
+        visitor.press("Delete user", within=visitor.unfold("Delete", visitor.row("Users", re.compile("^ann"))))
         ann.refused("Sign in", "rejected these credentials", {"User": "ann", "Password": PASSWORD})
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import lists
 import messages
 import schemas
+import topic_pages
 from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
-from confluent_kafka.admin import ConfigResource
 from dev_cluster import PATIENCE, Dev, flush, next_record
 from harness.routes import Routes
 from harness.table import eventually, expect
@@ -27,7 +28,8 @@ def an_empty_cluster_says_what_to_do(visitor: Visitor, dev: Dev) -> None:
     visitor.follow("Create one")
     dev.ottla("topic", "create", "greetings", "--partitions", "4")
     dev.ottla("produce", "greetings", typed="hello\n")
-    eventually("the topics", lambda: visitor.rows("Topics"), [["greetings", "healthy", "4", "3", "1", ""]], PATIENCE)
+    greetings = ["greetings", "4", "3", "delete", "7d", "1"]
+    eventually("the topics", lambda: [it[:5] + it[6:7] for it in visitor.rows("Topics")], [greetings], PATIENCE)
     visitor.follow("greetings", "Messages")
     expect("the values", [row[4] for row in visitor.rows("Messages")], ["hello"])
 
@@ -39,19 +41,19 @@ def a_topic_is_made_by_keyboard_alone(visitor: Visitor, dev: Dev) -> None:
     see(page.get_by_role("link", name="Skip to content")).to_be_focused()
     keyboard.press("/")
     see(page.get_by_role("searchbox")).to_be_focused()
-    for key in ("Tab", "Tab", "Tab", "Enter", "Tab", *"orders", "Tab", str(PARTITIONS)):
+    for key in ("Shift+Tab", "Enter", *"orders", "Tab", str(PARTITIONS)):
         keyboard.press(key)
     with page.expect_navigation():
         keyboard.press("Enter")
     expect("the notice", visitor.notice(), "Topic orders was created.")
     expect("its partitions", len(dev.admin().list_topics("orders", PATIENCE).topics["orders"].partitions), PARTITIONS)
     visitor.follow("Topics")
-    form = visitor.unfold("Create a topic")
+    form = visitor.unfold("Create topic")
     visitor.refused("Create", "exists", {"Name": "orders"}, form)
     visitor.refused("Create", "partitions: .*many", {"Name": LONG_NAME, "Partitions": "many"}, form)
     visitor.press("Create", {"Partitions": "1"}, form)
     visitor.press("Add", {"Total partitions": "2"}, visitor.unfold("Add partitions"))
-    visitor.sees("2 partitions with")
+    expect("the notice", visitor.notice(), f"Topic {LONG_NAME} now has 2 partitions.")
     visitor.inspect("long-name")
 
 
@@ -64,10 +66,10 @@ def a_group_shows_its_lag(visitor: Visitor, dev: Dev) -> None:
             )
     lag = str(ORDERS - READ * PARTITIONS)
     visitor.follow("Topics")
-    see(visitor.row("Topics", "orders")).to_contain_text(f"billing {lag} behind")
+    see(visitor.row("Topics", "orders")).to_contain_text(f"{lag}{MARKUP} +1")
     visitor.inspect("topics")
     dev.ottla("topic", "delete", LONG_NAME)
-    visitor.follow("orders")
+    visitor.follow("orders", "Consumers")
     expect("its groups", sorted(visitor.rows("Groups")), [[name, str(PARTITIONS), lag] for name in (MARKUP, "billing")])
     visitor.inspect("topic")
     visitor.follow("Groups")
@@ -75,31 +77,6 @@ def a_group_shows_its_lag(visitor: Visitor, dev: Dev) -> None:
     visitor.inspect("groups")
     visitor.press("Find", {"Name contains": "BILL"})
     expect("the groups found", [row[0] for row in visitor.rows("Groups")], ["billing"])
-
-
-def configs_are_explained_set_and_unset(visitor: Visitor, dev: Dev) -> None:
-    def shown() -> list[str]:
-        return next(row[1:] for row in visitor.rows("Configs") if row[0] == "retention.ms")
-
-    def told() -> str:
-        admin, resource = dev.admin(), ConfigResource("topic", "greetings")
-        return admin.describe_configs([resource])[resource].result(PATIENCE)["retention.ms"].value
-
-    visitor.follow("Topics", "greetings", "Configs")
-    before, default = shown(), told()
-    expect("value and source", before[:2], [f"{default}\n7 days", "the default"])
-    expect("configs without a meaning", [row[0] for row in visitor.rows("Configs") if not row[3]], [])
-    visitor.refused("Set", "soon", {"Config": "retention.ms", "Value": "soon"})
-    visitor.press("Set", {"Value": "7200000"})
-    expect("value and source", [cell.splitlines()[0] for cell in shown()[:2]], ["7200000", "this topic"])
-    eventually("what a client is told", told, "7200000", PATIENCE)
-    visitor.inspect("configs")
-    visitor.press("Reset to default")
-    expect("the config at last", shown(), before)
-    eventually("what a client is told", told, default, PATIENCE)
-    visitor.follow("Overview", "Broker 2")
-    see(visitor.row("Configs", "broker.id").first).to_contain_text("2")
-    visitor.inspect("broker")
 
 
 def an_open_transaction_is_listed_and_hidden(visitor: Visitor, dev: Dev) -> None:
@@ -133,6 +110,8 @@ def a_replica_moves(visitor: Visitor, dev: Dev) -> None:
         for target in (2, 1):
             visitor.follow("Topics", "lonely")
             with visitor.page.expect_navigation():
+                visitor.main.get_by_role("link", name="Partitions").click()
+            with visitor.page.expect_navigation():
                 visitor.table("Partitions").get_by_title("Reassign replicas").click()
             visitor.refused("Reassign", "9", {"Brokers": "9"})
             visitor.press("Reassign", {"Brokers": str(target)})
@@ -152,6 +131,8 @@ def a_group_is_reset_after_a_preview(visitor: Visitor, dev: Dev) -> None:
         next_record(member)
         visitor.follow("Groups", "billing")
         see(visitor.row("Members", "orders: 0, 1, 2")).to_contain_text(MARKUP)
+        owner = f"{member.memberid()}\nclient {MARKUP}"
+        eventually("the owners", lambda: [row[5] for row in visitor.rows("Offsets")], [owner] * PARTITIONS, PATIENCE)
         # The line has the present lag, and a sample of a broker before it.
         see(visitor.main.locator("figure path[d*=L]").last).to_be_attached()
         visitor.inspect("group")
@@ -163,11 +144,11 @@ def a_group_is_reset_after_a_preview(visitor: Visitor, dev: Dev) -> None:
     visitor.press("Preview", {"To offset": "", "Or shift by": "-4"})
     wanted = [["orders", str(it), str(READ), str(READ - 4), "reads 4 again"] for it in range(PARTITIONS)]
     expect("the preview", visitor.rows("Preview"), wanted)
-    visitor.screenshot("reset", 490)
     expect("the offsets after a refusal and a preview", committed(), [READ] * PARTITIONS)
     visitor.press("Set these offsets")
     expect("the offsets", committed(), [READ - 4] * PARTITIONS)
     expect("those on the page", [row[2] for row in visitor.rows("Offsets")], [str(READ - 4)] * PARTITIONS)
+    expect("the owners", [row[5] for row in visitor.rows("Offsets")], ["unassigned"] * PARTITIONS)
 
 
 def colours_and_focus_stay_and_updates_pause(visitor: Visitor, dev: Dev) -> None:
@@ -216,11 +197,13 @@ def a_group_and_a_topic_are_deleted(visitor: Visitor, dev: Dev) -> None:
     admin = dev.admin()
     visitor.follow("Groups", MARKUP)
     expect("the title", visitor.page.title(), f"Group {MARKUP} · Ottla")
-    visitor.press("Delete", {"Type the group name": MARKUP}, visitor.unfold("Delete this group"))
+    form = visitor.unfold("Delete group")
+    visitor.refused("Delete", "Nothing was deleted", {"Type the group name": "billing"}, form)
+    visitor.press("Delete", {"Type the group name": MARKUP}, form)
     expect("the notice", visitor.notice(), f"Group {MARKUP} was deleted.")
     expect("the groups", [it.group_id for it in admin.list_consumer_groups().result(PATIENCE).valid], ["billing"])
     visitor.follow("Topics", "greetings")
-    form = visitor.unfold("Delete this topic")
+    form = visitor.unfold("Delete topic")
     visitor.refused("Delete", "Nothing was deleted", {"Type the topic name": "greeting"}, form)
     visitor.press("Delete", {"Type the topic name": "greetings"}, form)
     see(visitor.row("Topics", "greetings")).to_have_count(0)
@@ -238,8 +221,10 @@ STEPS = [
     messages.stored_markup_stays_text,
     messages.records_are_found_and_paged,
     messages.a_topic_is_followed_also_in_a_flood,
+    messages.an_expanded_row_stays_in_place_while_following,
     schemas.schemas_are_shown_and_decode_records,
-    configs_are_explained_set_and_unset,
+    *lists.STEPS,
+    *topic_pages.STEPS,
     an_open_transaction_is_listed_and_hidden,
     a_replica_moves,
     a_group_is_reset_after_a_preview,

@@ -47,8 +47,8 @@ def schemas_are_shown_and_decode_records(visitor: Visitor, dev: Dev) -> None:
     visitor.inspect("decoded")
     visitor.press("Show", {"Key is": "invoice-0", "Contains": '"customer":"ann"'})
     with visitor.page.expect_navigation():
-        visitor.table("Messages").get_by_role("link").click()
-    shown = json.loads(visitor.main.locator(".data").nth(1).inner_text())
+        visitor.table("Messages").get_by_role("link").first.click()
+    shown = json.loads(visitor.main.locator(".tree").first.text_content())
     expect("the decoded value", shown, {"customer": "Ann", "note": MARKUP})
     visitor.inspect("decoded-message")
     visitor.follow(f"schema {value}")

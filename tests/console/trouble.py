@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
-import math
 import re
 import signal
 import struct
-import threading
 import time
-from collections.abc import Iterator
 
-from confluent_kafka import OFFSET_END, TopicPartition
 from dev_cluster import PATIENCE, Dev
 from harness.routes import Routes
 from harness.table import eventually, expect
@@ -20,32 +15,7 @@ from playwright.sync_api import expect as see
 from visitor import Visitor
 
 HEALTHY = "The cluster is healthy: 3 brokers"
-TRAFFIC_SECONDS = 120
 STALL_MS = 300
-
-
-@contextlib.contextmanager
-def traffic(dev: Dev) -> Iterator[None]:
-    """Writes and reads at a rate that rises and falls, so that the charts of a screenshot show something."""
-
-    def run() -> None:
-        producer = dev.producer()
-        with dev.consumer("unused") as consumer:
-            consumer.assign([TopicPartition("greetings", it, OFFSET_END) for it in range(4)])
-            while not ended.wait(0.1):
-                for number in range(int(60 + 40 * math.sin(time.monotonic() / 12))):
-                    producer.produce("greetings", bytes(500), partition=number % 4)
-                producer.poll(0)
-                consumer.consume(1000, 0)
-
-    ended, thread = threading.Event(), threading.Thread(target=run)
-    thread.start()
-    try:
-        time.sleep(TRAFFIC_SECONDS)
-        yield
-    finally:
-        ended.set()
-        thread.join()
 
 
 def is_told_away(visitor: Visitor, broker: int) -> None:
@@ -64,12 +34,10 @@ def a_broker_stops_and_comes_back(visitor: Visitor, dev: Dev) -> None:
     with visitor.another(dev.consoles[3]) as own:
         own.open("/")
         own.sees(HEALTHY)
-        with traffic(dev) if visitor.pictures.manual else contextlib.nullcontext():
-            dev.signal(3, signal.SIGTERM)
-            # The browser's open connections must not keep the broker from stopping in order.
-            expect("how it ended", dev.wait_said(r"broker-3 exited \((.*)\)")[1], "exit status: 0")
-            is_told_away(visitor, 3)
-            visitor.screenshot("overview", 730)
+        dev.signal(3, signal.SIGTERM)
+        # The browser's open connections must not keep the broker from stopping in order.
+        expect("how it ended", dev.wait_said(r"broker-3 exited \((.*)\)")[1], "exit status: 0")
+        is_told_away(visitor, 3)
         own.sees(re.compile("Last updated at .*is not responding"))
         own.draw("stale")
         dev.start_again(3)
@@ -91,6 +59,7 @@ def meanwhile(visitor: Visitor) -> None:
     visitor.inspect("overview")
     visitor.follow("Topics")
     see(visitor.row("Topics", "orders")).to_contain_text("3 partitions under-replicated")
+    visitor.inspect("topics-under-replicated")
     visitor.follow("orders", "Messages")
     expect("records on the page", len(visitor.rows("Messages")), 50)
     visitor.follow("Partitions")

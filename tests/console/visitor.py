@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-import subprocess
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 from urllib.parse import urlencode
@@ -17,8 +15,8 @@ from harness.table import expect
 from playwright.sync_api import Browser, ConsoleMessage, Locator, Request, Response, sync_playwright
 from playwright.sync_api import expect as see
 
-WIDE, NARROW = {"width": 1200, "height": 800}, {"width": 360, "height": 740}
-SCREENSHOT_BYTES_MAX = 100_000
+WIDE, NARROW = {"width": 1280, "height": 800}, {"width": 390, "height": 844}
+PAGE_CHECKS = (Path(__file__).parent / "page_checks.js").read_text()
 MARKUP = """a"'><b id="planted">&amp;</b><script>alert(1)</script>"""
 """Stored wherever a user can store text. If a page takes it for markup, the page has an element `planted`."""
 OFFLINE = [
@@ -34,17 +32,11 @@ NOTE_FOCUS = """controls => {
     window.unreached = new Set([...document.querySelectorAll(controls)].filter(it => it.checkVisibility()));
     const note = it => getComputedStyle(it).outlineStyle !== "none" && unreached.delete(it);
     document.addEventListener("focusin", event => note(event.target));
-    return unreached.size;
+    // Tab also stops at an element that scrolls.
+    const scrolls = it => getComputedStyle(it).overflowY === "auto" && it.scrollHeight > it.clientHeight;
+    return unreached.size + [...document.querySelectorAll("main div, main dl")].filter(scrolls).length;
 }"""
 BRIGHTNESS = """() => ["backgroundColor", "color"].map(it => +getComputedStyle(document.body)[it].match(/\\d+/g)[1])"""
-
-
-@dataclass(frozen=True)
-class Pictures:
-    """Where the manual's screenshots go, and where pictures of all pages."""
-
-    manual: Path | None
-    all: Path | None
 
 
 @contextlib.contextmanager
@@ -56,9 +48,9 @@ def chromium() -> Iterator[Browser]:
 
 
 class Visitor:
-    """One tab, with cookies of its own."""
+    """One tab, with cookies of its own. If `pictures` is a directory, it gets screenshots of each inspected page."""
 
-    def __init__(self, browser: Browser, origin: str, pictures: Pictures, scripts: bool = True) -> None:
+    def __init__(self, browser: Browser, origin: str, pictures: Path | None, scripts: bool = True) -> None:
         self.browser, self.origin, self.pictures = browser, origin, pictures
         self.context = browser.new_context(viewport=WIDE, color_scheme="light", java_script_enabled=scripts)
         self.context.set_default_timeout(PATIENCE * 1000)
@@ -121,17 +113,17 @@ class Visitor:
             with self.page.expect_navigation():
                 self.page.get_by_role("link", name=link, exact=True).first.click()
 
-    def unfold(self, title: str) -> Locator:
-        folded = self.main.locator("details", has=self.page.get_by_text(title, exact=True))
-        folded.locator("summary").click()
-        return folded
+    def unfold(self, button: str, within: Locator | None = None) -> Locator:
+        """Click the button of a dialog, and return the dialog."""
+        (within or self.main).get_by_role("button", name=button, exact=True).click()
+        return self.main.get_by_role("dialog", name=button, exact=True)
 
     def fill(self, fields: dict[str, str], within: Locator | None = None) -> None:
         """Fill fields, each found by how its label begins."""
         for label, value in fields.items():
             # "Value" must not also match "Value format".
             start = re.compile("^" + re.escape(label) + "(?! format)")
-            field = (within or self.main).get_by_label(start).and_(self.page.locator("[name]"))
+            field = (within or self.main).get_by_label(start).and_(self.page.locator("[name]:visible"))
             field.select_option(value) if field.evaluate("it => it.tagName") == "SELECT" else field.fill(value)
 
     def press(self, button: str, fields: dict[str, str] | None = None, within: Locator | None = None) -> None:
@@ -169,7 +161,7 @@ class Visitor:
         return self.table(table).locator("tbody tr").evaluate_all(cells)
 
     def inspect(self, name: str) -> None:
-        """Check the open page for planted markup, on a narrow screen, in both colour schemes, and by keyboard."""
+        """Check the open page for planted markup, for layout and contrast at both widths, and by keyboard."""
         page = self.page
         if (pause := page.locator("#pause")).is_visible():
             pause.click()
@@ -180,6 +172,7 @@ class Visitor:
             page.emulate_media(color_scheme=scheme)
             expect(f"{name}: the page's width", page.evaluate("document.documentElement.scrollWidth"), size["width"])
             expect(f"{name}: the colours", self.scheme(), scheme)
+            expect(f"{name}, {size['width']} px, {scheme}", page.evaluate(f"{PAGE_CHECKS} pageChecks()"), [])
         self.draw(name)
         for _ in range(page.evaluate(NOTE_FOCUS, CONTROLS) + 2):
             page.keyboard.press("Tab")
@@ -191,22 +184,10 @@ class Visitor:
         return "dark" if text - background > 150 else "light" if background - text > 150 else "without contrast"
 
     def draw(self, name: str) -> None:
-        if self.pictures.all is None:
+        if self.pictures is None:
             return
         for width, size in (("narrow", NARROW), ("wide", WIDE)):
             for scheme in ("dark", "light"):
                 self.page.set_viewport_size(size)
                 self.page.emulate_media(color_scheme=scheme)
-                self.page.screenshot(path=self.pictures.all / f"{name}-{width}-{scheme}.png", caret="initial")
-
-    def screenshot(self, name: str, height: int) -> None:
-        """Write the top of the page for the manual, if that was asked for."""
-        if self.pictures.manual is None:
-            return
-        self.page.mouse.move(0, 0)
-        self.page.evaluate("document.activeElement.blur(); scrollTo(0, 0)")
-        path, clip = self.pictures.manual / f"{name}.png", {"x": 0, "y": 0, "width": WIDE["width"], "height": height}
-        whole = self.page.screenshot(clip=clip, full_page=True, caret="initial")
-        shrink = [programs.apt("pngquant", "pngquant"), "--nofs", "-"]
-        size = path.write_bytes(subprocess.check_output(shrink, input=whole))
-        expect(f"{name}.png, of {size} bytes, is small enough", size < SCREENSHOT_BYTES_MAX, True)
+                self.page.screenshot(path=self.pictures / f"{name}-{width}-{scheme}.png", caret="initial")
