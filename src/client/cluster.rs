@@ -330,7 +330,7 @@ impl Client {
         })
     }
 
-    async fn try_topic(
+    pub(crate) async fn try_topic(
         &mut self,
         name: &str,
         create: bool,

@@ -1,16 +1,28 @@
 //! Requests that must go to partition leaders. Each leader gets one request, and the responses are
 //! merged.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ottla_net::BoxFuture;
+use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::Client;
 use crate::error::ClientError;
+
+/// Long enough for a leadership transfer, and short enough for a console page.
+const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+fn is_leader_change(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+}
 
 /// The position to look up with ListOffsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,11 +45,33 @@ pub struct ListedOffset {
 }
 
 impl Client {
-    /// Looks up an offset in each of the given partitions of a topic.
+    /// Looks up an offset in each of the given partitions of a topic. Follows leaders that have
+    /// changed since `topic` was read.
     ///
     /// # Errors
     /// Fails if a partition has no leader, or if a leader does not respond or returns an error.
     pub async fn list_offsets(
+        &mut self,
+        topic: &MetadataResponseTopic,
+        partitions: &[i32],
+        what: OffsetSpec,
+    ) -> Result<BTreeMap<i32, ListedOffset>, ClientError> {
+        let deadline = Instant::now() + self.timeout().min(LEADER_CHANGE_TIMEOUT);
+        let mut topic = Cow::Borrowed(topic);
+        loop {
+            match self.list_offsets_once(&topic, partitions, what).await {
+                Err(error) if is_leader_change(&error) && Instant::now() < deadline => {}
+                outcome => return outcome,
+            }
+            sleep(RETRY_DELAY).await;
+            let name = topic.name.clone().unwrap_or_default();
+            if let Ok(newer) = self.try_topic(&name, false).await {
+                topic = Cow::Owned(newer);
+            }
+        }
+    }
+
+    async fn list_offsets_once(
         &mut self,
         topic: &MetadataResponseTopic,
         partitions: &[i32],

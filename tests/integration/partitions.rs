@@ -1,7 +1,9 @@
 //! `ottla partition ...` on one cluster of three brokers.
 
 use std::process::Command;
+use std::time::Duration;
 
+use ottla_client::{Client, Credentials, OffsetSpec};
 use serde_json::{Value, json};
 
 use crate::dev::Dev;
@@ -187,11 +189,27 @@ fn a_moved_leader_stays_moved(dev: &mut Dev) {
     expect_replicas(dev, "moved", &[3, 2, 1]);
 }
 
+fn an_offset_lookup_follows_a_moved_leader(dev: &Dev) {
+    run(dev, "topic create followed --partitions 1");
+    dev.said(1, &["produce", "followed"], "one\n");
+    run(dev, "partition move-leader followed 0 --to 1");
+    let look_up = async {
+        let (bootstrap, timeout) = ([dev.address(1).to_string()], Duration::from_secs(30));
+        let mut client = Client::connect(&bootstrap, Credentials::default(), timeout).await?;
+        let outdated = client.topic("followed", false).await?;
+        run(dev, "partition move-leader followed 0 --to 2");
+        client.list_offsets(&outdated, &[0], OffsetSpec::End).await
+    };
+    let ends = tokio::runtime::Runtime::new().unwrap().block_on(look_up);
+    assert_eq!(ends.unwrap()[&0].offset, 1);
+}
+
 #[test]
 fn partitions_are_reassigned_and_leaders_are_moved() {
     let mut dev = Dev::start(3, &[]);
     a_plan_is_previewed_applied_and_rolled_back(&dev);
     a_throttled_reassignment_is_listed_and_canceled(&dev);
     mistakes_are_rejected(&dev);
+    an_offset_lookup_follows_a_moved_leader(&dev);
     a_moved_leader_stays_moved(&mut dev);
 }
