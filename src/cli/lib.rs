@@ -132,6 +132,17 @@ fn parse(version: &'static str, arguments: &[OsString]) -> Result<(Cli, Hints), 
     ))
 }
 
+/// Returns whether the error is about a config's value. That counts as a rejection, whether the
+/// command or the broker finds it.
+fn is_invalid_config(error: &clap::Error) -> bool {
+    use clap::error::{ContextKind, ContextValue, ErrorKind};
+    use ottla_command::connect::{config, setting};
+    let Some(ContextValue::String(text)) = error.get(ContextKind::InvalidValue) else {
+        return false;
+    };
+    error.kind() == ErrorKind::ValueValidation && setting(text).is_ok() && config(text).is_err()
+}
+
 /// Parses the arguments and runs the selected command. The first argument is the program name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_with_version(env!("CARGO_PKG_VERSION"), arguments)
@@ -156,6 +167,9 @@ pub fn run_with_version(
             }
             if let Some(cause) = ottla_command::value::lookalike(&arguments) {
                 eprintln!("\n{}", ottla_command::value::shown(&cause));
+            }
+            if is_invalid_config(&error) {
+                return Exit::Failed.into();
             }
             return Exit::Usage.into();
         }

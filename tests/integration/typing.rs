@@ -108,10 +108,10 @@ fn configs_take_units(user: &User) {
     }
     user.ok("queue config work --set share.record.lock.duration.ms=45s");
     assert!(user.ok("queue config work").contains("45000"));
-    user.fails("topic alter units --set retention.bytes=1G", 2, "ambiguous");
+    user.fails("topic alter units --set retention.bytes=1G", 1, "ambiguous");
     user.fails(
         "topic create x -c retention.ms=999999999999999d",
-        2,
+        1,
         "too large",
     );
 }
