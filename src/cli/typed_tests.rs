@@ -35,6 +35,7 @@ const LISTS: &[&str] = &[
     "Empty,Ongoing",
     "classic,consumer",
     "ports,seeds",
+    "acls,quotas",
 ];
 
 /// The `(command, argument)` pairs whose value is taken verbatim, because whitespace and quotes may

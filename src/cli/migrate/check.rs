@@ -15,6 +15,7 @@ use findings::{Check, Findings};
 use ottla_command::connect::{self, Failure, Format, print_json, print_text};
 use ottla_command::exit::Exit;
 use ottla_command::login::Login;
+use ottla_command::value;
 use reqwest::Url;
 
 use super::inventory::Inventory;
@@ -50,7 +51,7 @@ pub struct Args {
     #[arg(
         long,
         value_name = "CHECK,...",
-        value_enum,
+        value_parser = value::keyword::<Check>(),
         value_delimiter = ',',
         hide_possible_values = true
     )]

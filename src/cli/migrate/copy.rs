@@ -35,17 +35,17 @@ pub struct Args {
     #[command(flatten)]
     source: SourceFlags,
     /// Copy only these kinds of definitions.
-    #[arg(long, value_name = "KIND,...", value_enum, value_delimiter = ',')]
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = value::keyword::<Kind>())]
     only: Vec<Kind>,
     /// Of the topics, copy only these (default: all except internal ones).
     #[arg(short, long, value_name = "TOPIC,...", alias = "topic", value_delimiter = ',', value_parser = value::topic)]
     topics: Vec<String>,
     /// The number of replicas per partition (default: the source's, capped at the number of
     /// brokers).
-    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
+    #[arg(short, long, value_name = "COUNT", value_parser = value::number(1, i16::MAX))]
     replication_factor: Option<i16>,
     /// Topic and group configs to omit.
-    #[arg(long, value_name = "KEY,...", value_delimiter = ',')]
+    #[arg(long, value_name = "KEY,...", value_delimiter = ',', value_parser = value::name)]
     skip_config: Vec<String>,
     /// Report what would be created, without changing anything.
     #[arg(long)]
