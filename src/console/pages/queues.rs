@@ -1,6 +1,6 @@
 //! The pages that list the share groups and show one of them.
 
-use maud::{Markup, html};
+use maud::html;
 use ottla_admin::configs::humanize;
 use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem};
 use ottla_admin::redrive::redrive as redrive_letters;
