@@ -2,4 +2,3 @@
 //! would round numbers, drop duplicate keys and reorder the others.
 
 pub(crate) mod render;
-pub(crate) mod tokens;

@@ -10,7 +10,6 @@ mod chart;
 mod decoding;
 mod dialog;
 mod dispatcher;
-mod field_filter;
 mod json;
 mod lag;
 mod layout;

@@ -2,12 +2,12 @@
 //! never interpreted as HTML.
 
 use maud::{Markup, PreEscaped, html};
+use ottla_admin::json_tokens::{is_json, is_json_prefix};
 use ottla_schema::framing::SchemaRef;
 
 use crate::binary;
 use crate::decoding::Decoding;
 use crate::json::render;
-use crate::json::tokens::{is_json, is_json_prefix};
 use crate::show::count;
 
 pub(super) const VIEWS: [&str; 4] = ["auto", "json", "text", "hex"];

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_admin::record_filter::RecordFilter;
 use ottla_admin::serdes::Part;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{Batches, Client, ClientError, fetch_request, group_by_leader};
@@ -14,11 +15,9 @@ use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::{Record, read_records};
 use ottla_protocol::value::Records;
-use regex::bytes::{Regex, RegexBuilder};
 use tokio::time::Instant;
 
 use crate::decoding::{Decoding, RecordDecoder};
-use crate::field_filter::FieldFilter;
 use crate::lag::name_of;
 use crate::record_data::RecordData;
 
@@ -41,71 +40,29 @@ struct Decodings {
     value: Option<Decoding<String>>,
 }
 
-/// A record filter on the key, on contained text and on JSON fields. All match the stored bytes or
-/// the decoded JSON.
+/// The filter of a search form.
 #[derive(Debug, Default)]
-pub(super) struct Filter {
-    key: Option<Vec<u8>>,
-    text: Option<Regex>,
-    fields: Option<FieldFilter>,
-}
+pub(super) struct Filter(RecordFilter);
 
 impl Filter {
     /// Creates a filter for records that have exactly this key, contain this text in any case, and
     /// satisfy these conditions on fields. An empty argument matches all records.
     pub(super) fn new(key: &str, text: &str, fields: &str) -> Result<Self, Failure> {
-        let compiled = || {
-            RegexBuilder::new(&regex::escape(text))
-                .case_insensitive(true)
-                .size_limit(1 << 20)
-                .build()
-        };
-        let text = (!text.is_empty()).then(compiled).transpose();
-        let text = text.map_err(|_| Failure::Usage("the search text is too long".to_owned()))?;
-        let fields = (!fields.trim().is_empty()).then(|| FieldFilter::parse(fields));
-        let invalid = |why| Failure::Usage(format!("Invalid filter: {why}"));
-        Ok(Self {
-            fields: fields.transpose().map_err(invalid)?,
-            key: (!key.is_empty()).then(|| key.into()),
-            text,
-        })
+        let [key, text] = [key, text].map(|it| Some(it).filter(|it| !it.is_empty()));
+        let fields = Some(fields).filter(|it| !it.trim().is_empty());
+        Ok(Self(
+            RecordFilter::new(key, text, fields)?.searching_headers(),
+        ))
     }
 
     pub(super) fn is_set(&self) -> bool {
-        self.key.is_some() || self.text.is_some() || self.fields.is_some()
+        self.0.is_set()
     }
 
     fn matches(&self, record: &Record, decodings: &Decodings) -> bool {
         let [key_json, value_json] = [&decodings.key, &decodings.value]
             .map(|it| it.as_ref().and_then(|it| it.json.as_deref().ok()));
-        let has_key = |key: &[u8]| {
-            // A decoded string matches with or without its quotes.
-            let unquoted = |json| serde_json::from_str::<String>(json).ok();
-            record.key.as_deref() == Some(key)
-                || key_json.is_some_and(|it| it.as_bytes() == key)
-                || key_json
-                    .and_then(unquoted)
-                    .is_some_and(|it| it.as_bytes() == key)
-        };
-
-        let headers = record
-            .headers
-            .iter()
-            .flat_map(|header| [Some(&header.key), header.value.as_ref()]);
-        let mut parts = [record.key.as_ref(), record.value.as_ref()]
-            .into_iter()
-            .chain(headers)
-            .flatten()
-            .map(|bytes| &bytes[..])
-            .chain(key_json.into_iter().chain(value_json).map(str::as_bytes));
-        // Fields are tested first, so that `Scan::unseen_fields` covers every scanned record.
-        let has_fields = |fields: &FieldFilter| fields.matches(record, key_json, value_json);
-        self.fields.as_ref().is_none_or(has_fields)
-            && self.key.as_deref().is_none_or(has_key)
-            && self
-                .text
-                .as_ref()
-                .is_none_or(|text| parts.any(|part| text.is_match(part)))
+        self.0.matches(record, key_json, value_json)
     }
 }
 
@@ -187,8 +144,8 @@ impl Scan {
 
     /// Returns the fields in the filter that none of the scanned records has.
     pub(super) fn unseen_fields(&self) -> Vec<&str> {
-        let fields = self.wanted.filter.fields.as_ref().filter(|_| self.seen > 0);
-        fields.map(FieldFilter::unseen_fields).unwrap_or_default()
+        let filter = Some(&self.wanted.filter.0).filter(|_| self.seen > 0);
+        filter.map(RecordFilter::unseen_fields).unwrap_or_default()
     }
 
     pub(super) async fn run(
@@ -286,7 +243,7 @@ impl Scan {
                     self.scan_record(partition, &record, decodings);
                     // A small record may decode to a huge one, and each condition on a field parses
                     // it, so even one batch can take too long.
-                    let is_costly = has_schema || self.wanted.filter.fields.is_some();
+                    let is_costly = has_schema || self.wanted.filter.0.tests_fields();
                     if is_costly && Instant::now() > until {
                         self.advance(partition, record.offset + 1);
                         return Ok(());

@@ -6,8 +6,8 @@
 use std::fmt::Write;
 
 use maud::{Escaper, Markup, PreEscaped};
+use ottla_admin::json_tokens::{Kind, Token, Tokens};
 
-use super::tokens::{Kind, Token, Tokens};
 use crate::show::counted;
 
 /// Objects and arrays that are nested more deeply stay on one line.

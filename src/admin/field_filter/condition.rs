@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::decimal::Decimal;
-use crate::json::tokens::{Kind, Token, Tokens};
+use crate::json_tokens::{Kind, Token, Tokens};
 
 /// Fields that are nested more deeply are not found. This bounds the recursion.
 const DEPTH_MAX: usize = 64;

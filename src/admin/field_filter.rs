@@ -9,18 +9,18 @@ use std::cell::Cell;
 use condition::{Condition, Source};
 use ottla_protocol::record::Record;
 
-use crate::json::tokens::{Kind, Token, is_json};
+use crate::json_tokens::{Kind, Token, is_json};
 
 /// Conditions joined by `and`, in alternatives joined by `or`.
 #[derive(Debug)]
-pub(super) struct FieldFilter {
+pub(crate) struct FieldFilter {
     /// Each condition has a flag that is set once a record has had its field.
     alternatives: Vec<Vec<(Condition, Cell<bool>)>>,
 }
 
 impl FieldFilter {
     /// Parses a filter. The error says what is wrong and how to fix it.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let flagged = |all: Vec<Condition>| all.into_iter().map(|it| (it, Cell::new(false)));
         let alternatives = parser::parse(text)?.into_iter();
         Ok(Self {
@@ -30,7 +30,7 @@ impl FieldFilter {
 
     /// Tests a record. `key_json` and `value_json` are its decoded key and value, if it has
     /// schemas.
-    pub(super) fn matches(
+    pub(crate) fn matches(
         &self,
         record: &Record,
         key_json: Option<&str>,
@@ -59,7 +59,7 @@ impl FieldFilter {
     }
 
     /// Returns the fields that none of the tested records had. They are probably misspelled.
-    pub(super) fn unseen_fields(&self) -> Vec<&str> {
+    pub(crate) fn unseen_fields(&self) -> Vec<&str> {
         let conditions = self.alternatives.iter().flatten();
         conditions
             .filter(|(_, is_seen)| !is_seen.get())

@@ -6,32 +6,40 @@ use serde::de::IgnoredAny;
 
 const SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
+/// The type of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
+    /// Whitespace.
     Space,
     /// `{` or `[`.
     Open,
     /// `}` or `]`.
     Close,
+    /// `,`.
     Comma,
     /// The name of a field, including its colon.
     Key,
+    /// A string, including its quotes.
     String,
+    /// A number.
     Number,
     /// `true`, `false` or `null`.
     Literal,
 }
 
+/// A piece of a JSON text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Token<'a> {
-    pub(crate) kind: Kind,
-    pub(crate) text: &'a str,
+pub struct Token<'a> {
+    /// The type of the token.
+    pub kind: Kind,
+    /// The token as it appears in the input.
+    pub text: &'a str,
 }
 
 impl<'a> Token<'a> {
     /// Returns the content of a key or string with its escapes resolved, or the text of any other
     /// token.
-    pub(crate) fn content(&self) -> Cow<'a, str> {
+    pub fn content(&self) -> Cow<'a, str> {
         let quoted = match self.kind {
             Kind::Key => self.text.trim_end_matches(':').trim_end_matches(SPACE),
             Kind::String => self.text,
@@ -48,8 +56,8 @@ impl<'a> Token<'a> {
 }
 
 /// The tokens of a text. It does not validate, so check the text with [`is_json`] first.
-#[derive(Clone)]
-pub(crate) struct Tokens<'a>(pub(crate) &'a str);
+#[derive(Clone, Debug)]
+pub struct Tokens<'a>(pub &'a str);
 
 impl<'a> Iterator for Tokens<'a> {
     type Item = Token<'a>;
@@ -98,12 +106,13 @@ pub(crate) fn quoted_len(text: &str) -> Option<usize> {
     }
 }
 
-pub(crate) fn is_json(text: &str) -> bool {
+/// Returns whether a text is one complete JSON value.
+pub fn is_json(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
 /// Returns whether a truncated text is the start of a JSON object or array.
-pub(crate) fn is_json_prefix(text: &str) -> bool {
+pub fn is_json_prefix(text: &str) -> bool {
     // The parser reports a number that ends in one of these as invalid, not as incomplete.
     let text = text.trim_end_matches(['-', '+', '.', 'e', 'E']);
     text.trim_start_matches(SPACE).starts_with(['{', '['])

@@ -1,7 +1,7 @@
 //! Parses a field filter: conditions of the form `path operator value`, joined by `and` and `or`.
 
 use super::condition::{Condition, Operand, Operator, Source};
-use crate::json::tokens::quoted_len;
+use crate::json_tokens::quoted_len;
 
 const TEXT_BYTES_MAX: usize = 1000;
 /// Each condition reads the record once more, so their number is limited.
@@ -82,7 +82,7 @@ impl<'a> Parser<'a> {
         let Some((symbol, operator)) = OPERATORS.into_iter().find(|it| self.accept(it.0)) else {
             return Err(format!(
                 "expected =, !=, >, >=, <, <= or ~ after {field:?}, as in total>100. To search \
-                 for text anywhere in a record, use Contains."
+                 for text anywhere in a record, use Contains in the console, or --grep."
             ));
         };
 
