@@ -14,6 +14,7 @@ mod topics;
 pub use args::Args;
 use decoder::Decoder;
 use member::Member;
+use ottla_client::Client;
 use ottla_command::connect;
 use ottla_command::connect::Failure;
 use ottla_command::exit::Exit;
@@ -28,8 +29,22 @@ pub fn run(args: &Args) -> Exit {
     connect::run(consume(args))
 }
 
+/// Connects to the cluster. `--key` is easily mistaken for the key of a record, as in `produce`.
+async fn connect_client(args: &Args) -> Result<Client, Failure> {
+    match args.connect.client().await {
+        Err(Failure::Usage(why)) if args.connect.login.has_key_without_cert() => {
+            Err(Failure::Usage(format!(
+                "--key is the TLS private key; to find records by their key, use --match-key KEY \
+                 ({why})"
+            )))
+        }
+        connected => connected,
+    }
+}
+
 async fn consume(args: &Args) -> Result<(), Failure> {
     let selection = args.selection().map_err(Failure::Usage)?;
+    let filter = args.record_filter()?;
     let usage = |why: &str| Err(Failure::Usage(why.to_owned()));
     let only_topic = selection.only_topic().map(str::to_owned);
     if args.queue.is_some() && only_topic.is_none() {
@@ -38,12 +53,17 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         return usage("partitions cannot be specified with --queue: the group assigns them");
     } else if args.group.is_some() && selection.lists_partitions() {
         return usage("partitions cannot be specified with --group: the group assigns them");
+    } else if filter.is_set() && (args.group.is_some() || args.queue.is_some()) {
+        return usage(
+            "--filter, --grep and --match-key cannot be used with --group or --queue: the group \
+             would lose the records that are skipped. Search the topic without a group",
+        );
     } else if args.num == Some(0) {
         return Ok(());
     }
 
-    let decoder = Decoder::new(args)?;
-    let mut client = args.connect.client().await?;
+    let decoder = Decoder::new(args, filter.is_set())?;
+    let mut client = connect_client(args).await?;
     client.set_reads_committed(args.read_committed);
     let mut topics = Topics::new(selection);
     topics.refresh(&mut client, args.start()).await?;
@@ -59,7 +79,7 @@ async fn consume(args: &Args) -> Result<(), Failure> {
     if let (Some(group), Some(topic)) = (&args.queue, &only_topic) {
         return queue::run(args, client, (group, topic), decoder, out).await;
     }
-    let mut reader = Reader::new(args, client, topics, decoder, out);
+    let mut reader = Reader::new(args, client, topics, decoder, filter, out);
     let Some(group) = &args.group else {
         return reader.run().await;
     };

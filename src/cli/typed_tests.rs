@@ -45,6 +45,9 @@ const VERBATIM: &[(&str, &str)] = &[
     ("produce", "key_separator"),
     ("produce", "header"),
     ("consume", "format"),
+    ("consume", "filter"),
+    ("consume", "grep"),
+    ("consume", "match_key"),
     ("queue work", "command"),
 ];
 /// The `(command, argument)` pairs that are parsed by the configuration loader, which has its own

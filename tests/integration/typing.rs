@@ -93,6 +93,7 @@ fn commands_accept_what_people_type_and_explain_their_mistakes() {
     positions_take_times(&user);
     several_topics_are_consumed(&user);
     patterns_follow_new_and_deleted_topics(&user);
+    records_are_found(&user);
     typos_get_suggestions(&user);
     other_tools_spellings_work(&user);
     a_file_is_one_record(&user);
@@ -177,6 +178,42 @@ fn patterns_follow_new_and_deleted_topics(user: &User) {
     user.ok("topic delete live-1");
     user.produce("live-2", "second\n");
     expect("live-2\tsecond");
+}
+
+fn records_are_found(user: &User) {
+    user.ok("topic create sales -p 1");
+    let sales =
+        "s-1:{\"total\":5}\ns-12:{\"total\":200,\"item\":\"Tea\"}\ns-2:{\"total\":300}\ns-3:text\n";
+    user.produce("sales -K : --header source=web", sales);
+    for (flags, keys) in [
+        ("-e --match-key s-1", "s-1,"),
+        ("-e --grep S-1", "s-1,s-12,"),
+        ("-e --grep tea", "s-12,"),
+        ("-e --grep web", ""),
+        ("-e --filter total>100", "s-12,s-2,"),
+        ("-e --filter total>100 --grep s-1", "s-12,"),
+        ("-n 2 --filter total>100", "s-12,s-2,"),
+    ] {
+        assert_eq!(
+            user.ok(&format!("consume sales -f %k, {flags}")),
+            keys,
+            "{flags}"
+        );
+    }
+
+    user.fails(
+        "consume sales -e --filter totl>1",
+        0,
+        "no record had the field totl",
+    );
+    user.fails("consume sales -e --filter total", 2, "--grep");
+    user.fails("consume sales -e --grep tea -g g", 2, "would lose");
+    user.fails(
+        "consume sales -e --match-key s-1 --queue q",
+        2,
+        "would lose",
+    );
+    user.fails("consume sales -e --key s-1", 2, "--match-key");
 }
 
 fn typos_get_suggestions(user: &User) {

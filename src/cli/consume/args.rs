@@ -1,6 +1,7 @@
 //! The arguments of `ottla consume`.
 
-use ottla_command::connect::Connect;
+use ottla_admin::record_filter::RecordFilter;
+use ottla_command::connect::{Connect, Failure};
 use ottla_command::position::Position;
 use ottla_command::value;
 use reqwest::Url;
@@ -26,6 +27,7 @@ Format:\n  json                    one JSON object per line\n  \
 %k{hex} %v{base64}      bytes as text        \\n \\r \\t \\0 \\\\ \\xHH\n\n\
 Examples:\n  ottla consume orders\n  ottla consume orders:0,1 --offset -10 --exit-at-end\n  \
 ottla consume orders --offset -1h --num 100 --format '%t %p %o %k %v\\n'\n  \
+ottla consume orders --match-key o-742 --exit-at-end\n  ottla consume orders --filter 'customer.country=DE and total>100' --num 5\n  \
 ottla consume orders payments\n  ottla consume --regex 'orders-.*'\n  \
 ottla consume orders --format json | jq .value\n  ottla consume orders --schema-registry http://registry:8081\n  ottla consume orders --group billing --exit-at-end\n\n\
 Exit codes: 0 success, 1 rejected or corrupt data, 2 invalid arguments, 3 no broker responded, 4 no such topic or partition."
@@ -64,7 +66,19 @@ pub struct Args {
     /// The same as `--offset start`, which is the default.
     #[arg(long, conflicts_with_all = ["offset", "queue"])]
     from_beginning: bool,
-    /// Stop after this many records.
+    /// Print only the records whose JSON or decoded fields match, such as `customer.country=DE and
+    /// total>100`. The operators are =, !=, >, >=, <, <= and ~ (contains). `@key.FIELD` and
+    /// `@header.NAME` test the key and a header.
+    #[arg(long, value_name = "EXPRESSION")]
+    filter: Option<String>,
+    /// Print only the records whose key or value contains this text, ignoring case. The text is not
+    /// a pattern.
+    #[arg(long, value_name = "TEXT")]
+    grep: Option<String>,
+    /// Print only the records with exactly this key.
+    #[arg(long, value_name = "KEY")]
+    match_key: Option<String>,
+    /// Stop after printing this many records.
     #[arg(short, long, visible_alias = "max-messages", value_name = "COUNT", value_parser = value::number(0, u64::MAX))]
     pub(super) num: Option<u64>,
     /// Stop at the end of all partitions.
@@ -96,6 +110,11 @@ impl Args {
             true => Selection::patterns(&self.topics),
             false => Selection::named(&self.topics, &self.partitions),
         }
+    }
+
+    pub(super) fn record_filter(&self) -> Result<RecordFilter, Failure> {
+        let (key, text) = (self.match_key.as_deref(), self.grep.as_deref());
+        RecordFilter::new(key, text, self.filter.as_deref())
     }
 
     pub(super) fn start(&self) -> Position {

@@ -36,7 +36,7 @@ pub(super) struct Decoder {
     /// The registry of `--schema-registry`. Without it, the cluster's registry is used.
     other: Option<Retrying<HttpRegistry>>,
     cache: SchemaCache,
-    /// The parts that the output shows decoded.
+    /// The parts that the output shows decoded, or that a filter may test.
     parts: Vec<Lookups>,
 }
 
@@ -51,10 +51,11 @@ fn named_schema(record: &Record, part: Part) -> Option<SchemaRef> {
 }
 
 impl Decoder {
-    pub(super) fn new(args: &Args) -> Result<Self, Failure> {
+    pub(super) fn new(args: &Args, is_filtering: bool) -> Result<Self, Failure> {
         let open = |url| args.registry_login.open(url, args.connect.timeout);
         let template = args.template();
-        let is_wanted = |part: &Part| !args.no_decode && template.shows_decoded(*part);
+        let is_wanted =
+            |part: &Part| !args.no_decode && (is_filtering || template.shows_decoded(*part));
         let lookups = |part| Lookups {
             part,
             known: BTreeSet::new(),

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_admin::group_offsets::committed;
+use ottla_admin::record_filter::RecordFilter;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{
     Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader,
 };
 use ottla_command::connect::Failure;
 use ottla_command::position::Position;
+use ottla_command::value::shown;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::PartitionData;
@@ -59,6 +61,8 @@ pub(super) struct Reader<'a> {
     has_started: bool,
     left: u64,
     decoder: Decoder,
+    filter: RecordFilter,
+    has_skipped: bool,
     out: Output,
     member: Option<Member>,
 }
@@ -70,6 +74,7 @@ impl<'a> Reader<'a> {
         client: Client,
         topics: Topics,
         decoder: Decoder,
+        filter: RecordFilter,
         out: Output,
     ) -> Self {
         Self {
@@ -83,6 +88,8 @@ impl<'a> Reader<'a> {
             has_started: false,
             left: args.num.unwrap_or(u64::MAX),
             decoder,
+            filter,
+            has_skipped: false,
             out,
             member: None,
         }
@@ -149,6 +156,11 @@ impl<'a> Reader<'a> {
         if is_open {
             self.out.submit_buffer();
             self.out.written(0).await.map_err(Failure::stdout)?;
+        }
+        if outcome.is_ok() && self.has_skipped {
+            for field in self.filter.unseen_fields() {
+                eprintln!("ottla: no record had the field {}", shown(field));
+            }
         }
         outcome
     }
@@ -283,7 +295,7 @@ impl<'a> Reader<'a> {
             let committed = member.commit(&mut self.client, &printed).await;
             if had_share && !member.has_assignment() {
                 let group = member.group();
-                let group = ottla_command::value::shown(group);
+                let group = shown(group);
                 eprintln!(
                     "ottla: group {group} rebalanced without this member: the last records \
                      printed will be consumed again"
@@ -495,6 +507,11 @@ impl<'a> Reader<'a> {
                 .decoder
                 .decode(&mut self.client, (name, index), &record)
                 .await?;
+            let (key_json, value_json) = (decoded.key.as_deref(), decoded.value.as_deref());
+            if !self.filter.matches(&record, key_json, value_json) {
+                self.has_skipped = true;
+                continue;
+            }
             let printed = RecordContext {
                 topic: name,
                 partition: index,

@@ -112,6 +112,20 @@ impl Login {
         }
     }
 
+    /// Returns whether `--tls-key` is given without `--cert`.
+    #[must_use]
+    pub fn has_key_without_cert(&self) -> bool {
+        self.tls_key.is_some() && self.cert.is_none()
+    }
+
+    /// Returns the name of the user, if the command authenticates with a password.
+    #[must_use]
+    pub fn user_name<'a>(&'a self, profile: &'a Profile) -> Option<&'a str> {
+        let (_, has_sasl) = self.layers(profile, None);
+        let user = self.user.as_deref().or(profile.user.as_deref());
+        user.filter(|_| has_sasl && self.token_file.is_none())
+    }
+
     /// Returns whether the credentials can be read again, which those in a pipe cannot.
     #[must_use]
     pub fn is_repeatable(&self) -> bool {
