@@ -5,6 +5,7 @@ mod batcher;
 mod command;
 mod csv_rows;
 mod csv_table;
+mod denial;
 mod encoding;
 mod files;
 mod input;

@@ -19,6 +19,7 @@ use tokio::time::timeout;
 
 use super::args::Args;
 use super::batcher::Batcher;
+use super::denial::Access;
 use super::encoding::Encoders;
 use super::files::{SizeLimit, ValueFile};
 use super::input::{self, Input};
@@ -54,7 +55,13 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     let files = args.file.iter().map(|path| ValueFile::new(path));
     let files = files.collect::<Result<Vec<_>, _>>()?;
     let input = Input::new()?;
-    let client = args.connect.client().await?;
+    let profile = args.connect.profile()?;
+    let client = args.connect.client_with_profile(&profile).await?;
+    let access = Access {
+        user: args.connect.login.user_name(&profile),
+        topic: &args.topic,
+    };
+    let explain = |failure: Failure| access.explain("write to", failure);
     let (mut client, encoders) = Box::pin(args.schemas.encoders(
         client,
         &args.shape,
@@ -70,7 +77,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     } else {
         None
     };
-    let topic = find_or_create(&mut client, &args.topic).await?;
+    let topic = find_or_create(&mut client, &access).await?;
     let has_times = args.shape.json && !args.shape.new_timestamps;
     let times = if has_times {
         TimestampWarnings::of(&mut client, &args.topic).await
@@ -93,7 +100,8 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
             .become_transactional(id, args.transaction_timeout, true)
             .await?;
     } else if args.acks == -1 && !args.no_idempotence {
-        sender.become_idempotent().await?;
+        let initialized = sender.become_idempotent().await;
+        initialized.map_err(|error| explain(error.into()))?;
     }
 
     let keys = separator.map(|separator| KeySplitter {
@@ -125,10 +133,10 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     };
 
     if args.transactional_id.is_some() {
-        Box::pin(load.transact()).await?;
+        Box::pin(load.transact()).await.map_err(explain)?;
         return report(args, &load.batcher.sender);
     }
-    let result = Box::pin(load.read_all()).await;
+    let result = Box::pin(load.read_all()).await.map_err(explain);
     load.progress.erase();
     let report = report(args, &load.batcher.sender);
     result.and(report)

@@ -1,22 +1,27 @@
 //! Looks up the topic that `ottla produce` writes to.
 
 use ottla_admin::cluster_status::topic_names;
-use ottla_client::{Client, ClientError};
+use ottla_client::Client;
+use ottla_command::connect::Failure;
 use ottla_command::suggest::closest;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
+
+use super::denial::Access;
 
 /// Returns the topic's metadata. Reports on stderr if the broker created the topic for this
 /// command, because that is also what happens to a typo.
 pub(super) async fn find_or_create(
     client: &mut Client,
-    name: &str,
-) -> Result<MetadataResponseTopic, ClientError> {
+    access: &Access<'_>,
+) -> Result<MetadataResponseTopic, Failure> {
+    let name = access.topic;
     match client.topic(name, false).await {
         Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
-        found => return found,
+        found => return found.map_err(|error| access.explain("write to", error)),
     }
-    let topic = client.topic(name, true).await?;
+    let topic = client.topic(name, true).await;
+    let topic = topic.map_err(|error| access.explain("create", error))?;
     let known = topic_names(client).await.unwrap_or_default();
     let hint = closest(name, known.iter().map(|it| &**it)).map_or_else(String::new, |similar| {
         format!("; did you mean `{similar}`? `ottla topic delete {name}` removes the new topic")
