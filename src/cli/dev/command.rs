@@ -59,7 +59,8 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Secure the cluster with TLS and authentication for clients, certificates between brokers,
-    /// and ACLs. Creates a profile for the super user admin.
+    /// and ACLs. To connect as the super user admin, run the `export` line that is printed at
+    /// startup.
     #[arg(long)]
     secure: bool,
     /// Fill the cluster with the live traffic of a small shop: topics named shop.*, consumer groups,
