@@ -51,13 +51,12 @@ pub async fn fetch_detailed_health(
     let mut health = fetch_health(client).await?;
     let shown = health.under_replicated.len().min(limit);
     measure_replica_lag(client, &mut health.under_replicated[..shown]).await;
-    find_full_disks(client, &mut health).await;
+    probe_brokers(client, &mut health).await;
     Ok(health)
 }
 
-/// Queries each running broker for its free space and flags full disks. A broker that fails to
-/// respond or returns an error is not flagged.
-async fn find_full_disks(client: &mut Client, health: &mut Health) {
+/// Queries each running broker for its free space, and flags full disks and unreachable brokers.
+async fn probe_brokers(client: &mut Client, health: &mut Health) {
     let up = health.brokers.iter().filter(|(_, broker)| broker.is_up);
     let requests = up
         .map(|(id, _)| {
@@ -73,6 +72,14 @@ async fn find_full_disks(client: &mut Client, health: &mut Health) {
         .call_each(requests, client.timeout().min(SPACE_TIMEOUT))
         .await
     {
+        let is_unreachable = match &response {
+            // The broker has accepted the connection, so its disk may just be slow.
+            Err(ClientError::Timeout { api, .. }) => *api != ApiKey::DescribeLogDirs,
+            // Metadata has no address for the broker.
+            Err(ClientError::Missing { .. }) => true,
+            Err(error) => error.is_unreachable(),
+            Ok(_) => false,
+        };
         let spaces = response
             .into_iter()
             .flat_map(|response| response.results)
@@ -87,10 +94,10 @@ async fn find_full_disks(client: &mut Client, health: &mut Health) {
                 })
             });
         let is_full = spaces.into_iter().any(|space| is_disk_full(space, 1));
-        health
-            .brokers
-            .entry(id)
-            .and_modify(|broker| broker.is_disk_full = is_full);
+        health.brokers.entry(id).and_modify(|broker| {
+            broker.is_disk_full = is_full;
+            broker.is_unreachable = is_unreachable;
+        });
     }
 }
 

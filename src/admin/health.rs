@@ -61,6 +61,8 @@ pub struct Broker {
     pub rack: Option<String>,
     /// Whether the broker is listed by the cluster and is not fenced.
     pub is_up: bool,
+    /// Whether this client failed to connect to the broker, although the cluster lists it as up.
+    pub is_unreachable: bool,
     /// Whether the broker is marked for draining. It may still hold replicas.
     pub is_drained: bool,
     /// Whether the broker's disk is reported as full.
@@ -335,6 +337,7 @@ impl Health {
         let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let row = |(id, broker): (&i32, &Broker)| {
             let state = match (broker.is_up, broker.is_disk_full) {
+                (true, _) if broker.is_unreachable => "unreachable",
                 (true, false) => "up",
                 (true, true) => "up, disk full",
                 (false, _) => "offline",
