@@ -543,6 +543,70 @@ fn a_port_in_use_is_reported_before_any_broker_starts() {
     assert!(!logged.contains("broker-1 | "), "{logged}");
 }
 
+/// Checks that `produce` names the missing ACL, and that the command in its error is sufficient.
+fn expect_denied_produce(
+    dev: &Dev,
+    profile: &std::path::Path,
+    as_admin: impl Fn(&[&str]) -> String,
+) {
+    let password = dev.home.path().join("password");
+    fs::write(&password, "correct horse battery").unwrap();
+    let (password, profile) = (password.to_str().unwrap(), profile.to_str().unwrap());
+    let create = ["user", "create", "bob", "--new-password-file", password];
+    as_admin(&create);
+    let login = [
+        "--profile",
+        profile,
+        "--user",
+        "bob",
+        "--password-file",
+        password,
+    ];
+    let produce = |flags: &[&str]| {
+        dev.ottla(
+            1,
+            &[&["produce", "orders"], &login[..], flags].concat(),
+            "two\n",
+        )
+    };
+    let run = |line: &str| as_admin(&line.split(' ').collect::<Vec<_>>());
+
+    let allow = "acl allow --principal bob --producer --topic orders";
+    let expect_denial = |flags: &[&str]| {
+        let output = produce(flags);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{error}");
+        assert!(
+            error.contains("user bob is not authorized to write to topic orders"),
+            "{error}"
+        );
+        assert!(
+            error.contains(allow) && !error.contains("CLUSTER"),
+            "{error}"
+        );
+    };
+    // Metadata, InitProducerId and Produce are denied in turn.
+    expect_denial(&[]);
+    run("acl allow --principal bob --consumer --topic orders --group bob");
+    expect_denial(&[]);
+    expect_denial(&["--no-idempotence"]);
+    run(allow);
+    assert!(produce(&[]).status.success());
+}
+
+/// Checks that a killed broker is not listed as up, whether or not it has been fenced yet.
+fn expect_broker_2_not_up(dev: &Dev, profile: &std::path::Path) {
+    let status = ["cluster", "status", "--profile", profile.to_str().unwrap()];
+    // The command prints no table if it times out during the election of a controller.
+    let mut tables = (0..100).map(|_| dev.ottla(1, &status, "").stdout);
+    let table = String::from_utf8(tables.find(|it| !it.is_empty()).unwrap()).unwrap();
+    let row = table.lines().find(|line| line.starts_with("2 ")).unwrap();
+    assert!(
+        row.ends_with("unreachable") || row.ends_with("offline"),
+        "{table}"
+    );
+}
+
 #[test]
 fn a_secure_cluster_runs_the_demo_through_a_broker_kill_and_refuses_to_restart_unsecured() {
     let data = tempfile::tempdir().unwrap();
@@ -589,8 +653,15 @@ fn a_secure_cluster_runs_the_demo_through_a_broker_kill_and_refuses_to_restart_u
         .starts_with("denied")
     );
     assert_eq!(dev.ottla(3, &["topic", "list"], "").status.code(), Some(3));
+    expect_denied_produce(&dev, &profile, as_admin);
     dev.control("kill 2");
+    expect_broker_2_not_up(&dev, &profile);
     expect_demo_traffic(&dev, &format!(" --profile {}", profile.display()));
+    // A filter decodes the Avro values even if the output does not show them.
+    let find = "consume shop.payments --filter currency=EUR -e -n 1 -f %t";
+    let mut find: Vec<&str> = find.split(' ').collect();
+    find.extend(["--profile", profile.to_str().unwrap()]);
+    assert_eq!(dev.said(1, &find, ""), "shop.payments");
     assert!(dev.end(Signal::INT).success());
     let port = free_ports(3).next().unwrap();
     assert_eq!(
