@@ -162,6 +162,24 @@ pub async fn alter_group_configs(
     group: &str,
     configs: Vec<AlterableConfig>,
 ) -> Result<(), ClientError> {
+    send_group_configs(client, group, configs, false).await
+}
+
+/// Checks that [`alter_group_configs`] would succeed, without changing anything.
+pub async fn validate_group_configs(
+    client: &mut Client,
+    group: &str,
+    configs: Vec<AlterableConfig>,
+) -> Result<(), ClientError> {
+    send_group_configs(client, group, configs, true).await
+}
+
+async fn send_group_configs(
+    client: &mut Client,
+    group: &str,
+    configs: Vec<AlterableConfig>,
+    validate_only: bool,
+) -> Result<(), ClientError> {
     let resource = AlterConfigsResource {
         resource_type: GROUP_RESOURCE,
         resource_name: group.into(),
@@ -169,7 +187,7 @@ pub async fn alter_group_configs(
     };
     let request = IncrementalAlterConfigsRequest {
         resources: vec![resource],
-        validate_only: false,
+        validate_only,
     };
     let what = format!("configuring group {group}");
     let results = client.call_controller(&request).await?.responses;

@@ -1,9 +1,12 @@
 //! `ottla queue ...`: manages share groups, and runs workers for them.
 
 mod config;
+mod create;
+mod dead_letters;
 mod describe;
 mod redrive;
 mod reset;
+mod start;
 mod work;
 
 use clap::Subcommand;
@@ -23,6 +26,7 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Create(create::Args),
     List(describe::ListArgs),
     Describe(describe::Args),
     Config(config::Args),
@@ -36,6 +40,7 @@ enum Command {
 pub fn run(args: &Args) -> Exit {
     connect::run(async {
         match &args.command {
+            Command::Create(args) => create::run(args).await,
             Command::List(args) => describe::list(args).await,
             Command::Describe(args) => describe::run(args).await,
             Command::Config(args) => config::run(args).await,

@@ -4,8 +4,10 @@ use ottla_admin::queues::{alter_group_configs, group_configs};
 use ottla_command::connect::{Connect, Failure, Format, config, print_json, print_table};
 use ottla_command::value;
 use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
+use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use serde_json::{Map, json};
 
+use super::dead_letters::warn_if_unsuitable;
 use crate::topic::alter::{DELETE, SET};
 
 /// Show or change a group's configs.
@@ -48,7 +50,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         .chain(args.unset.iter().map(|name| change(name, DELETE, None)))
         .collect();
     if !changes.is_empty() {
-        return Ok(alter_group_configs(&mut client, &args.group, changes).await?);
+        alter_group_configs(&mut client, &args.group, changes).await?;
+        if let Some((_, topic)) = args.set.iter().rfind(|(name, _)| name == DEAD_LETTER_TOPIC)
+            && !topic.is_empty()
+        {
+            warn_if_unsuitable(&mut client, &args.group, topic).await;
+        }
+        return Ok(());
     }
 
     let configs = group_configs(&mut client, &args.group).await?.into_iter();

@@ -17,6 +17,7 @@ use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::sleep;
 
+use super::start::{OFFSET_RESET, reset_command, skips_by_default};
 use crate::stop::StopSignals;
 
 /// The exit code that rejects a record: `EX_DATAERR` of sysexits.h.
@@ -32,6 +33,9 @@ const KEY_BYTES_MAX: usize = 32 << 10;
 /// it, and any other outcome releases it for a retry. The lock is renewed while the command runs.
 /// Ctrl-C or SIGTERM stops the worker once the command has ended, and a second one kills the
 /// command.
+///
+/// By default, a new group skips the records that are already in the topic, as in Kafka. To deliver
+/// them, run `ottla queue create` before the first worker.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Environment of the command: OTTLA_TOPIC, OTTLA_PARTITION, OTTLA_OFFSET, OTTLA_DELIVERY_COUNT, and \
@@ -63,12 +67,24 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             "cannot run {name:?}: no such executable file"
         )));
     }
-    let (client, member) = (
+    let (mut client, member) = (
         args.connect.client().await?,
         uuid::Uuid::new_v4().to_string(),
     );
+    // A worker needs no permission to describe configs, so a failed check is not an error.
+    let skips = skips_by_default(&mut client, &args.group, &args.topic).await;
     let mut stop = StopSignals::new()?;
     let mut consumer = ShareConsumer::join(client, &args.group, &args.topic, member).await?;
+    if matches!(skips, Ok(true)) {
+        eprintln!(
+            "ottla: group {} skips the records that are already in topic {}, because \
+             {OFFSET_RESET} defaults to latest. To deliver all records, stop its workers and run \
+             `{}`",
+            value::shown(&args.group),
+            args.topic,
+            reset_command(&args.group, &args.topic)
+        );
+    }
     let outcome = work(args, &mut consumer, &mut stop).await;
     let left = consumer.leave().await;
     outcome.and(left.map_err(Failure::from))

@@ -1,4 +1,4 @@
-//! Tests how the queue commands behave when something goes wrong.
+//! Tests how the queue commands set up a queue, and how they behave when something goes wrong.
 
 use std::io::Read;
 
@@ -8,7 +8,7 @@ use ottla_protocol::record::{BatchBuilder, NewRecord};
 use crate::apis::kit::Server;
 use crate::apis::share_kit::*;
 use crate::apis::transactions_kit::until;
-use crate::apis::txn_commands::{run, words};
+use crate::apis::txn_commands::{run, run_json, words};
 use crate::support::cli::{command, ottla};
 
 /// Runs a command that must fail, and returns its error output.
@@ -84,4 +84,97 @@ fn redrive_stops_at_an_oversized_letter_and_repeats_no_other() {
     admin.configure_topic(TOPIC, "max.message.bytes=200000");
     run(&server, "queue redrive workers", "");
     assert_eq!(admin.progress(), (3, 3));
+}
+
+/// Runs a command that must succeed, and returns its error output.
+fn warnings(server: &Server, line: &str) -> String {
+    let output = ottla(server.address(), &words(line), b"");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+/// Runs the command that a message suggests between backticks.
+fn follow_advice(server: &Server, message: &str) {
+    let advice = message.split('`').nth(1).expect(message);
+    run(server, advice.strip_prefix("ottla ").unwrap(), "");
+}
+
+#[test]
+fn a_first_queue_works_and_mistakes_come_with_their_fix() {
+    let (server, _admin) = start("");
+    run(&server, "produce jobs", "a\nb\n");
+    create_makes_a_working_queue(&server);
+    create_changes_nothing_after_a_mistake(&server);
+    config_warns_of_an_unsuitable_dead_letter_topic(&server);
+    work_reports_skipped_records(&server);
+}
+
+fn create_makes_a_working_queue(server: &Server) {
+    let create = "queue create mail --dead-letter mail-dlq --max-deliveries 2 -p 1";
+    let printed = run(server, create, "");
+    assert!(
+        printed.contains("ottla queue work mail --topic mail -- cat"),
+        "{printed}"
+    );
+    assert!(run(server, "queue list", "").contains("mail"));
+    run(server, "produce mail", "bad\n");
+    run(server, "queue work mail --topic mail -n 2 -- false", "");
+    assert_eq!(run(server, "consume mail-dlq -n 1", ""), "bad\n");
+
+    // Repeating the command neither skips nor redelivers records.
+    let (create, work) = (
+        "queue create old -t jobs",
+        "queue work old -t jobs -n 1 -- cat",
+    );
+    assert_eq!(run_json(server, create)["created"], true);
+    assert_eq!(run(server, work, ""), "a");
+    assert_eq!(run_json(server, create)["created"], false);
+    assert_eq!(run(server, work, ""), "b");
+}
+
+fn create_changes_nothing_after_a_mistake(server: &Server) {
+    for (flags, message) in [
+        ("--dead-letter typo", "must differ"),
+        ("--dead-letter jobs", "ottla topic alter jobs --set"),
+        ("--max-deliveries 9999", "share.delivery.count.limit"),
+        ("--config ordering=key", "did you mean `share.ordering`?"),
+    ] {
+        let error = failure(server, &format!("queue create typo {flags}"));
+        assert!(error.contains(message), "{error}");
+    }
+    assert!(!run(server, "topic list", "").contains("typo"));
+    assert!(!run(server, "queue config typo", "").contains("earliest"));
+}
+
+fn config_warns_of_an_unsuitable_dead_letter_topic(server: &Server) {
+    let set = |topic: &str| {
+        let line = format!("queue config old --set errors.deadletterqueue.topic.name={topic}");
+        warnings(server, &line)
+    };
+    run(server, "topic create table -c cleanup.policy=compact", "");
+    for (topic, reason) in [("missing", "does not exist"), ("table", "is compacted")] {
+        let warning = set(topic);
+        assert!(warning.contains(reason), "{warning}");
+        follow_advice(server, &warning);
+        assert_eq!(set(topic), "");
+    }
+    assert!(set("jobs").contains("a topic that the group reads"));
+    assert_eq!(set(""), "");
+}
+
+fn work_reports_skipped_records(server: &Server) {
+    let join = |group: &str, topic: &str| {
+        warnings(
+            server,
+            &format!("queue work {group} -t {topic} -n 0 -- cat"),
+        )
+    };
+    let warning = join("late", "jobs");
+    assert!(warning.contains("skips the records"), "{warning}");
+    assert_eq!(join("late", "jobs"), "");
+    follow_advice(server, &warning);
+    assert_eq!(run(server, "queue work late -t jobs -n 2 -- cat", ""), "ab");
+
+    assert_eq!(join("late", "table"), "", "the topic is empty");
+    assert_eq!(join(GROUP, "jobs"), "", "it starts at the earliest offset");
 }

@@ -1,0 +1,91 @@
+//! Checks whether a topic can receive a queue's dead letters. The broker accepts any topic name in
+//! the group's configs, and applies these rules only when it writes a dead letter.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_admin::queues::describe_queue;
+use ottla_admin::topics::latest_topic_configs;
+use ottla_client::Client;
+use ottla_command::value::{shell_quote, shown};
+use ottla_state::topic_config::DEAD_LETTER_ENABLE;
+
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const DURABILITY: &str = "ottla.durability";
+
+/// The configs that make a topic suitable for the dead letters of any source topic.
+pub(super) const CONFIGS: [(&str, &str); 3] = [
+    (DEAD_LETTER_ENABLE, "true"),
+    (CLEANUP_POLICY, "delete"),
+    (DURABILITY, "fsync"),
+];
+
+type Configs = BTreeMap<String, String>;
+
+fn uses_page_cache(configs: &Configs) -> bool {
+    configs.get(DURABILITY).is_some_and(|it| it == "page-cache")
+}
+
+/// Returns why an existing topic cannot receive the dead letters of `sources`, and the fix.
+pub(super) fn problem(topic: &str, configs: &Configs, sources: &[Configs]) -> Option<String> {
+    let value = |name: &str| configs.get(name).map_or("", String::as_str);
+    // In the order of `CONFIGS`.
+    let checks = [
+        (
+            !value(DEAD_LETTER_ENABLE).eq_ignore_ascii_case("true"),
+            "does not accept dead letters",
+        ),
+        (value(CLEANUP_POLICY).contains("compact"), "is compacted"),
+        (
+            uses_page_cache(configs) && !sources.iter().all(uses_page_cache),
+            "is less durable than the source topic",
+        ),
+    ];
+    let (reasons, fixes): (Vec<_>, Vec<_>) = checks
+        .into_iter()
+        .zip(CONFIGS)
+        .filter(|((has_failed, _), _)| *has_failed)
+        .map(|((_, reason), (name, value))| (reason, format!("--set {name}={value}")))
+        .unzip();
+    (!reasons.is_empty()).then(|| {
+        format!(
+            "the dead-letter topic {topic} {}; choose another topic, or run `ottla topic alter \
+             {topic} {}`",
+            reasons.join(" and "),
+            fixes.join(" ")
+        )
+    })
+}
+
+/// Warns if the group's dead letters cannot be written to `topic`. Checks that the user has no
+/// permission for are skipped.
+pub(super) async fn warn_if_unsuitable(client: &mut Client, group: &str, topic: &str) {
+    if let Some(problem) = find_problem(client, group, topic).await {
+        eprintln!("ottla: warning: {problem}. Until then, dead letters cannot be written.");
+    }
+}
+
+async fn find_problem(client: &mut Client, group: &str, topic: &str) -> Option<String> {
+    let Some(configs) = latest_topic_configs(client, topic).await.ok()? else {
+        let topic = shell_quote(&shown(topic));
+        return Some(format!(
+            "the dead-letter topic {topic} does not exist; run `ottla topic create {topic} \
+             --config {DEAD_LETTER_ENABLE}=true`"
+        ));
+    };
+
+    let queue = describe_queue(client, group).await;
+    let partitions = queue.map(|it| it.partitions).unwrap_or_default();
+    let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
+    if names.contains(topic) {
+        return Some(format!(
+            "the dead-letter topic {topic} is a topic that the group reads; choose another one"
+        ));
+    }
+    let mut sources = Vec::new();
+    if uses_page_cache(&configs) {
+        for name in names {
+            sources.extend(latest_topic_configs(client, name).await.ok().flatten());
+        }
+    }
+    problem(topic, &configs, &sources)
+}
