@@ -29,6 +29,7 @@ enum Command {
     ///
     /// The password is valid for SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN.
     #[command(
+        visible_alias = "create",
         after_help = "Examples:\n  ottla user set ann --new-password-file ann.password\n  ottla \
                       user set ann > ann.password\n  pass show kafka/ann | ottla user set ann \
                       --new-password-file -"

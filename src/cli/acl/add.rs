@@ -119,5 +119,14 @@ pub(super) async fn run(args: &Args, permission: Permission) -> Result<(), Failu
         )
     });
     check("adding the ACL", &outcomes.collect::<Vec<_>>())?;
+    let has_group = acls
+        .iter()
+        .any(|it| it.resource_type == ResourceType::Group);
+    if permission == Permission::Allow && args.consumer && !has_group {
+        eprintln!(
+            "ottla: a consumer that joins a group also needs Read on that group; to allow it, \
+             repeat this command with --group GROUP"
+        );
+    }
     rules::print(&acls, args.format)
 }

@@ -232,7 +232,7 @@ fn a_user_authenticates_with_scram_or_plain_and_each_failure_has_a_specific_erro
 #[test]
 fn acls_are_enforced_and_acl_why_reports_the_deciding_acl() {
     let desk = Desk::new().with_broker("SASL_SSL", &[]);
-    desk.write("ann.password", &desk.said("user set ann"));
+    desk.write("ann.password", &desk.said("user create ann"));
     desk.said("topic create orders");
     let why = |more: &str| {
         desk.said(&format!(
@@ -246,7 +246,8 @@ fn acls_are_enforced_and_acl_why_reports_the_deciding_acl() {
     );
     desk.refused(&consume, 1, "TOPIC_AUTHORIZATION_FAILED");
 
-    desk.said("acl allow --principal ann --producer --consumer --topic ord --prefix");
+    let allow = "acl allow --principal ann --producer --consumer --topic ord --prefix";
+    desk.refused(allow, 0, "--group GROUP");
     desk.fed(&format!("produce orders --key k {ANN}"), "one\n");
     assert_eq!(desk.said(&consume), "one\n");
     assert!(why("").contains("`Allow User:ann from * to Read Topic prefix \"ord\"` applies"));
@@ -261,6 +262,10 @@ fn acls_are_enforced_and_acl_why_reports_the_deciding_acl() {
         desk.json("acl why --principal admin --cluster --operation alter")["answers"][0]["reason"],
         "super_user"
     );
+
+    let with_group = format!("{allow} --group billing");
+    assert_eq!(desk.refused(&with_group, 0, ""), "");
+    desk.said("acl delete --principal ann --group billing --prefix");
 
     desk.said("acl enforce --off");
     assert!(
