@@ -217,12 +217,7 @@ mod tests {
         }
         assert_eq!(position("1970-01-02"), Ok(Position::Time(86_400_000)));
         assert_eq!(position("-5"), Ok(Position::BeforeEnd(5)));
-        for typed in [
-            "2023-02-30",
-            "2023-1-1 2",
-            "2023-1-1 1:1:1.é",
-            "",
-        ] {
+        for typed in ["2023-02-30", "2023-1-1 2", "2023-1-1 1:1:1.é", ""] {
             assert!(position(typed).is_err(), "{typed}");
         }
     }
