@@ -26,6 +26,7 @@ pub struct Args {
 enum Command {
     /// Add ACLs that allow operations.
     #[command(
+        alias = "create",
         after_help = "Examples:\n  ottla acl allow --principal ann --topic orders --operation \
                       read write\n  ottla acl allow --principal shop --producer --topic shop. \
                       --prefix\n  ottla acl allow --principal billing --consumer --topic orders \

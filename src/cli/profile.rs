@@ -110,11 +110,7 @@ fn select(profiles: &Profiles, name: Option<&ProfileName>) -> Result<(), Failure
         profiles.find(name).map_err(Failure::NotFound)?;
     }
     profiles.set_current(name).map_err(Failure::Rejected)?;
-    for variable in ["OTTLA_BROKERS", "OTTLA_PROFILE"] {
-        if std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
-            eprintln!("ottla: {variable} is set, and overrides the current profile in this shell");
-        }
-    }
+    warn_of_overrides();
     match name {
         Some(name) => print_text(&format!("The current profile is {name}.\n")),
         None => print_text("There is no current profile.\n"),
@@ -129,8 +125,19 @@ fn describe(name: &ProfileName, is_current: bool, settings: &[(&str, String)]) -
     object
 }
 
+fn warn_of_overrides() {
+    for variable in ["OTTLA_BROKERS", "OTTLA_PROFILE"] {
+        if std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
+            eprintln!("ottla: {variable} is set, and overrides the current profile in this shell");
+        }
+    }
+}
+
 fn list(profiles: &Profiles, format: Format) -> Result<(), Failure> {
     let current = profiles.current().map_err(Failure::Rejected)?;
+    if current.is_some() {
+        warn_of_overrides();
+    }
     let mut all = Vec::new();
     for name in profiles.names().map_err(Failure::Rejected)? {
         // One unreadable profile must not hide the others.

@@ -109,6 +109,11 @@ fn configs_take_units(user: &User) {
     }
     user.ok("queue config work --set share.record.lock.duration.ms=45s");
     assert!(user.ok("queue config work").contains("45000"));
+    user.ok("topic create weekly --retention 7d");
+    assert!(
+        user.ok("topic describe weekly --format json")
+            .contains("604800000")
+    );
     user.fails("topic alter units --set retention.bytes=1G", 1, "ambiguous");
     user.fails(
         "topic create x -c retention.ms=999999999999999d",

@@ -18,6 +18,7 @@ use serde_json::json;
 #[derive(Debug, clap::Args)]
 #[command(
     visible_alias = "seek",
+    alias = "rewind",
     after_help = "Positions:\n  start                   the earliest retained record\n  end                     \
     after the last record\n  1000                    that offset\n  @1700000000000          the first record at or after that time \
     (milliseconds)\n  '2026-01-31 14:00'      the same, in UTC unless it ends with an offset like +01:00\n  \

@@ -35,6 +35,9 @@ pub struct Args {
     /// A topic config to set; may be repeated. Times and sizes may have a unit, like 7d or 1GiB.
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = config)]
     config: Vec<(String, String)>,
+    /// How long to keep records, like 7d. Short for --config retention.ms=DURATION.
+    #[arg(long, value_name = "DURATION", value_parser = retention)]
+    retention: Option<(String, String)>,
     /// Do not fail if a topic already exists.
     #[arg(long)]
     if_not_exists: bool,
@@ -48,6 +51,11 @@ pub struct Args {
     connect: Connect,
 }
 
+fn retention(text: &str) -> Result<(String, String), String> {
+    let duration = ottla_config::lenient::unquoted(text);
+    config(&format!("retention.ms={duration}"))
+}
+
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let config = |(name, value): &(String, String)| CreatableTopicConfig {
@@ -59,7 +67,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         num_partitions: args.partitions,
         replication_factor: args.replication_factor,
         assignments: Vec::new(),
-        configs: args.config.iter().map(config).collect(),
+        configs: args
+            .config
+            .iter()
+            .chain(&args.retention)
+            .map(config)
+            .collect(),
     };
     let request = CreateTopicsRequest {
         topics: args.topics.iter().map(topic).collect(),
