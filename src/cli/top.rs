@@ -50,7 +50,8 @@ pub struct Args {
 
 /// Parses a duration. As in `top` and `watch`, a number without a unit means seconds.
 fn interval(text: &str) -> Result<Duration, String> {
-    let ms = match text.trim().parse::<f64>() {
+    let text = ottla_config::lenient::unquoted(text);
+    let ms = match text.parse::<f64>() {
         Ok(_) => quantity::parse_duration(&format!("{text}s"))?,
         Err(_) => quantity::parse_duration(text)?,
     };

@@ -127,6 +127,33 @@ fn value_of(program: &mut Command, words: &[String], argument: &Arg) -> &'static
     })
 }
 
+/// Adds up to `limit` of the arguments that clap reports as missing, until `last` completes the line.
+fn add_missing(
+    program: &mut Command,
+    words: &[String],
+    others: &[&Arg],
+    last: &str,
+    limit: usize,
+) -> Option<Vec<String>> {
+    let Err(error) = parse(program, &[words, &[last.to_owned()]].concat()) else {
+        return Some(words.to_vec());
+    };
+    if limit == 0 || error.kind() != clap::error::ErrorKind::MissingRequiredArgument {
+        return None;
+    }
+    let missing = error.get(clap::error::ContextKind::InvalidArg)?.to_string();
+    let is_missing = |other: &&&Arg| {
+        let long = other.get_long();
+        long.is_none_or(|long| missing.contains(&format!("--{long} ")))
+    };
+    others.iter().filter(is_missing).find_map(|other| {
+        VALUES.iter().chain(LISTS).find_map(|value| {
+            let more = [words, &[word(other, value)]].concat();
+            add_missing(program, &more, others, last, limit - 1)
+        })
+    })
+}
+
 /// Returns a command line that is complete except for `argument`, and a valid value for `argument`.
 fn line(
     program: &mut Command,
@@ -162,12 +189,9 @@ fn line(
             }
         }
     }
-    // Others require two, which also require each other.
-    for pair in others.windows(2) {
-        let more = [&words[..], &[word(pair[0], "3"), word(pair[1], "3")]].concat();
-        if is_whole(&more) {
-            return (more, value);
-        }
+    // Others require several.
+    if let Some(more) = add_missing(program, &words, &others, &word(argument, value), 3) {
+        return (more, value);
     }
     panic!(
         "{path:?} {}: found no valid command line with this argument",
