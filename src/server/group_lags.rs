@@ -30,7 +30,7 @@ struct Sample {
     stats: Arc<GroupStats>,
 }
 
-/// The samples of the last [`RATE_WINDOW`], preceded by one older sample.
+/// The samples of the last `RATE_WINDOW`, preceded by one older sample.
 #[derive(Default)]
 pub struct GroupLags {
     samples: watch::Sender<VecDeque<Sample>>,
