@@ -193,8 +193,8 @@ def librdkafka_old() -> str:
     build = CACHE / "librdkafka-old"
     with locked("librdkafka-old"):
         where = ["--manifest-path", str(project / "Cargo.toml"), "--target-dir", str(build)]
-        loud("cargo", "build", "--quiet", "--locked", "--example", "librdkafka-old", *where)
-    return str(build / "debug" / "examples" / "librdkafka-old")
+        loud("cargo", "build", "--quiet", "--release", "--locked", "--example", "librdkafka-old", *where)
+    return str(build / "release" / "examples" / "librdkafka-old")
 
 
 @functools.cache
