@@ -296,11 +296,15 @@ impl Core {
         if let Some(raft) = self.if_awake() {
             return Ok(raft);
         }
-        // Wake the core in a separate task, so that a canceled caller cannot leave it partially
-        // started.
+        self.spawn_wake().await.unwrap_or(Err(Fatal::Stopped))
+    }
+
+    /// Wakes the core in a separate task, so that a canceled caller cannot leave it partially
+    /// started. If this were async or inlined, each calling crate would compile openraft's core.
+    #[inline(never)]
+    fn spawn_wake(self: &Arc<Self>) -> JoinHandle<Result<Arc<Raft>, Stopped>> {
         let this = Arc::clone(self);
-        let woken = self.spawn(async move { this.wake().await });
-        woken.await.unwrap_or(Err(Fatal::Stopped))
+        self.spawn(async move { this.wake().await })
     }
 
     /// Gives the core the entries that were appended directly, and waits until it has them.
