@@ -40,7 +40,9 @@ impl Announcements {
         controllers: &BTreeSet<BrokerId>,
     ) -> BTreeSet<String> {
         if peers.len() <= SMALL_CLUSTER_MAX {
-            return all_addresses(seeds, peers);
+            let mut addresses = all_addresses(seeds, peers);
+            addresses.extend(self.reported.values().cloned());
+            return addresses;
         }
         let start = self.next;
         self.next = start.wrapping_add(ROTATING_MAX);
@@ -105,9 +107,11 @@ mod tests {
 
     #[test]
     fn a_controller_is_also_contacted_at_the_address_that_others_report() {
-        let mut announcements = Announcements::default();
-        announcements.record_reported(BrokerId(50), "moved".to_owned());
-        let addresses = announcements.next_addresses(&[], &peers(100), &[BrokerId(50)].into());
-        assert!(addresses.contains("moved") && addresses.contains("b50"));
+        for (peers, id) in [(peers(2), 2), (peers(100), 50)] {
+            let mut announcements = Announcements::default();
+            announcements.record_reported(BrokerId(id), "moved".to_owned());
+            let addresses = announcements.next_addresses(&[], &peers, &[BrokerId(id)].into());
+            assert!(addresses.contains("moved") && addresses.contains(&format!("b{id}")));
+        }
     }
 }

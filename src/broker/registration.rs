@@ -738,6 +738,9 @@ impl Membership {
         let directory = DirectoryId(self.home.identity.directory());
         let (mut announcements, mut next_hello) = (Announcements::new(self.broker), Instant::now());
         loop {
+            // The controller leader may have changed its address while this broker was down. The
+            // entries that it replicates meanwhile contain the new one.
+            self.refresh_peers();
             if Instant::now() >= next_hello {
                 self.introduce(port, &mut announcements, &mut waiting)
                     .await?;

@@ -229,6 +229,24 @@ def moved(cluster: Cluster, ledger: Ledger, number: int) -> None:
     all_there(cluster, ledger, "all back")
 
 
+def moved_while_one_is_down(home: Path, port: int) -> None:
+    """A broker starts although both others, and so the controller leader, changed their ports while it was down."""
+    cluster = Cluster(home, port=port)
+    try:
+        cluster.start()
+        ledger = write(cluster)
+        cluster.brokers[1].stop()
+        for number in cluster.others(1):
+            cluster.brokers[number].stop()
+            cluster.brokers[number].configure(cluster_listen=f"127.0.0.1:{port + 150 + number}")
+            cluster.start(number)
+        cluster.start(1)
+        cluster.wait_caught_up(1, TOPIC, PARTITIONS)
+        all_there(cluster, ledger, "broker 1 found the others on new ports")
+    finally:
+        cluster.remove()
+
+
 def asked_without_a_controller(cluster: Cluster) -> None:
     """Without a controller, a broker names itself in its place: librdkafka, told of none, would not ask again."""
     with Routes(cluster.bootstrap) as routes:
@@ -245,6 +263,7 @@ def asked_without_a_controller(cluster: Cluster) -> None:
 
 def run(home: Path, port: int, settings: Settings) -> bool:
     """Start in every order, lose a directory, bring foreign brokers, move to other ports."""
+    moved_while_one_is_down(home / "moved", port)
     founded_in_every_order(home, port)
     cluster = Cluster(home / "one", port=port)
     try:
