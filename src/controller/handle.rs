@@ -102,6 +102,8 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often [`ControllerHandle::wait_served`] polls for partitions that other brokers have started
 /// serving.
 const SERVED_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a caller waits for a committed change to reach this broker's replicas.
+const RECONCILE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a caller waits for a change to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long this broker may take to catch up with the controller leader.
@@ -150,6 +152,8 @@ pub struct ControllerHandle {
     heartbeats: StateMutex<BroadcastPacer>,
     producer_ids: Mutex<ProducerIds>,
     served: Notify,
+    /// The metadata version that this broker's replicas reflect.
+    reconciled: watch::Sender<Option<RaftIndex>>,
     broker: BrokerId,
     fixed: Values,
 }
@@ -176,6 +180,7 @@ impl ControllerHandle {
             heartbeats: StateMutex::default(),
             producer_ids,
             served,
+            reconciled: watch::Sender::new(None),
             broker,
             fixed,
         }
@@ -563,6 +568,19 @@ impl ControllerHandle {
     #[must_use]
     pub fn take_reconcile_requests(&self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut *self.wake.again.lock())
+    }
+
+    /// Records that this broker's replicas reflect the metadata at `version`.
+    pub fn set_reconciled(&self, version: RaftIndex) {
+        self.reconciled.send_replace(Some(version));
+    }
+
+    /// Waits until this broker's replicas reflect the metadata at `version`. The wait is bounded,
+    /// because the broker may be busy opening other partitions.
+    pub async fn wait_reconciled(&self, version: RaftIndex) {
+        let mut reconciled = self.reconciled.subscribe();
+        let wait = reconciled.wait_for(|it| *it >= Some(version));
+        drop(tokio::time::timeout(RECONCILE_TIMEOUT, wait).await);
     }
 
     /// Wakes the callers of [`Self::wait_served`], because the set of partitions that this broker

@@ -170,6 +170,7 @@ pub async fn reconcile(partitions: &Partitions, reconciled: &mut ReconcilerState
     partitions.prune_page_cache_topics(&scope).await;
     partitions.count_partitions();
     partitions.controller.served();
+    partitions.controller.set_reconciled(version);
 
     if !scope.is_all() {
         reconciled.left.extend(scope.topics());

@@ -80,6 +80,8 @@ pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
 ) -> Vec<((i8, Text), (ErrorCode, Option<Text>))> {
     let named: Vec<_> = resources.iter().map(name).collect();
     let repeated = repeated(&named);
+    let controller = &call.context.controller;
+    let before = controller.read(ClusterMetadata::version);
     let mut altered = Vec::with_capacity(named.len());
     for (resource, name) in resources.into_iter().zip(named) {
         let outcome = match repeated.contains(&name) {
@@ -90,6 +92,12 @@ pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
             false => alter(resource).await,
         };
         altered.push((name, into_result(call, outcome)));
+    }
+
+    // The client's next request to this broker must see the new configs.
+    let after = controller.read(ClusterMetadata::version);
+    if after != before {
+        controller.wait_reconciled(after).await;
     }
     altered
 }

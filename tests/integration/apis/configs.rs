@@ -10,6 +10,8 @@ use ottla_protocol::messages::{
 };
 
 use crate::apis::kit::{Client, Server};
+use crate::security::requests::set_config;
+use crate::support::client::{batch, produce};
 
 pub const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -291,4 +293,25 @@ fn broker_configs_are_described_and_accept_dynamic_topic_defaults() {
         config(&mut client, TOPIC, "t", "retention.ms"),
         ("44".to_owned(), 2)
     );
+}
+
+#[test]
+fn a_changed_topic_config_applies_to_the_next_produce() {
+    let server = Server::start();
+    let mut client = server.connect();
+    // The last of many partitions is reconfigured latest.
+    client.create_topic("t", 100);
+    let limits = [
+        ("100", ErrorCode::MESSAGE_TOO_LARGE),
+        ("10000", ErrorCode::NONE),
+    ];
+    for (limit, expected) in limits.repeat(50) {
+        let altered = set_config(&mut client, TOPIC, "t", "max.message.bytes", limit);
+        assert_eq!(altered, ErrorCode::NONE);
+        let response = client.ask(&produce("t", 99, -1, batch(1, 1, 1_000)));
+        assert_eq!(
+            response.responses[0].partition_responses[0].error_code,
+            expected
+        );
+    }
 }
