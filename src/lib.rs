@@ -7,4 +7,8 @@
 mod released;
 pub mod testing;
 
-pub use released::*;
+#[doc(hidden)]
+pub use released::{
+    admin, broker, cli, clock, cluster, config, controller, coordinator, flaws, ids, log, machine,
+    metrics, net, protocol, raft, replica, security, server, sync,
+};
