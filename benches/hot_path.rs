@@ -1,8 +1,8 @@
 //! Measures the in-process cost of produce and fetch: decoding and validating a request, appending
 //! a batch, and looking up records.
 //!
-//! Run it with `cargo bench --bench hot_path`. Syncs are not timed; use `ottla bench` to measure
-//! the device.
+//! Run it with `cargo bench --features criterion --bench hot_path`. Syncs are not timed; use
+//! `ottla bench` to measure the device.
 
 use std::hint::black_box;
 use std::sync::Arc;

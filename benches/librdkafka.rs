@@ -1,8 +1,8 @@
 //! Measures the produce throughput of librdkafka (the `rdkafka` crate): one producer,
 //! incompressible 1 KB records, acks=all.
 //!
-//! `cargo bench --bench librdkafka -- --bootstrap 127.0.0.1:9092 [--topic T] [--seconds N]
-//! [--warmup N]` prints one line of JSON.
+//! `cargo bench --features interop --bench librdkafka -- --bootstrap 127.0.0.1:9092 [--topic T]
+//! [--seconds N] [--warmup N]` prints one line of JSON.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,7 +3,6 @@
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ottla_protocol::messages::OttlaDescribeActivityRequest;
@@ -12,8 +11,9 @@ use serde_json::{Value, json};
 use crate::security::kit::until;
 use crate::security::requests::fetch;
 use crate::support::cli::{ottla, output_text};
-use crate::support::process::{Process, lines};
+use crate::support::process::Process;
 use crate::support::server::Server;
+use crate::support::terminal::Terminal;
 
 const HOSTILE_ID: &str = "evil\x1b[2J\x07\r\n\u{9b}31m";
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -198,16 +198,8 @@ fn top_fits_the_window_refreshes_and_restores_the_terminal() {
     for (key, topic) in [("q", "first"), ("\x03", "second")] {
         let commands = r#"stty cols 70 rows 16; before=$(stty -g); "$O" top --interval 0.1 &&
             test "$before" = "$(stty -g)""#;
-        let mut script = Command::new("script")
-            .args(["--quiet", "--return", "--command", commands, "/dev/null"])
-            .env("O", env!("CARGO_BIN_EXE_ottla"))
-            .env("OTTLA_BROKERS", server.address().to_string())
-            .envs([("TERM", "xterm"), ("SHELL", "/bin/sh")])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let screen = lines(script.stdout.take().unwrap());
+        let terminal = Terminal::start(server.address(), commands);
+        let screen = &terminal.screen;
         let find = |text: &str| {
             let mut lines = std::iter::repeat_with(|| screen.recv_timeout(PATIENCE).unwrap());
             lines.find(|line| line.contains(text)).unwrap()
@@ -221,9 +213,8 @@ fn top_fits_the_window_refreshes_and_restores_the_terminal() {
         client.create_topic(topic, 1);
         find(topic);
 
-        let mut keyboard = script.stdin.take().unwrap();
-        keyboard.write_all(key.as_bytes()).unwrap();
+        (&terminal.keyboard).write_all(key.as_bytes()).unwrap();
         find("\x1b[?25h\x1b[?1049l");
-        assert!(script.wait().unwrap().success());
+        terminal.finish();
     }
 }

@@ -8,8 +8,6 @@ use ottla_client::{Credentials, SharedClient};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{CreateTopicsRequest, FetchRequest};
-use rdkafka::config::ClientConfig;
-use rdkafka::producer::{FutureProducer, FutureRecord};
 use tokio::task::JoinSet;
 
 use crate::support::client::{batch, produce, topic};
@@ -21,31 +19,6 @@ async fn connect(address: String) -> SharedClient {
     SharedClient::connect(&[address], Credentials::default(), TIMEOUT)
         .await
         .unwrap()
-}
-
-#[tokio::test]
-async fn librdkafka_produces_to_an_embedded_cluster() {
-    let cluster = TestCluster::start_with(3, "topics.partitions = 2").unwrap();
-    let producer: FutureProducer = ClientConfig::new()
-        .set("bootstrap.servers", cluster.bootstrap_servers())
-        .create()
-        .unwrap();
-    producer
-        .send(FutureRecord::to("orders").key("k").payload("v"), TIMEOUT)
-        .await
-        .unwrap();
-
-    let metadata = connect(cluster.addresses()[0].to_string())
-        .await
-        .metadata(Some(&["orders"]))
-        .await
-        .unwrap();
-    let replicas: Vec<_> = metadata.topics[0]
-        .partitions
-        .iter()
-        .map(|it| it.replica_nodes.len())
-        .collect();
-    assert_eq!(replicas, [3, 3]);
 }
 
 #[test]

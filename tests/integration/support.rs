@@ -6,4 +6,5 @@ pub mod connection;
 pub mod process;
 pub mod server;
 pub mod share;
+pub mod terminal;
 pub mod transactional;

@@ -10,6 +10,8 @@ use super::PURE;
 pub type Crates = BTreeMap<String, BTreeSet<String>>;
 
 const GRAPH_PAGE: &str = "docs/internals/architecture.md";
+/// Optional dependencies of the root package, which `cargo test` must not build.
+const SLOW_TO_COMPILE: [&str; 3] = ["criterion", "kafka-protocol", "rdkafka"];
 
 pub fn read(root: &Path) -> Crates {
     let manifest = |name: String| {
@@ -49,16 +51,36 @@ pub fn violations(root: &Path, crates: &Crates) -> Vec<String> {
     for library in keys(&workspace, "[workspace.dependencies]") {
         if !library.starts_with("ottla-")
             && !library.starts_with("tikv-")
+            && !SLOW_TO_COMPILE.contains(&library.as_str())
             && !crates["test-deps"].contains(&library)
         {
             found.push(format!("src/test-deps/Cargo.toml: add {library}"));
         }
     }
+    found.extend(inherited_overrides(&workspace));
     let graph = graph(crates);
     if !fs::read_to_string(root.join(GRAPH_PAGE)).is_ok_and(|page| page.contains(&graph)) {
         found.push(format!("{GRAPH_PAGE} must contain this graph:\n{graph}"));
     }
     found
+}
+
+/// The quick profile must undo each package override that it inherits from the release profile.
+fn inherited_overrides(workspace: &str) -> Vec<String> {
+    keys(workspace, "[profile.release.package]")
+        .difference(&keys(workspace, "[profile.quick.package]"))
+        .map(|name| format!("Cargo.toml: add `{name}.opt-level = 0` to [profile.quick.package]"))
+        .collect()
+}
+
+#[test]
+fn a_release_override_that_the_quick_profile_inherits_is_reported() {
+    let workspace = "[profile.release.package]\nnom.opt-level = 2\nurl.opt-level = 2\n\
+                     [profile.quick.package]\nnom.opt-level = 0";
+    assert_eq!(
+        inherited_overrides(workspace),
+        ["Cargo.toml: add `url.opt-level = 0` to [profile.quick.package]"]
+    );
 }
 
 /// Pure crates have no runtime and no randomness, even indirectly, and only `raft` uses openraft.

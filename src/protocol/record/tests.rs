@@ -61,18 +61,6 @@ proptest! {
     }
 
     #[test]
-    fn the_kafka_protocol_crate_decodes_the_same_records(records in records()) {
-        let mut batch = build(Compression::None, &records);
-        let read = kafka_protocol::records::RecordBatchDecoder::decode(&mut batch).unwrap();
-        prop_assert_eq!(read.records.len(), records.len());
-        for (theirs, (timestamp, key, value, _)) in read.records.iter().zip(&records) {
-            prop_assert_eq!(theirs.timestamp, *timestamp);
-            prop_assert_eq!(theirs.key.as_deref(), key.as_deref());
-            prop_assert_eq!(theirs.value.as_deref(), value.as_deref());
-        }
-    }
-
-    #[test]
     fn damaged_batches_never_panic(records in records(), damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5)) {
         let mut batch = build(Compression::None, &records).to_vec();
         for (at, to) in damage {

@@ -1,7 +1,5 @@
 //! Tests that `ottla topic import` restores the records, configs and group offsets of an export.
 
-use std::process::Command;
-
 use rdkafka::producer::Producer;
 use rdkafka::topic_partition_list::Offset;
 use rustix::process::{Pid, Signal, kill_process};
@@ -9,6 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::data::kit::{
     Broker, CODECS, PATIENCE, Record, Records, assert_told, send, stdout, varied,
 };
+use crate::support::terminal::Terminal;
 use crate::support::{cli, process};
 
 fn first_partition(records: impl IntoIterator<Item = Record>) -> Records {
@@ -309,19 +308,8 @@ fn progress_and_remaining_time_are_shown_only_on_a_terminal() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("in.csv"), "a,b\n1,2\n").unwrap();
     let commands = r#""$O" produce t --csv < in.csv && "$O" topic export t -o t.gz && "$O" topic import t.gz --as u"#;
-    let mut script = Command::new("script");
-    script.args(["--quiet", "--return", "--command", commands, "/dev/null"]);
-    script
-        .env("O", env!("CARGO_BIN_EXE_ottla"))
-        .env("OTTLA_BROKERS", broker.0.address().to_string());
-    let shown = stdout(
-        script
-            .env("TERM", "xterm")
-            .env("SHELL", "/bin/sh")
-            .current_dir(&directory)
-            .output()
-            .unwrap(),
-    );
+    let commands = format!("cd '{}' && {commands}", directory.path().display());
+    let shown = Terminal::start(broker.0.address(), &commands).finish();
     for what in [
         "checking [",
         "producing [",

@@ -1,12 +1,12 @@
 //! `ottla schema`, and `ottla produce` and `ottla consume` with schemas.
 
 use std::net::TcpListener;
-use std::process::Command;
 
 use serde_json::{Value, json};
 
 use crate::data::kit::{Broker, Record, assert_told, send, stdout};
 use crate::support::process::Process;
+use crate::support::terminal::Terminal;
 
 const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"},{"name":"item","type":"string"}]}"#;
 const PROTO: &str =
@@ -372,17 +372,7 @@ fn a_schema_cannot_control_the_terminal() {
     register(&broker, "s", "json", "{\"title\":\"\u{9b}2J\"}");
     let commands = r#""$O" schema get s && "$O" schema get s --raw && "$O" schema get s --format json &&
         "$O" schema export && echo {} | "$O" schema diff s --file -"#;
-    let mut script = Command::new("script");
-    script.args(["--quiet", "--return", "--command", commands, "/dev/null"]);
-    script
-        .env("O", env!("CARGO_BIN_EXE_ottla"))
-        .env("SHELL", "/bin/sh");
-    let shown = stdout(
-        script
-            .env("OTTLA_BROKERS", broker.0.address().to_string())
-            .output()
-            .unwrap(),
-    );
+    let shown = Terminal::start(broker.0.address(), commands).finish();
     assert_eq!(
         (shown.matches("2J").count(), shown.contains('\u{9b}')),
         (5, false),
