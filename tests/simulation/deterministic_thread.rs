@@ -123,6 +123,7 @@ unsafe extern "C" fn getrandom(out: *mut u8, length: usize, flags: u32) -> isize
 
 #[test]
 fn a_deterministic_thread_sees_the_same_clock_and_randomness_for_the_same_seed() {
+    own_process!();
     use std::collections::hash_map::RandomState;
     use std::hash::BuildHasher;
     use std::time::{Instant, SystemTime};

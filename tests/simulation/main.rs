@@ -203,6 +203,10 @@ fn check_random(plan: &Plan) {
 /// Returns the seeds of random runs: the first `default` ones, or those in `OTTLA_SIM_SEEDS`
 /// (`300`, or `100..300`).
 pub fn seeds(default: u64) -> std::ops::Range<u64> {
+    assert!(
+        own_process::is_seeded(),
+        "start this test with `own_process!(seeded)`, or it never gets other seeds"
+    );
     let Ok(text) = std::env::var("OTTLA_SIM_SEEDS") else {
         return 0..default;
     };
@@ -286,7 +290,7 @@ fn acknowledged_writes_survive_a_power_cut_at_every_disk_operation() {
 
 #[test]
 fn random_power_cuts_and_kills_over_longer_runs_lose_nothing() {
-    own_process!();
+    own_process!(seeded);
     for seed in seeds(12) {
         let mut state = seed.wrapping_mul(977);
         let mut faults = Vec::new();
@@ -308,7 +312,7 @@ fn random_power_cuts_and_kills_over_longer_runs_lose_nothing() {
 
 #[test]
 fn a_kill_then_a_restart_then_a_power_cut_loses_nothing() {
-    own_process!();
+    own_process!(seeded);
     for seed in seeds(12) {
         let mut state = seed.wrapping_mul(31) + 5;
         // The second process loses power early, so it must already have synced the data that

@@ -2,14 +2,39 @@
 //! simulations must run one at a time (see `runner::alone`).
 
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static IS_SEEDED: AtomicBool = AtomicBool::new(false);
 
 /// The first statement of a test. Runs the test in a child process and then returns from it.
+/// `own_process!(seeded)` marks a test that `tests/simulation/run` gives other seeds.
 macro_rules! own_process {
     () => {
-        if crate::own_process::run_in_child() {
+        if crate::own_process::is_listing() || crate::own_process::run_in_child() {
             return;
         }
     };
+    (seeded) => {
+        crate::own_process::mark_seeded();
+        own_process!();
+    };
+}
+
+/// Returns whether this process only prints the names of the seeded tests.
+pub fn is_listing() -> bool {
+    std::env::var_os("OTTLA_SIM_LIST").is_some()
+}
+
+pub fn mark_seeded() {
+    IS_SEEDED.store(true, Ordering::Relaxed);
+    if is_listing() {
+        let thread = std::thread::current();
+        println!("seeded: {}", thread.name().expect("it has the test's name"));
+    }
+}
+
+pub fn is_seeded() -> bool {
+    IS_SEEDED.load(Ordering::Relaxed)
 }
 
 /// Returns `true` if the current test has passed in a child process, and `false` if the caller must

@@ -137,18 +137,21 @@ fn disks_caught(what: &str, fault_steps: fn(u64) -> Vec<Step>) {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn two_disks_that_ignore_syncs_are_caught() {
+    own_process!();
     disks_caught("two disks lie", all_dark);
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn one_disk_that_ignores_syncs_is_caught_when_another_broker_was_unreachable() {
+    own_process!();
     disks_caught("one disk lies", one_dark_then_another_gone);
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn acknowledging_before_the_sync_is_caught() {
+    own_process!();
     flaw_caught(Flaw::AckBeforeSync, LOST, |seed| {
         let slow = |broker| at_once(Fault::SlowDisk(broker, 60));
         let dark = (ms(900 + seed * 37), Fault::Power(vec![0, 1, 2]));
@@ -166,6 +169,7 @@ fn acknowledging_before_the_sync_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn acknowledging_before_replication_to_a_majority_is_caught() {
+    own_process!();
     flaw_caught(Flaw::AckBeforeMajority, LOST, |seed| {
         Plan::new(seed, vec![leader_cut_off(seed)])
     });
@@ -189,6 +193,7 @@ fn leader_cut_off(seed: u64) -> Step {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn voting_after_losing_acknowledged_entries_is_caught() {
+    own_process!();
     flaw_caught(Flaw::ForgottenVotes, LOST, |seed| {
         // One follower is isolated while the leader loses its page cache. Both then recover, and
         // the other follower, the only replica with the records acknowledged in the meantime, is
@@ -215,6 +220,7 @@ fn voting_after_losing_acknowledged_entries_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn serving_past_the_high_watermark_is_caught() {
+    own_process!();
     flaw_caught(Flaw::ServedPastHighWatermark, LOST, |seed| {
         Plan::new(seed, vec![leader_cut_off(seed)])
     });
@@ -223,6 +229,7 @@ fn serving_past_the_high_watermark_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn reusing_offsets_after_a_restart_is_caught() {
+    own_process!();
     flaw_caught(Flaw::OffsetsReused, LOST, |seed| {
         let kill = (ms(1_700 + seed * 97), Fault::Kill(vec![0, 1, 2]));
         Plan::new(seed, vec![Step::new(vec![kill], ms(2_000), ms(1_000))])
@@ -232,6 +239,7 @@ fn reusing_offsets_after_a_restart_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_restarted_leader_that_resumes_its_old_term_is_caught() {
+    own_process!();
     flaw_caught(Flaw::LeaderRestored, LOST, |seed| {
         let fault_step = |nth: u64| {
             let acts = vec![
@@ -251,6 +259,7 @@ fn a_restarted_leader_that_resumes_its_old_term_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn keeping_state_that_depends_on_a_rejected_proposal_is_caught() {
+    own_process!();
     flaw_caught(Flaw::OverlaySurvives, LOST, |seed| {
         // While a replica is being replaced, Raft-internal entries are appended between in-flight
         // batches, which causes those batches to be rejected.
@@ -268,6 +277,7 @@ fn keeping_state_that_depends_on_a_rejected_proposal_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn treating_a_dead_last_known_leader_as_the_current_leader_is_caught() {
+    own_process!();
     flaw_caught(Flaw::LeaderOnRecord, &["availability-gap"], |seed| {
         let fault_step =
             Step::new(vec![at_once(Fault::Kill(vec![LEADER]))], ms(6_000), ms(500)).serves();
@@ -281,6 +291,7 @@ fn treating_a_dead_last_known_leader_as_the_current_leader_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn keeping_a_connection_to_the_wrong_broker_is_caught() {
+    own_process!();
     flaw_caught(Flaw::PeerNotVerified, &["availability-gap"], |seed| {
         let names = [
             Fault::StaleName(0, 1),
@@ -299,6 +310,7 @@ fn keeping_a_connection_to_the_wrong_broker_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_checkpoint_ahead_of_its_log_is_caught() {
+    own_process!();
     flaw_caught(Flaw::CheckpointAhead, &["availability-gap"], |seed| {
         // The follower's log syncs hang while its journal syncs continue. The power loss drops only
         // entries that the follower never acknowledged, so it must still form a majority with the
@@ -327,6 +339,7 @@ fn a_checkpoint_ahead_of_its_log_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn reading_without_a_lease_is_caught() {
+    own_process!();
     flaw_caught(Flaw::ReadWithoutLease, &["stale-read"], |seed| {
         Plan::new(seed, vec![leader_cut_off(seed)])
     });
@@ -335,6 +348,7 @@ fn reading_without_a_lease_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn an_unreplicated_log_start_offset_is_caught() {
+    own_process!();
     flaw_caught(
         Flaw::LogStartNotReplicated,
         &["log-start-regress"],
@@ -351,6 +365,7 @@ fn an_unreplicated_log_start_offset_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn granting_a_vote_during_the_leaders_lease_is_caught() {
+    own_process!();
     flaw_caught(
         Flaw::VoteDespitePromise,
         &["stale-read", "offset-vs-realtime"],
@@ -385,6 +400,7 @@ fn granting_a_vote_during_the_leaders_lease_is_caught() {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn votes_that_are_not_persisted_are_caught() {
+    own_process!();
     flaw_caught(Flaw::VoteNotStored, LOST, |seed| {
         // The old leader is isolated, and one follower votes for the other. The voter then restarts
         // and can reach only the old leader, which is unaware of the new leader.
@@ -432,12 +448,14 @@ fn compaction_flaw_caught(flaw: Flaw) {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_snapshot_without_compacted_segments_is_caught() {
+    own_process!();
     compaction_flaw_caught(Flaw::SnapshotWithoutCleaned);
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn reporting_aborted_transactions_in_compacted_segments_is_caught() {
+    own_process!();
     compaction_flaw_caught(Flaw::AbortsToldOfCleaned);
 }
 
@@ -456,5 +474,6 @@ fn stale_read_caught_in_a_large_cluster(flaw: Flaw) {
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn reading_without_a_lease_is_caught_in_a_large_cluster() {
+    own_process!();
     stale_read_caught_in_a_large_cluster(Flaw::ReadWithoutLease);
 }

@@ -338,6 +338,6 @@ async fn cover(run: &Run, turn: &mut u64) {
 
 #[test]
 fn compacted_topics_keep_the_latest_value_of_each_key_under_faults() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(4).for_each(check);
 }

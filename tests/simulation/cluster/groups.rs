@@ -237,12 +237,12 @@ fn check(seed: u64, cast: GroupSet) {
 
 #[test]
 fn classic_groups_survive_coordinator_failover() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(2).for_each(|seed| check(seed, GroupSet::Classic));
 }
 
 #[test]
 fn consumer_protocol_groups_survive_coordinator_failover() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(1).for_each(|seed| check(seed, GroupSet::Consumer));
 }

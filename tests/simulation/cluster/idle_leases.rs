@@ -332,7 +332,7 @@ pub fn violations_with(flaw: Flaw, seed: u64) -> Vec<String> {
 
 #[test]
 fn faults_beside_idle_partitions_of_a_large_cluster_cause_no_stale_reads() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         let (compared, epochs) = play(plan(seed, None), async move |fleet| {
             script(fleet, seed).await

@@ -382,7 +382,7 @@ fn check(default_brokers: usize, extent: Extent) {
 
 #[test]
 fn a_large_cluster_loses_nothing_and_its_idle_brokers_send_no_more_than_those_of_a_small_one() {
-    own_process!();
+    own_process!(seeded);
     let extent = Extent {
         partitions_per_broker: 2,
         restart_rounds: 2,
@@ -394,7 +394,7 @@ fn a_large_cluster_loses_nothing_and_its_idle_brokers_send_no_more_than_those_of
 #[test]
 #[ignore = "takes several minutes"]
 fn three_hundred_brokers_survive_the_loss_of_a_rack_a_full_rolling_restart_and_shrinking() {
-    own_process!();
+    own_process!(seeded);
     let extent = Extent {
         partitions_per_broker: 5,
         restart_rounds: usize::MAX,

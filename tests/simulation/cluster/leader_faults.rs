@@ -42,7 +42,7 @@ fn each(default_seeds: u64, plan: impl Fn(u64) -> Plan, also: impl Fn(u64, &Outc
 /// updates them. Another replica must still take over long before the dead leader restarts.
 #[test]
 fn a_dead_leader_is_replaced_even_if_followers_still_report_it_as_leader() {
-    own_process!();
+    own_process!(seeded);
     let plan = |seed| {
         let kill = at_once(Fault::Kill(vec![LEADER]));
         Plan {
@@ -69,7 +69,7 @@ fn a_dead_leader_is_replaced_even_if_followers_still_report_it_as_leader() {
 /// that the followers have. It must not continue to lead in its old term.
 #[test]
 fn a_leader_that_restarts_quickly_with_a_shorter_log_does_not_resume_its_old_term() {
-    own_process!();
+    own_process!(seeded);
     let plan = |seed| {
         let acts = vec![
             at_once(Fault::SlowDisk(LEADER, 250)),
@@ -97,7 +97,7 @@ fn a_leader_that_restarts_quickly_with_a_shorter_log_does_not_resume_its_old_ter
 /// brokers must report the new leaders.
 #[test]
 fn a_leader_whose_raft_core_stopped_is_replaced_while_its_broker_keeps_running() {
-    own_process!();
+    own_process!(seeded);
     let plan = |seed| {
         let fault_step = Step::new(
             vec![at_once(Fault::StopRaftCores(LEADER))],
@@ -118,7 +118,7 @@ fn a_leader_whose_raft_core_stopped_is_replaced_while_its_broker_keeps_running()
 /// cause a leader change.
 #[test]
 fn a_broken_link_between_two_of_three_brokers_causes_no_leader_change() {
-    own_process!();
+    own_process!(seeded);
     let plan = |seed| {
         let acts = between(
             LEADER,
@@ -148,7 +148,7 @@ fn a_broken_link_between_two_of_three_brokers_causes_no_leader_change() {
 /// clients, including the broker that cannot reach the leader.
 #[test]
 fn all_brokers_report_the_leader_despite_a_broken_link_between_two_of_them() {
-    own_process!();
+    own_process!(seeded);
     let plan = |seed| {
         let acts = between(
             LEADER,

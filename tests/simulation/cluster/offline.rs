@@ -85,7 +85,7 @@ async fn damage(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_leader_with_a_corrupt_log_stays_online_and_a_follower_catches_up_after_repair() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         let alone = between(FOLLOWER_1, LEADER, LinkFault::Lost)
             .into_iter()
@@ -121,7 +121,7 @@ async fn ended(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_replica_whose_raft_core_has_stopped_is_reopened() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         play(seed, drawn(seed), &[], ended);
     }
@@ -168,7 +168,7 @@ async fn leftovers(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn files_that_could_not_be_removed_are_removed_later() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         play(seed, drawn(seed), &[], leftovers);
     }

@@ -166,7 +166,7 @@ async fn read_promptly_and_at_rest(stage: ClientContext, turn: u64) {
 
 #[test]
 fn a_follower_serves_new_records_promptly_and_old_ones_without_waking() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(1).for_each(|seed| play(seed, None, &[], read_promptly_and_at_rest));
 }
 
@@ -187,7 +187,7 @@ async fn leave_and_return(stage: ClientContext, turn: u64) {
 
 #[test]
 fn a_consumer_reads_from_the_leader_while_its_follower_is_cut_off() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         let cuts = [LEADER, FOLLOWER_2].map(|other| between(FOLLOWER_1, other, LinkFault::Lost));
         let step = Step::new(cuts.concat(), Duration::from_secs(5), Duration::ZERO);
@@ -228,7 +228,7 @@ fn uncommitted_reads(seed: u64, flaw: Option<Flaw>) -> i64 {
 
 #[test]
 fn a_follower_that_serves_uncommitted_records_is_caught() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         assert_eq!(uncommitted_reads(seed, None), 0, "read-past-hw");
     }

@@ -77,7 +77,7 @@ async fn rest_and_wake(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn hibernating_and_waking_keep_the_leader_and_epoch_and_append_no_extra_entries() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], rest_and_wake));
 }
 
@@ -118,7 +118,7 @@ async fn poll(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn polling_does_not_wake_a_hibernating_partition() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], poll));
 }
 
@@ -161,7 +161,7 @@ fn failover(seed: u64, fault: &Fault, rests: bool) -> Duration {
 
 #[test]
 fn a_killed_or_stopped_leader_fails_over_as_fast_when_hibernating_as_when_awake() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         for fault in [Fault::Kill(vec![LEADER]), Fault::Stop(LEADER)] {
             let (awake, at_rest) = (failover(seed, &fault, false), failover(seed, &fault, true));
@@ -197,7 +197,7 @@ async fn move_at_rest(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_hibernating_partition_is_reassigned_and_hibernates_again() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], move_at_rest));
 }
 
@@ -242,7 +242,7 @@ async fn purge_and_wake(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_hibernating_partition_with_a_fully_purged_log_wakes_and_accepts_writes() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(1).for_each(|seed| play(seed, rests_soon(seed), &[], purge_and_wake));
 }
 
@@ -264,7 +264,7 @@ async fn hibernate_without_follower(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_partition_hibernates_while_a_follower_is_offline_and_the_follower_catches_up() {
-    own_process!();
+    own_process!(seeded);
     let kill = [Step::new(
         vec![(Duration::ZERO, Fault::Kill(vec![FOLLOWER_1]))],
         Duration::from_secs(8),
@@ -286,7 +286,7 @@ async fn hibernate_after_election(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_partition_hibernates_soon_after_its_election_but_not_soon_after_a_write() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         let tuning = tuning(drawn(seed).wal_file_bytes, Tuning::default().rest_after);
         play(seed, tuning, &[], hibernate_after_election);

@@ -171,19 +171,19 @@ fn a_cluster_run_is_deterministic_across_processes() {
 
 #[test]
 fn broker_kills_and_shutdowns_neither_lose_nor_duplicate_records() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Kills, 1, 2, |_| {});
 }
 
 #[test]
 fn network_partitions_cause_no_stale_reads() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Cuts, 1, 2, |_| {});
 }
 
 #[test]
 fn brokers_reconnect_after_their_host_names_resolve_to_the_wrong_brokers() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         let outcome = check(&plan(seed, FaultKind::StaleNames, 3));
         assert!(
@@ -210,37 +210,37 @@ fn a_seed_address_that_resolves_to_the_wrong_broker_does_not_split_a_new_cluster
 
 #[test]
 fn acknowledged_writes_survive_broker_power_loss() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Power, 1, 2, |_| {});
 }
 
 #[test]
 fn a_broker_that_lost_its_disk_is_rebuilt_from_the_other_replicas() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Wipe, 1, 1, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_full_disks() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Full, 1, 2, |_| {});
 }
 
 #[test]
 fn exactly_one_cluster_forms_despite_faults_during_bootstrap() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Founding, 1, 2, |plan| plan.is_early = true);
 }
 
 #[test]
 fn acknowledged_writes_survive_combined_kills_link_faults_power_cuts_and_disk_loss() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::All, 1, 3, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_failed_syncs_torn_writes_and_bit_flips() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Disk, 2, 2, |_| {});
 }
 
@@ -280,37 +280,37 @@ fn every_scheduled_step_lasts_long_enough_for_its_last_fault_to_take_effect() {
 
 #[test]
 fn acknowledged_writes_survive_slow_disks() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::SlowDisk, 1, 2, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_a_flapping_broker() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Flaps, 1, 2, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_leadership_transfers_and_leader_failures() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Leaders, 2, 3, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_faults_during_reassignments() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Moves, 1, 3, |plan| plan.moves = true);
 }
 
 #[test]
 fn acknowledged_writes_survive_a_random_mix_of_faults() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::Any, 1, 3, |plan| plan.trims = plan.seed % 2 == 0);
 }
 
 #[test]
 fn acknowledged_writes_survive_faults_with_appends_over_grpc() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::All, 1, 3, |plan| {
         plan.bootstrap_version = Some(ClusterVersion::SECURITY);
     });
@@ -326,7 +326,7 @@ fn the_switch_to_framed_appends_fails_no_write() {
 
 #[test]
 fn acknowledged_writes_survive_faults_during_the_switch_to_framed_appends() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::All, 1, 3, Plan::add_upgrade);
 }
 
@@ -334,20 +334,20 @@ const PAGE_CACHE: &[(&str, &str)] = &[("ottla.durability", "page-cache")];
 
 #[test]
 fn acknowledged_writes_survive_power_loss_on_all_brokers() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::AllDark, 1, 1, |_| {});
 }
 
 #[test]
 fn acknowledged_writes_survive_power_loss_on_one_broker_while_another_is_killed() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::DarkAndKill, 1, 1, |_| {});
 }
 
 /// Entries that no broker had synced may be lost. All other invariants must hold.
 #[test]
 fn page_cache_replicas_converge_after_power_loss_on_all_brokers() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::AllDark, 1, 1, |plan| {
         (plan.configs, plan.may_lose) = (PAGE_CACHE, true)
     });
@@ -355,7 +355,7 @@ fn page_cache_replicas_converge_after_power_loss_on_all_brokers() {
 
 #[test]
 fn page_cache_topics_survive_power_loss_on_one_broker_while_another_is_killed() {
-    own_process!();
+    own_process!(seeded);
     stories(FaultKind::DarkAndKill, 1, 1, |plan| {
         plan.configs = PAGE_CACHE
     });

@@ -73,7 +73,7 @@ async fn away_and_back(stage: ClientContext, mut turn: u64) {
 
 #[test]
 fn a_replica_reassigned_away_and_back_survives_a_power_cut() {
-    own_process!();
+    own_process!(seeded);
     let dark = (0..BROKERS)
         .map(|broker| (Duration::ZERO, Fault::PowerCycle(broker)))
         .collect();
@@ -131,7 +131,7 @@ async fn flip(stage: ClientContext, mut turn: u64, role: usize, in_head: bool) {
 
 #[test]
 fn a_flipped_bit_in_a_wal_frame_is_repaired_from_the_other_replicas() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         for (role, in_head) in [
             (LEADER, seed.is_multiple_of(2)),

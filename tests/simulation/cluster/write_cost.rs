@@ -103,7 +103,7 @@ fn run(seed: u64) -> Vec<Cost> {
 
 #[test]
 fn a_single_record_costs_a_fixed_number_of_messages_and_one_wal_sync_per_replica() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         let costs = crate::deterministic_thread::run(seed, || run(seed));
         assert_eq!(costs.len(), PAUSES_MS.len());

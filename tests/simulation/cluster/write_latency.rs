@@ -138,7 +138,7 @@ fn play(seed: u64) -> Vec<(u64, Duration)> {
 
 #[test]
 fn the_first_write_after_idling_takes_one_inter_broker_round_trip_and_one_sync() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(2) {
         let took = crate::deterministic_thread::run(seed, || play(seed));
         println!("seed {seed}: {took:?}");

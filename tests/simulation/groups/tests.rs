@@ -13,7 +13,7 @@ const SEEDS: u64 = 4;
 const BUG_SEEDS: u64 = 16;
 
 /// Seeds of the runs without a bug, in the consumer protocol.
-const CONSUMER_SEEDS: u64 = 2;
+const CONSUMER_SEEDS: u64 = 4;
 
 /// Returns the minimum coverage that a run must reach.
 const fn least(cast: GroupSet) -> Coverage {
@@ -76,7 +76,7 @@ fn check(seed: u64, cast: GroupSet) -> Outcome {
 
 #[test]
 fn classic_groups_survive_member_and_broker_faults() {
-    own_process!();
+    own_process!(seeded);
     for seed in seeds(SEEDS) {
         check(seed, GroupSet::Classic);
     }
@@ -84,7 +84,7 @@ fn classic_groups_survive_member_and_broker_faults() {
 
 #[test]
 fn consumer_protocol_groups_survive_member_and_broker_faults() {
-    own_process!();
+    own_process!(seeded);
     let outcomes: Vec<Outcome> = seeds(CONSUMER_SEEDS)
         .map(|seed| check(seed, GroupSet::Consumer))
         .collect();

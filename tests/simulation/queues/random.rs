@@ -4,7 +4,7 @@ use super::{GroupSettings, Outcome, Plan, check, ms};
 use crate::cluster::schedule::{FOLLOWER_1, Fault, FaultKind, LEADER, Step, fault_schedule};
 use crate::draw;
 
-/// The number of seeds that `cargo test` runs.
+/// The number of seeds that run by default.
 const SEEDS: u64 = 4;
 
 const KINDS: [FaultKind; 11] = [
@@ -74,7 +74,7 @@ fn plan(seed: u64) -> Plan {
 
 #[test]
 fn every_queued_record_is_accepted_or_dead_lettered_under_faults() {
-    own_process!();
+    own_process!(seeded);
     let (mut snapshots, mut renewals, mut dead_letters) = (0, 0, 0);
     for seed in crate::seeds(SEEDS) {
         let Outcome { coverage, took, .. } = check(&plan(seed));
@@ -96,13 +96,15 @@ fn every_queued_record_is_accepted_or_dead_lettered_under_faults() {
 
 #[test]
 fn a_leader_whose_raft_core_has_stopped_delivers_nothing_twice() {
-    own_process!();
+    own_process!(seeded);
     let stop = vec![(ms(0), Fault::StopRaftCores(LEADER))];
     let steps = vec![Step::new(stop, ms(500), ms(0)).casts()];
-    let plan = Plan {
-        // The role of leader must not go to the dead-letter topic's leader.
-        delays_dead_letter_topic: true,
-        ..Plan::new(0, vec![GroupSettings::PLAIN], steps)
-    };
-    assert_eq!(check(&plan).coverage.faults, 1);
+    for seed in crate::seeds(1) {
+        let plan = Plan {
+            // The role of leader must not go to the dead-letter topic's leader.
+            delays_dead_letter_topic: true,
+            ..Plan::new(seed, vec![GroupSettings::PLAIN], steps.clone())
+        };
+        assert_eq!(check(&plan).coverage.faults, 1);
+    }
 }

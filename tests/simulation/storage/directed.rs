@@ -114,7 +114,7 @@ async fn replace_a_replica(world: World) {
 
 #[test]
 fn a_replaced_replica_copies_only_the_tail_and_serves_everything() {
-    own_process!();
+    own_process!(seeded);
     check(Some(Fault::Wipe(0)), |it| Box::pin(replace_a_replica(it)));
 }
 
@@ -141,7 +141,7 @@ async fn lose_a_follower(world: World) {
 
 #[test]
 fn a_leader_deletes_local_files_while_a_follower_is_offline() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         let kill = vec![(Duration::ZERO, Fault::Kill(vec![0]))];
         let plan = Plan::new(seed, vec![Step::new(kill, ms(30_000), ms(500)).waits()]);
@@ -175,7 +175,7 @@ async fn flip_a_bit(world: World) {
 
 #[test]
 fn a_flipped_bit_in_the_only_replica_is_repaired_from_the_store() {
-    own_process!();
+    own_process!(seeded);
     check(None, |it| Box::pin(flip_a_bit(it)));
 }
 
@@ -201,7 +201,7 @@ async fn switch_off(world: World) {
 
 #[test]
 fn switching_tiering_off_deletes_the_archive_and_keeps_the_local_records() {
-    own_process!();
+    own_process!(seeded);
     check(None, |it| Box::pin(switch_off(it)));
 }
 
@@ -264,7 +264,7 @@ async fn share(world: World) {
 
 #[test]
 fn a_share_group_reads_from_the_store() {
-    own_process!();
+    own_process!(seeded);
     check(None, |it| Box::pin(share(it)));
 }
 
@@ -296,7 +296,7 @@ async fn damage(world: World, alters: bool) {
 
 #[test]
 fn a_missing_or_altered_object_is_reported_as_corrupt_and_nothing_is_deleted() {
-    own_process!();
+    own_process!(seeded);
     check(None, |it| Box::pin(damage(it, false)));
     check(None, |it| Box::pin(damage(it, true)));
 }
@@ -321,7 +321,7 @@ async fn use_a_wrong_prefix(world: World) {
 
 #[test]
 fn a_broker_with_a_wrong_prefix_writes_nothing_and_deletes_no_local_records() {
-    own_process!();
+    own_process!(seeded);
     check(Some(Fault::Restart(0)), |it| {
         Box::pin(use_a_wrong_prefix(it))
     });
@@ -345,7 +345,7 @@ async fn idle(world: World) {
 
 #[test]
 fn idle_archived_partitions_hibernate_and_send_no_requests() {
-    own_process!();
+    own_process!(seeded);
     check(None, |it| Box::pin(idle(it)));
 }
 
@@ -377,7 +377,7 @@ pub async fn hang(world: World) {
 
 #[test]
 fn an_outage_stalls_no_local_reader_and_resets_no_consumer() {
-    own_process!();
+    own_process!(seeded);
     check(None, |it| Box::pin(hang(it)));
 }
 
@@ -398,7 +398,7 @@ pub async fn retain_bytes(world: World) {
 
 #[test]
 fn retention_by_size_counts_each_byte_once() {
-    own_process!();
+    own_process!(seeded);
     check(None, |it| Box::pin(retain_bytes(it)));
 }
 
@@ -419,6 +419,6 @@ pub async fn depose_during_search(world: World) {
 
 #[test]
 fn a_deposed_leader_deletes_no_object_of_its_successor() {
-    own_process!();
+    own_process!(seeded);
     check(None, |it| Box::pin(depose_during_search(it)));
 }

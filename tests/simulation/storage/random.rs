@@ -176,7 +176,7 @@ async fn check_garbage(world: &World, (directory, deleted_at): (String, usize)) 
 
 #[test]
 fn archives_stay_complete_and_readable_under_faults() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(5) {
         let outcome = plan(seed).run(|it| Box::pin(scenario(it)));
         outcome.assert_clean(seed);

@@ -154,12 +154,12 @@ fn check(script: Script) {
 
 #[test]
 fn a_cluster_on_old_disks_leaves_the_archive_alone_until_a_take_over() {
-    own_process!();
+    own_process!(seeded);
     check(|it| Box::pin(roll_back(it)));
 }
 
 #[test]
 fn a_take_over_skips_deleted_objects_and_rebuilds_backups() {
-    own_process!();
+    own_process!(seeded);
     check(|it| Box::pin(roll_back_past_deletions(it)));
 }

@@ -177,7 +177,7 @@ async fn scenario(world: World) {
 
 #[test]
 fn a_restore_at_any_moment_gives_committed_prefixes() {
-    own_process!();
+    own_process!(seeded);
     crate::seeds(2).for_each(|seed| run(seed, None).assert_clean(seed));
 }
 

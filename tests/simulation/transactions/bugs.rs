@@ -126,7 +126,7 @@ async fn commit_by_half(context: &Context, producer: &mut Producer) -> Result<i3
 
 #[test]
 fn acknowledging_a_commit_before_it_is_stored_is_caught() {
-    own_process!();
+    own_process!(seeded);
     let schedule = [cut_coordinator_off(), step([])];
     caught(
         &[(Flaw::EndBeforePrepare, "lost-txn")],
@@ -145,7 +145,7 @@ fn acknowledging_a_commit_before_it_is_stored_is_caught() {
 
 #[test]
 fn markers_lost_in_a_coordinator_failover_are_caught() {
-    own_process!();
+    own_process!(seeded);
     let schedule = [
         hold_markers(LinkFault::Lost),
         step([Fault::Kill(vec![COORDINATOR])]),
@@ -164,7 +164,7 @@ fn markers_lost_in_a_coordinator_failover_are_caught() {
 
 #[test]
 fn an_old_coordinators_marker_that_ends_the_next_transaction_is_caught() {
-    own_process!();
+    own_process!(seeded);
     let schedule = [
         hold_markers(LinkFault::Stalled),
         cut_coordinator_off(),
@@ -188,7 +188,7 @@ fn an_old_coordinators_marker_that_ends_the_next_transaction_is_caught() {
 
 #[test]
 fn exposing_records_or_offsets_before_the_transaction_commits_is_caught() {
-    own_process!();
+    own_process!(seeded);
     let bugs = [
         (Flaw::StableOffsetEarly, "precommitted-read"),
         (Flaw::OffsetsBeforeCommit, "tx-offset-atomicity"),
@@ -203,7 +203,7 @@ fn exposing_records_or_offsets_before_the_transaction_commits_is_caught() {
 
 #[test]
 fn returning_a_stale_offset_as_stable_is_caught() {
-    own_process!();
+    own_process!(seeded);
     let schedule = [hold_markers(LinkFault::Stalled), step([])];
     caught(
         &[(Flaw::UnstableOffsetsFetched, "tx-offset-atomicity")],
@@ -222,7 +222,7 @@ fn returning_a_stale_offset_as_stable_is_caught() {
 
 #[test]
 fn a_commit_by_a_zombie_producer_is_caught() {
-    own_process!();
+    own_process!(seeded);
     caught(
         &[(Flaw::EpochNotFenced, "zombie-producer-not-fenced")],
         BOTH,
@@ -242,7 +242,7 @@ fn a_commit_by_a_zombie_producer_is_caught() {
 
 #[test]
 fn a_marker_written_to_a_recreated_topic_is_caught() {
-    own_process!();
+    own_process!(seeded);
     caught(
         &[(Flaw::MarkerByName, "stray-marker")],
         BOTH,
@@ -260,7 +260,7 @@ fn a_marker_written_to_a_recreated_topic_is_caught() {
 
 #[test]
 fn losing_track_of_aborted_transactions_on_restart_is_caught() {
-    own_process!();
+    own_process!(seeded);
     let schedule = [step((0..BROKERS).map(Fault::Stop))];
     caught(
         &[(Flaw::AbortsLostInCheckpoint, "aborted-read")],
@@ -288,7 +288,7 @@ async fn commit_late(_: &Context, mut producer: Producer) -> Done {
 
 #[test]
 fn a_delayed_v1_end_txn_that_ends_the_next_transaction_is_caught() {
-    own_process!();
+    own_process!(seeded);
     caught(
         &[(Flaw::LateEndTaken, "aborted-read")],
         &[Protocol::V1],
@@ -299,7 +299,7 @@ fn a_delayed_v1_end_txn_that_ends_the_next_transaction_is_caught() {
 
 #[test]
 fn a_delayed_v2_end_txn_that_ends_the_next_transaction_is_caught() {
-    own_process!();
+    own_process!(seeded);
     caught(
         &[(Flaw::RetryEndsNext, "aborted-read")],
         &[Protocol::V2],
@@ -310,7 +310,7 @@ fn a_delayed_v2_end_txn_that_ends_the_next_transaction_is_caught() {
 
 #[test]
 fn accepting_a_batch_after_its_transaction_marker_is_caught() {
-    own_process!();
+    own_process!(seeded);
     caught(
         &[(Flaw::NotVerified, "cross-txn-contamination")],
         &[Protocol::V1],
@@ -328,7 +328,7 @@ fn accepting_a_batch_after_its_transaction_marker_is_caught() {
 
 #[test]
 fn a_transaction_that_never_times_out_is_caught() {
-    own_process!();
+    own_process!(seeded);
     caught(
         &[(Flaw::NoTransactionTimeout, "lso-stuck")],
         BOTH,
@@ -345,7 +345,7 @@ fn a_transaction_that_never_times_out_is_caught() {
 /// Plants no bug: with only the topic's page-cache durability, the records would be lost.
 #[test]
 fn a_transaction_committed_to_a_page_cache_topic_survives_power_loss_on_all_brokers() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(1) {
         let plan = Plan::new(seed, vec![step((0..BROKERS).map(Fault::PowerCycle))]);
         let script = with_producer(seed, BOTH, async |context, mut producer| {

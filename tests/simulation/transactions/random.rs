@@ -237,7 +237,7 @@ fn plan(seed: u64) -> Plan {
 
 #[test]
 fn transactions_stay_atomic_under_faults() {
-    own_process!();
+    own_process!(seeded);
     for seed in crate::seeds(3) {
         let outcome = check(&plan(seed), all_producers);
         let coverage = outcome.coverage;
