@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use ottla::protocol::batch::{BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, crc_matches, stamp_crc};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::record::read_records;
-use ottla::protocol::record_check::check_client_batch;
+use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, crc_matches, stamp_crc};
+use ottla_protocol::compression::Compression;
+use ottla_protocol::record::read_records;
+use ottla_protocol::record_check::check_client_batch;
 
 /// What the records of one batch may decompress to.
 const DECOMPRESSED_MAX_BYTES: usize = 1 << 20;

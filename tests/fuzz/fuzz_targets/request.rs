@@ -10,10 +10,10 @@ mod every;
 use bytes::Bytes;
 use every::{Visit, both_messages};
 use libfuzzer_sys::fuzz_target;
-use ottla::protocol::frame::{decode_body, request_size, write_body};
-use ottla::protocol::header::{RequestHeader, decode_response_header};
-use ottla::protocol::primitive::Writer;
-use ottla::protocol::wire::Message;
+use ottla_protocol::frame::{decode_body, request_size, write_body};
+use ottla_protocol::header::{RequestHeader, decode_response_header};
+use ottla_protocol::primitive::Writer;
+use ottla_protocol::wire::Message;
 
 struct ReadsBack(Bytes);
 
