@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import time
 
 from cluster.records import Rounds, Settings
@@ -87,9 +86,7 @@ class Cuts(Rounds):
 
 def nothing_acknowledged_is_lost(context: Context) -> None:
     """Cuts under small writes, by turns of all brokers and of one: twice as many rounds as are asked for."""
-    seed = random.randrange(1 << 32)
-    print(f"seed {seed}", flush=True)
-    settings = Settings(2 * context.rounds, PARTITIONS, context.a_second, random.Random(seed), aims=False)
+    settings = Settings(2 * context.rounds, PARTITIONS, context.a_second, context.draw, aims=False)
     rounds = Cuts(Machines(context), settings)
     try:
         rounds.start()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import random
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -21,6 +22,7 @@ class Context:
     """Records a second in loads of small writes."""
     queue_seconds: float
     """For how long the queue test causes faults."""
+    draw: random.Random
 
     @property
     def of_kafka(self) -> bool:

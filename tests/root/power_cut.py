@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import random
 import signal
 import time
 from pathlib import Path
@@ -93,7 +92,7 @@ def nothing_acknowledged_is_lost(context: Context, a_second: int | None = None) 
         load.wait_acked(before + a_round, 180)
         if a_second and not context.of_kafka:
             require_wal_in_use(machine.broker)
-        time.sleep(random.uniform(0, 0.3))
+        time.sleep(context.draw.uniform(0, 0.3))
         machine.cut()
         acked = load.ledger.acked - before
         rows.append((number, acked, f"{machine.broker.start():.0f}", machine.repeated))

@@ -362,9 +362,7 @@ class Run:
 
 def every_record_is_finished(context: Context) -> None:
     """No record is lost, delivered after a confirmed accept, delivered early, or overtaken within its key."""
-    seed = random.randrange(1 << 32)
-    print(f"seed {seed}", flush=True)
-    run = Run(context, random.Random(seed))
+    run = Run(context, context.draw)
     produced_all, finished_all = threading.Event(), threading.Event()
     try:
         with ThreadPoolExecutor(WORKERS + 1) as pool, contextlib.ExitStack() as on_exit:
