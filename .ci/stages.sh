@@ -10,7 +10,8 @@ declare -A lanes=()
 # `stage NAME COMMAND...` runs a command and records its times.
 stage() {
   check_lanes
-  printf '\n== %s: %s\n' "$1" "${*:2}"
+  local shown="${*:2}"
+  printf '\n== %s: %s\n' "$1" "${shown#eval }"
   (
     stage_name=$1 stage_began=$SECONDS
     trap 'record_stage $?' EXIT
@@ -50,12 +51,27 @@ await_lane() {
   return "$code"
 }
 
+# `await_stage LANE STAGE` waits until the stage has passed or the lane has ended, and fails if the lane has failed.
+await_stage() {
+  [ -n "${lanes[$1]:-}" ] || return 0
+  while ! grep -q "  $2\$" "$stage_dir/times" && kill -0 "${lanes[$1]}" 2>/dev/null; do
+    sleep 1
+  done
+  ! grep FAILED "$stage_dir/times"
+}
+
 # Fails as soon as a lane has failed.
 check_lanes() {
   local lane
   for lane in "${!lanes[@]}"; do
     kill -0 "${lanes[$lane]}" 2>/dev/null || await_lane "$lane"
   done
+}
+
+# `--all-targets` leaves out the simulation, because `cargo test` does.
+clippy() {
+  cargo clippy --quiet --locked "$@" --all-targets -- -D warnings
+  cargo clippy --quiet --locked "$@" --test simulation -- -D warnings
 }
 
 stage_report() {
@@ -69,6 +85,7 @@ stage_report() {
   printf '\n%8s %8s %8s  %s\n' start elapsed CPU stage
   [ ! -f "$stage_dir/times" ] || sort -n -s "$stage_dir/times"
   printf '%6d s in total: %s\n' "$SECONDS" "$([ "$code" -eq 0 ] && echo passed || echo FAILED)"
+  [[ $code -eq 0 || -z ${failure_hint:-} ]] || echo "$failure_hint"
   rm -rf "$stage_dir"
   exit "$code"
 }
