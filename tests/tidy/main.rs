@@ -6,7 +6,9 @@
 mod circles;
 mod code;
 mod crates;
+mod exports;
 mod logged;
+mod stages;
 mod used;
 
 use std::collections::BTreeMap;
@@ -163,6 +165,8 @@ fn the_repository_passes_all_tidy_checks() {
     found.extend(file_lengths(&sources, LONG_FILES));
     found.extend(function_lengths(&sources, LONG_FUNCTIONS));
     found.extend(dead_files(&sources));
+    found.extend(exports::open_ended(&sources));
+    found.extend(stages::violations(root));
     let crates = crates::read(root);
     found.extend(crates::violations(root, &crates));
     found.extend(circles::circles(
