@@ -12,11 +12,12 @@ use tokio::time::sleep;
 use super::clients::ClientContext;
 use super::schedule::{BROKERS, FOLLOWER_1, Fault, LEADER, Step};
 use super::script::{play, until};
+use super::write_latency::write;
 use crate::tuning::{drawn, tuning};
 
 /// The time of the leader fault. It is fixed so that the compared runs fail at the same point in
-/// the heartbeat interval.
-const STRUCK_AT: Duration = Duration::from_secs(3);
+/// the heartbeat interval, and late enough for the preferred leader to have taken over in both.
+const STRUCK_AT: Duration = Duration::from_secs(15);
 /// The maximum time that hibernation may add to a failover: enough for a few messages, and far less
 /// than the heartbeat interval.
 const WAKING_MAX: Duration = Duration::from_millis(20);
@@ -140,6 +141,7 @@ fn failover(seed: u64, fault: &Fault, rests: bool) -> Duration {
         &fault_steps,
         async move |stage: ClientContext, mut turn: u64| {
             stage.create_topic(&mut turn).await;
+            sleep((STRUCK_AT - Duration::from_secs(2)).saturating_sub(turmoil::elapsed())).await;
             stage.write_records(&mut turn, 1).await;
             sleep(STRUCK_AT.saturating_sub(turmoil::elapsed())).await;
             assert_eq!(resting(&stage), [rests; BROKERS]);
@@ -230,7 +232,7 @@ async fn purge_and_wake(stage: ClientContext, mut turn: u64) {
         || stage.of_replicas(|replica| replica.log().state().purged == replica.log().state().last);
     until("no replica has an entry", || purged() == [true; BROKERS]).await;
     until_at_rest(&stage, BROKERS).await;
-    let took = super::write_latency::write(&stage, &mut stage.leader(&mut turn, 0).await).await;
+    let took = write(&stage, &mut stage.leader(&mut turn, 0).await).await;
     assert!(
         took < Duration::from_millis(50),
         "the first write took {took:?}"
@@ -249,10 +251,12 @@ fn a_hibernating_partition_with_a_fully_purged_log_wakes_and_accepts_writes() {
 /// Kills a follower, and lets the other two replicas hibernate with records that it is missing.
 async fn hibernate_without_follower(stage: ClientContext, mut turn: u64) {
     set_up(&stage, &mut turn).await;
+    // A later lookup could pick the killed broker, and its timeouts would outlast the outage.
+    let mut leader = stage.leader(&mut turn, 0).await;
     stage.cluster.begin();
     until("a follower is offline", || resting(&stage).len() == 2).await;
     for _ in 0..2 {
-        stage.write_records(&mut turn, 1).await;
+        write(&stage, &mut leader).await;
         until_at_rest(&stage, 2).await;
     }
     until_at_rest(&stage, BROKERS).await;
