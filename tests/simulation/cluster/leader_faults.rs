@@ -1,6 +1,5 @@
 //! Tests that inject one fault at a time into a partition leader.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use super::schedule::{
@@ -70,26 +69,29 @@ fn a_dead_leader_is_replaced_even_if_followers_still_report_it_as_leader() {
 #[test]
 fn a_leader_that_restarts_quickly_with_a_shorter_log_does_not_resume_its_old_term() {
     own_process!(seeded);
-    let plan = |seed| {
+    let plan = |seed: u64, attempt: u64| {
+        let cut_at = ms(1_000 + seed % 25 * 41 + attempt * 67);
         let acts = vec![
             at_once(Fault::SlowDisk(LEADER, 250)),
-            (ms(1_000 + seed * 41), Fault::PowerCycle(LEADER)),
+            (cut_at, Fault::PowerCycle(LEADER)),
         ];
         Plan {
             patience: ms(150),
             ..one_scene(seed, Step::new(acts, ms(4_000), ms(500)).serves())
         }
     };
-    let lost = Cell::new(0);
-    each(2, plan, |seed, outcome| {
-        // On some seeds a sync has just ended, and nothing is lost.
-        lost.set(lost.get() + outcome.struck.unsynced);
-        assert!(
-            outcome.epochs >= 2,
-            "seed {seed}: it led on in its old term"
-        );
-    });
-    assert!(lost.get() > 0, "nothing was ever lost");
+    for seed in crate::seeds(2) {
+        // A cut right after a sync loses nothing, so the run is repeated with a later cut.
+        let has_lost = (0..10).any(|attempt| {
+            let outcome = check(&plan(seed, attempt));
+            assert!(
+                outcome.epochs >= 2,
+                "seed {seed}: it led on in its old term"
+            );
+            outcome.struck.unsynced > 0
+        });
+        assert!(has_lost, "seed {seed}: nothing was ever lost");
+    }
 }
 
 /// The broker process is alive and sends heartbeats, but its Raft cores have stopped. The broker
@@ -101,7 +103,7 @@ fn a_leader_whose_raft_core_stopped_is_replaced_while_its_broker_keeps_running()
     let plan = |seed| {
         let fault_step = Step::new(
             vec![at_once(Fault::StopRaftCores(LEADER))],
-            ms(5_000 + seed * 17),
+            ms(5_000 + seed % 60 * 17),
             ms(500),
         );
         Plan {
