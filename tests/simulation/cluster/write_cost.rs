@@ -15,6 +15,7 @@ use super::write_latency::write;
 use crate::history::Shared;
 
 const RECORDS: u64 = 10;
+const IDLE_MS: u64 = 4_000;
 
 /// The totals of all brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +33,7 @@ const MESSAGES: u64 = 4;
 const PAUSES_MS: [u64; 3] = [5, 120, 900];
 /// The most polls per record at each pause. With longer pauses, fewer records share a hand-over to
 /// a follower's core, and held wakeups are delivered on their own.
-const POLLS_MAX: [u64; 3] = [14, 18, 38];
+const POLLS_MAX: [u64; 3] = [14, 18, 36];
 
 fn total(cluster: &SimCluster) -> Cost {
     let (mut messages, mut polls) = (0, 0);
@@ -55,9 +56,13 @@ fn total(cluster: &SimCluster) -> Cost {
 
 async fn measure(context: ClientContext, mut seed: u64, costs: Arc<Mutex<Vec<Cost>>>) {
     context.create_topic(&mut seed).await;
+    // Wait for the new cluster's elections, leadership transfers and first housekeeping to end.
+    tokio::time::sleep(Duration::from_secs(32)).await;
+    // Keep-alives cost polls without any record, and more if a former leader has open streams.
+    let before = total(&context.cluster).polls;
+    tokio::time::sleep(Duration::from_millis(IDLE_MS)).await;
+    let idle_polls = total(&context.cluster).polls - before;
     let mut leader = context.leader(&mut seed, 0).await;
-    // Wait for the elections of the new cluster to end.
-    tokio::time::sleep(Duration::from_secs(5)).await;
 
     for pause_ms in PAUSES_MS {
         let mut totals = Vec::new();
@@ -74,7 +79,9 @@ async fn measure(context: ClientContext, mut seed: u64, costs: Arc<Mutex<Vec<Cos
             .unwrap_or_else(PoisonError::into_inner)
             .push(Cost {
                 messages: totals[1].messages - totals[0].messages,
-                polls: totals[1].polls - totals[0].polls,
+                polls: totals[1].polls
+                    - totals[0].polls
+                    - idle_polls * RECORDS * pause_ms / IDLE_MS,
                 wal_syncs: totals[1].wal_syncs - totals[0].wal_syncs,
             });
     }
