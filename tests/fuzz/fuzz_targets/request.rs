@@ -23,7 +23,13 @@ impl Visit for ReadsBack {
         let mut writer = Writer::default();
         write_body(&mut writer, &message, version).expect("what was read can be written");
         let written = Bytes::from(writer.into_chunks().concat());
-        assert_eq!(decode_body::<M>(written, version).as_ref(), Ok(&message));
+        let read = decode_body::<M>(written, version).expect("what was written can be read");
+        if read != message {
+            // A NaN is unequal to itself, but prints the same.
+            let printed = format!("{message:?}");
+            assert!(printed.contains(": NaN"), "{read:?} differs from {printed}");
+            assert_eq!(format!("{read:?}"), printed);
+        }
     }
 }
 
