@@ -133,6 +133,10 @@ fn acknowledging_a_commit_before_it_is_stored_is_caught() {
         BOTH,
         &schedule,
         async |context, mut producer| {
+            // The coordinator lookup may pick the isolated broker several times in a row, and time
+            // out each time. The transaction must not expire meanwhile.
+            producer.timeout = 5 * TIMEOUT;
+            producer.next_epoch().await?;
             producer.begin(&[0, 1, 2]).await?;
             context.next_step().await;
             producer.end(true).await?;
