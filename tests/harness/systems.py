@@ -7,6 +7,8 @@ import json
 import os
 import subprocess
 from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from . import programs
@@ -37,6 +39,17 @@ def parse_with_systems(parser: argparse.ArgumentParser, *offered: str) -> argpar
     return arguments
 
 
+def add_location_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--port", type=int, default=FIRST_PORT, help="Ottla uses ports from here to 103 above")
+    parser.add_argument("--data", type=Path, help="where the data directories are created")
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
+
+
 def use_old_binary(broker: Ottla, binary: Path | None) -> None:
     """Run this binary, if any, without inherited OTTLA_* variables: it would reject keys that were added later."""
     if binary:
@@ -63,6 +76,10 @@ class System(ABC):
 
     def suspicions(self) -> int | None:
         """How often brokers have suspected another so far, if they count that."""
+        return None
+
+    def counter(self, name: str) -> float | None:
+        """The sum of a metric over the brokers, or None if they lack it."""
         return None
 
     def bench(self, load: str, *options: str, warmup: float, seconds: float) -> Result:
@@ -102,6 +119,10 @@ class OttlaCluster(System):
     def suspicions(self) -> int:
         return sum(int(broker.metric("ottla_cluster_suspicions")) for broker in self.cluster.brokers.values())
 
+    def counter(self, name: str) -> float | None:
+        samples = [sample for broker in self.cluster.brokers.values() for sample in broker.samples(name)]
+        return sum(samples) if samples else None
+
 
 class KafkaCluster(System):
     SETTINGS = ("log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000")
@@ -130,6 +151,33 @@ class KafkaCluster(System):
 
     def remove(self) -> None:
         self.run("down")
+
+
+@contextmanager
+def running(
+    name: str, home: Path, arguments: argparse.Namespace, count: int = 3, prefix: tuple[str, ...] = ()
+) -> Iterator[System]:
+    """Runs OTTLA, OLD or KAFKA, with the command line's --old and --port. `prefix` applies only to Ottla."""
+    binary = arguments.old if name == OLD else None
+    system = KafkaCluster(home, count) if name == KAFKA else OttlaCluster(home, count, arguments.port, binary, prefix)
+    try:
+        yield system
+    finally:
+        system.remove()
+
+
+class WalFallbacks:
+    """Counts, from now on, the flushes that sync their segment because the WAL is full."""
+
+    METRIC = "ottla_wal_fallbacks"
+
+    def __init__(self, system: System) -> None:
+        self.system, self.before = system, system.counter(self.METRIC) or 0
+
+    def cell(self) -> str:
+        """The count for a table, which is empty for a system without the metric."""
+        now = self.system.counter(self.METRIC)
+        return "" if now is None else f"{now - self.before:.0f}"
 
 
 def kept(partitions: int) -> list[str]:

@@ -104,14 +104,17 @@ def varint(value: int) -> bytes:
     return bytes([*out, value])
 
 
-def batch_of(values: list[bytes], timestamp: int) -> bytes:
-    """An uncompressed batch of records that have values only, without a producer id."""
+def batch_of(
+    values: list[bytes], timestamp: int, key: bytes | None = None, producer: tuple[int, int, int] = (-1, -1, -1)
+) -> bytes:
+    """An uncompressed batch of records that share a key. `producer` is the id, the epoch and the base sequence."""
+    key_field = varint(-1) if key is None else varint(len(key)) + key
     body = b""
     for delta, value in enumerate(values):
-        record = b"\0" + varint(0) + varint(delta) + varint(-1) + varint(len(value)) + value + varint(0)
+        record = b"\0" + varint(0) + varint(delta) + key_field + varint(len(value)) + value + varint(0)
         body += varint(len(record)) + record
     count = len(values)
-    covered = struct.pack(">hiqqqhii", 0, count - 1, timestamp, timestamp, -1, -1, -1, count) + body
+    covered = struct.pack(">hiqqqhii", 0, count - 1, timestamp, timestamp, *producer, count) + body
     return struct.pack(">qiibI", 0, len(covered) + 9, -1, 2, crc32c(covered)) + covered
 
 
