@@ -77,6 +77,12 @@ pub enum Flaw {
     /// A write-ahead log replay writes records from before a truncation into the segment file that
     /// superseded their original file.
     WalOverTruncation,
+    /// Zeros for an old frame of the write-ahead log land on the new frame that replaced it.
+    WalValidFrameZeroed,
+    /// A segment counts as synced once its first record in a write-ahead log file is.
+    WalEarlierSyncTrusted,
+    /// A segment counts as synced once its writeback has finished.
+    WritebackTakenForSync,
     /// The cleaner treats aborted records as committed.
     CleanerKeepsAborted,
     /// The cleaner removes corrupt batches.

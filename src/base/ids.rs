@@ -187,6 +187,18 @@ impl PartitionId {
         topic: TopicId::CONTROLLER,
         partition: PartitionIndex(0),
     };
+
+    /// Assigns the partition to one of `count` slots, evenly.
+    ///
+    /// Uses Fibonacci hashing, because a broker leads every Nth partition of a topic. A plain
+    /// remainder would put all of those in one slot if there were N slots.
+    #[must_use]
+    pub fn slot(self, count: usize) -> usize {
+        const GOLDEN_RATIO: u32 = 0x9e37_79b9;
+        let [a, b, c, d, ..] = self.topic.0;
+        let key = u32::from_be_bytes([a, b, c, d]).wrapping_add(self.partition.0.cast_unsigned());
+        ((u64::from(key.wrapping_mul(GOLDEN_RATIO)) * count as u64) >> 32) as usize
+    }
 }
 
 impl fmt::Display for PartitionId {

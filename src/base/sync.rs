@@ -78,6 +78,8 @@ pub mod order {
         Liveness,
         /// The entries that a follower appends without its Raft core (`raft/direct`).
         Direct,
+        /// The deletion of segment files (`flush/deletions`).
+        Deletion,
         /// The state of a log's single writer.
         Writer,
         /// Background work on a log's files (`log/background`).
@@ -86,10 +88,12 @@ pub mod order {
         Log,
         /// The segments whose whole index is in memory.
         Loaded,
-        /// The write-ahead log, held by the thread that recycles one of its files.
+        /// The write-ahead log, held by the thread that recycles or erases its files.
         WalRecycling,
         /// The write-ahead log's files, held by the thread that writes a frame.
         WalFiles,
+        /// A file of the write-ahead log, held by the thread that writes zeros to it.
+        WalZeroing,
         /// The set of segments that have records in the write-ahead log.
         WalSegments,
         /// One segment.

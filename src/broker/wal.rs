@@ -100,7 +100,7 @@ pub(super) fn is_full(error: &IdentityError) -> bool {
     matches!(error, IdentityError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull)
 }
 
-/// Cleans up the WAL once per second. This has its own timer, so that deleted data is erased from
+/// Ticks the pacer once per second. This has its own timer, so that deleted data is erased from
 /// the WAL in time even when housekeeping is slow.
 pub(super) async fn run_cleanup(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
     while tokio::time::timeout(Duration::from_secs(1), stopped(&mut stop))

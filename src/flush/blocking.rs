@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use ottla_log::cleaned::{CleanError, SegmentSwap};
-use ottla_log::disk::{Disk, Lane};
+use ottla_log::disk::{BulkLane, Disk, Job, Lane};
 use ottla_log::{Log, LogError};
 
 /// A disk job did not complete, because the disk stopped along with the broker or because the job
@@ -23,6 +23,28 @@ pub async fn on_disk<T: Send + 'static>(
     lane: Lane,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, DiskStopped> {
+    let (job, done) = job_of(work);
+    disk.offload(lane, job);
+    done.await.map_err(|_| DiskStopped)
+}
+
+/// Like [`on_disk`], for a [`BulkLane`].
+///
+/// # Errors
+/// Returns the same errors as [`on_disk`].
+pub async fn on_bulk_lane<T: Send + 'static>(
+    disk: &Arc<dyn Disk>,
+    lane: BulkLane,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, DiskStopped> {
+    let (job, done) = job_of(work);
+    disk.offload_bulk(lane, job);
+    done.await.map_err(|_| DiskStopped)
+}
+
+fn job_of<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> (Job, tokio::sync::oneshot::Receiver<T>) {
     let (tell, done) = tokio::sync::oneshot::channel();
     let job = move || {
         if let Ok(done) = catch_unwind(AssertUnwindSafe(work)) {
@@ -30,8 +52,7 @@ pub async fn on_disk<T: Send + 'static>(
             drop(tell.send(done));
         }
     };
-    disk.offload(lane, Box::new(job));
-    done.await.map_err(|_| DiskStopped)
+    (Box::new(job), done)
 }
 
 /// Runs [`Log::swap`] and waits for the result. The swap continues even if this future is dropped.

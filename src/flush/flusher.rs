@@ -32,7 +32,10 @@ use ottla_metrics::Metrics;
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant};
 
+use crate::blocking::on_disk;
+use crate::deletions::Deletions;
 use crate::disk_full::DiskFull;
+use crate::pacer::{Kind, Pacer};
 use crate::round;
 use crate::small_flushes::{DirtyLog, Flush, SmallFlushes};
 
@@ -70,6 +73,8 @@ pub struct Flusher {
     /// The queue of flushes that go through the write-ahead log. Unset if the data directory has no
     /// write-ahead log.
     small: OnceLock<Arc<SmallFlushes<LogFlusher>>>,
+    pacer: Arc<Pacer>,
+    deletions: Arc<Deletions>,
     /// The open logs, by partition.
     logs: Mutex<BTreeMap<PartitionId, Weak<LogFlusher>>>,
     /// The broker-wide count of bytes applied since each group's last checkpoint. A restart would
@@ -85,6 +90,8 @@ impl Flusher {
     pub fn new(disk: Arc<dyn Disk>, metrics: Arc<Metrics>, fatal: FatalHook) -> Arc<Self> {
         let (logs, replay_bytes, room) = (Mutex::default(), Arc::default(), DiskFull::default());
         Arc::new(Self {
+            pacer: Pacer::new(Arc::clone(&disk)),
+            deletions: Deletions::new(Arc::clone(&disk)),
             disk,
             dead: AtomicBool::new(false),
             fatal,
@@ -120,7 +127,13 @@ impl Flusher {
             }
         });
         self.small.get_or_init(|| {
-            SmallFlushes::new(wal, Arc::clone(&self.disk), Arc::clone(&self.metrics), die)
+            SmallFlushes::new(
+                wal,
+                Arc::clone(&self.disk),
+                Arc::clone(&self.metrics),
+                Arc::clone(&self.pacer),
+                die,
+            )
         });
     }
 
@@ -129,12 +142,45 @@ impl Flusher {
         self.small.get().map(|small| small.wal())
     }
 
-    /// Runs write-ahead log maintenance: drains the WAL into the segments if the broker is idle,
-    /// and releases the space of removed segments. Must be called every second.
+    /// Starts the background work that is due: recycling and erasing the write-ahead log, and
+    /// deleting segments. Must be called every second.
     pub fn tidy_wal(&self) {
         if let Some(small) = self.small.get() {
             small.tidy();
         }
+        self.pacer.tick();
+    }
+
+    /// Paces the deletion of segments for all logs of `journal`. The caller must then call
+    /// [`Flusher::finish_deletions`] before it closes the logs.
+    pub fn pace_deletions(self: &Arc<Self>, journal: &Journal) {
+        self.pacer
+            .register(Kind::Deletion, Arc::downgrade(&self.deletions));
+        let this = Arc::downgrade(self);
+        journal.set_removal_queue(Arc::new(move |removal| {
+            if let Some(this) = this.upgrade() {
+                this.deletions.push(removal, this.pacer.now());
+                this.pacer.poll();
+            }
+        }));
+    }
+
+    /// Deletes all segments that are waiting for the pacer.
+    pub async fn finish_deletions(&self) {
+        if !self.deletions.is_empty() {
+            let deletions = Arc::clone(&self.deletions);
+            // If the disk has stopped, the next startup deletes the files.
+            let _ = on_disk(&self.disk, Lane::Background, move || {
+                deletions.delete(usize::MAX)
+            })
+            .await;
+        }
+    }
+
+    /// Returns how long the disk has spent on paced work.
+    #[must_use]
+    pub fn paced_time(&self) -> Duration {
+        self.pacer.busy_time()
     }
 
     /// Closes the write-ahead log, if there is one. Blocks.
@@ -264,6 +310,12 @@ impl LogFlusher {
         this.flusher.logs.lock().insert(id, Arc::downgrade(&this));
         this.set_page_cache(this.is_page_cache());
         this
+    }
+
+    /// Returns the broker's flusher.
+    #[must_use]
+    pub fn shared(&self) -> &Flusher {
+        &self.flusher
     }
 
     /// Sets the topic's `flush.messages` and `flush.ms`, which apply under page-cache durability.
@@ -486,7 +538,9 @@ impl LogFlusher {
         let began = Instant::now();
         let outcome = flush.plan.run();
         self.flusher.metrics.flushed(began.elapsed(), flush.bytes);
-        self.finish(flush, outcome)
+        let has_more = self.finish(flush, outcome);
+        self.flusher.pacer.flushed();
+        has_more
     }
 
     /// Completes a flush. Returns whether another flush is needed.
@@ -678,3 +732,5 @@ fn sync_failed_error() -> io::Error {
 
 #[cfg(test)]
 mod interleavings;
+#[cfg(test)]
+mod pacing_tests;

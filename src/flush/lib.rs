@@ -2,8 +2,11 @@
 //! off the runtime.
 
 pub mod blocking;
+mod deletions;
 mod disk_full;
 pub mod flusher;
+mod frame_policy;
+mod pacer;
 pub mod round;
 mod small_flushes;
 

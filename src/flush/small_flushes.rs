@@ -2,34 +2,31 @@
 //! frame.
 //!
 //! A single job writes the frames in sequence. Flushes that arrive during a write go into the next
-//! frame, without a timer.
+//! frame, which starts at once unless the device stalls (`frame_policy`).
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::Mutex;
-use ottla_log::FlushPlan;
 use ottla_log::disk::{Disk, Lane};
 use ottla_log::wal::Wal;
+use ottla_log::{Backlog, FlushPlan};
 use ottla_metrics::Metrics;
-use tokio::time::Instant;
+use tokio::time::Duration;
 
 use crate::blocking::on_disk;
+use crate::frame_policy::{FrameGap, is_frame_cheaper};
+use crate::pacer::{Kind, PacedWork, Pacer};
 use crate::round;
 
-/// No more logs are added to a frame once it reaches this size, because every log in a frame waits
-/// for the whole frame.
-const FRAME_BYTES: u64 = 1 << 20;
+/// No more logs are added to a frame once it fills this part of a WAL file, because every log in a
+/// frame waits for the whole frame.
+const FRAME_PART: u64 = 8;
 /// The number of frames that one job writes before it requeues itself on the disk.
 const FRAMES_PER_JOB: u32 = 64;
-
-/// Under load, the WAL is drained on every Nth call to [`SmallFlushes::tidy`]. The kernel writes
-/// back a segment's dirty pages after about 30 seconds, and only a sync reveals that a writeback
-/// failed. Draining also bounds how long deleted records remain in the WAL files.
-const DRAIN_EVERY: u32 = 30;
 
 /// A flush in progress.
 pub(super) struct Flush<T> {
@@ -41,7 +38,7 @@ pub(super) struct Flush<T> {
 
 /// A log that is due to be flushed.
 pub(super) trait DirtyLog: Send + Sync + 'static {
-    type Waiting;
+    type Waiting: Send;
 
     /// Begins a flush, if there is anything to sync.
     fn begin(self: &Arc<Self>) -> Option<Flush<Self::Waiting>>;
@@ -59,16 +56,15 @@ pub(super) struct SmallFlushes<L> {
     /// Terminates the process with the given reason.
     die: Box<dyn Fn(String) + Send + Sync>,
     queue: Mutex<Queue<L>>,
-    /// Whether a frame was written since the last [`SmallFlushes::tidy`].
-    is_busy: AtomicBool,
+    pacer: Arc<Pacer>,
     is_tidying: AtomicBool,
-    tidied: AtomicU32,
 }
 
 struct Queue<L> {
     logs: VecDeque<Arc<L>>,
     /// Set while the job is queued or running.
     running: bool,
+    gap: FrameGap,
 }
 
 impl<L: DirtyLog> SmallFlushes<L> {
@@ -76,22 +72,27 @@ impl<L: DirtyLog> SmallFlushes<L> {
         wal: Wal,
         disk: Arc<dyn Disk>,
         metrics: Arc<Metrics>,
+        pacer: Arc<Pacer>,
         die: Box<dyn Fn(String) + Send + Sync>,
     ) -> Arc<Self> {
         let queue = Mutex::new(Queue {
             logs: VecDeque::new(),
             running: false,
+            gap: FrameGap::default(),
         });
-        Arc::new(Self {
+        let this = Arc::new(Self {
             wal,
             disk,
             metrics,
             die,
             queue,
-            is_busy: false.into(),
+            pacer,
             is_tidying: false.into(),
-            tidied: 1.into(),
-        })
+        });
+        for kind in [Kind::Recycling, Kind::Erasure] {
+            this.pacer.register(kind, Arc::downgrade(&this));
+        }
+        this
     }
 
     /// Queues a log for the next frame.
@@ -122,9 +123,8 @@ impl<L: DirtyLog> SmallFlushes<L> {
 
     fn run(self: &Arc<Self>) {
         for _ in 0..FRAMES_PER_JOB {
-            self.write_frame();
-            if self.wal.take_full() {
-                self.offload(|this| drop(this.or_die(Wal::recycle)));
+            if let Some(next_start) = self.write_frame() {
+                self.disk.pause(next_start.saturating_sub(self.pacer.now()));
             }
             let mut queue = self.queue.lock();
             if queue.logs.is_empty() {
@@ -135,9 +135,11 @@ impl<L: DirtyLog> SmallFlushes<L> {
         self.offload(Self::run);
     }
 
-    fn write_frame(&self) {
+    /// Flushes the queued logs. Returns the earliest start of the next frame, if it has to wait.
+    fn write_frame(&self) -> Option<Duration> {
         let (mut flushes, mut bytes) = (Vec::new(), 0);
-        while bytes < FRAME_BYTES {
+        let bytes_max = self.wal.file_bytes() / FRAME_PART;
+        while bytes <= bytes_max {
             let Some(log) = self.queue.lock().logs.pop_front() else {
                 break;
             };
@@ -150,22 +152,29 @@ impl<L: DirtyLog> SmallFlushes<L> {
                 None => {}
             }
         }
-        if flushes.is_empty() {
-            return;
+        if !is_frame_cheaper(flushes.len(), bytes) {
+            flushes
+                .into_iter()
+                .for_each(|(log, flush)| log.sync_alone(flush));
+            return None;
         }
 
-        let began = Instant::now();
+        let began = self.pacer.now();
         let mut plans: Vec<_> = flushes
             .iter_mut()
             .map(|(_, flush)| &mut flush.plan)
             .collect();
         let written = self.or_die(|wal| wal.write(&mut plans));
+        let mut next_start = None;
         if let Ok(true) = written {
-            self.is_busy.store(true, Ordering::Relaxed);
-            self.metrics.flushed_to_wal(began.elapsed(), bytes);
+            let took = self.pacer.now().saturating_sub(began);
+            self.metrics.flushed_to_wal(took, bytes);
+            let queue = &mut *self.queue.lock();
+            let start = queue.gap.next_start(began, took, queue.logs.is_empty());
+            next_start = (start > began + took).then_some(start);
         }
 
-        round::run(|| {
+        let complete = move || {
             for (log, flush) in flushes {
                 match &written {
                     Ok(true) => log.written(flush, Ok(())),
@@ -173,7 +182,16 @@ impl<L: DirtyLog> SmallFlushes<L> {
                     Err(error) => log.written(flush, Err(io::Error::other(error.to_string()))),
                 }
             }
-        });
+        };
+        if bytes > bytes_max {
+            // The writer is the bottleneck, so it goes straight on to the next frame.
+            self.disk
+                .offload(Lane::Flush, Box::new(move || round::run(complete)));
+        } else {
+            round::run(complete);
+        }
+        self.pacer.flushed();
+        next_start
     }
 
     fn or_die<T>(&self, work: impl FnOnce(&Wal) -> io::Result<T>) -> io::Result<T> {
@@ -181,23 +199,20 @@ impl<L: DirtyLog> SmallFlushes<L> {
             .inspect_err(|error| (self.die)(format!("the write-ahead log failed: {error}")))
     }
 
-    /// Releases removed segments. Also drains and erases the write-ahead log if nothing was written
-    /// since the last call.
+    /// Advances the write-ahead log's clock, and releases removed segments.
     pub(super) fn tidy(self: &Arc<Self>) {
-        let is_busy = self.is_busy.swap(false, Ordering::Relaxed);
-        if self.wal.is_erased() || self.is_tidying.swap(true, Ordering::Relaxed) {
+        let (counts, metrics) = (self.wal.tick(self.pacer.now()), &self.metrics.wal);
+        metrics.record_bytes.inc_by(counts.record_bytes);
+        metrics.header_bytes.inc_by(counts.header_bytes);
+        metrics.padding_bytes.inc_by(counts.padding_bytes);
+        metrics.zero_bytes.inc_by(counts.zero_bytes);
+        metrics.fallbacks.inc_by(counts.fallbacks);
+
+        if self.wal.is_empty() || self.is_tidying.swap(true, Ordering::Relaxed) {
             return;
         }
         self.offload(move |this| {
             this.wal.forget_removed();
-            if !is_busy
-                || this
-                    .tidied
-                    .fetch_add(1, Ordering::Relaxed)
-                    .is_multiple_of(DRAIN_EVERY)
-            {
-                drop(this.or_die(Wal::erase));
-            }
             this.is_tidying.store(false, Ordering::Relaxed);
         });
     }
@@ -230,5 +245,22 @@ impl<L: DirtyLog> SmallFlushes<L> {
     /// Closes the write-ahead log with [`Wal::close`]. An error is fatal to the process.
     pub(super) fn close(&self) -> io::Result<()> {
         self.or_die(Wal::close)
+    }
+}
+
+impl<L: DirtyLog> PacedWork for SmallFlushes<L> {
+    fn backlog(&self, kind: Kind) -> Option<Backlog> {
+        match kind {
+            Kind::Recycling => self.wal.recycle_backlog(),
+            _ => self.wal.erase_backlog(),
+        }
+    }
+
+    fn step(&self, kind: Kind, bytes: u64) -> bool {
+        let outcome = self.or_die(|wal| match kind {
+            Kind::Recycling => wal.recycle_step(bytes),
+            _ => wal.erase_step(bytes),
+        });
+        outcome.is_ok()
     }
 }

@@ -295,6 +295,14 @@ impl Log {
         Ok(now.0.saturating_sub(seen.0) >= span_ms)
     }
 
+    /// Returns whether appends roll the active segment by age, so that [`Log::roll_due`] is not
+    /// needed. Does not block.
+    #[must_use]
+    pub fn rolls_by_timestamp(&self) -> bool {
+        self.active()
+            .is_some_and(|active| active.lock().first_batch_time().is_some())
+    }
+
     /// Rolls to a new segment, unless the active segment is empty.
     ///
     /// # Errors

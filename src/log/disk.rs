@@ -35,7 +35,9 @@ pub mod mmap;
 use std::any::Any;
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::ids::Timestamp;
@@ -49,13 +51,34 @@ pub type Job = Box<dyn FnOnce() + Send>;
 pub enum Lane {
     /// Syncs that acknowledgments are waiting for.
     Flush,
-    /// Reads of cold data that a client is waiting for.
+    /// Reads that Raft, a coordinator or the broker itself is waiting for.
     Read,
     /// Work that no client is waiting for: deletion, index building and scrubbing.
     Background,
     /// File creation, preallocation and truncation. Appends wait for these jobs, so they have their
     /// own lane and do not queue behind the syncs of other logs.
     Write,
+}
+
+/// A queue for work that can occupy its threads for a long time, and must not delay any [`Lane`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BulkLane {
+    /// Reads of records for clients.
+    Fetch,
+    /// The steps of compaction passes.
+    Compaction,
+    /// Reading and encoding for uploads, backups and restores.
+    Archive,
+}
+
+/// A phase of [`DiskFile::write_back`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writeback {
+    /// Submits the dirty pages to the device.
+    Start,
+    /// Waits for the pages that were submitted.
+    Await,
 }
 
 /// How [`Disk::open`] treats a missing or an existing file.
@@ -158,6 +181,18 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// connection).
     fn offload(&self, lane: Lane, job: Job);
 
+    /// Like [`Disk::offload`], for a [`BulkLane`].
+    fn offload_bulk(&self, lane: BulkLane, job: Job) {
+        match lane {
+            BulkLane::Fetch => self.offload(Lane::Read, job),
+            _ => self.offload(Lane::Background, job),
+        }
+    }
+
+    /// Suspends the calling job for a time that is too short for a timer of the runtime. Does nothing
+    /// on a disk whose jobs take no time.
+    fn pause(&self, _time: Duration) {}
+
     /// Returns when the file system created the data directory, in nanoseconds since the Unix
     /// epoch, if it records that. A copy of the files has another time.
     fn created(&self) -> Option<u64> {
@@ -236,6 +271,11 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     /// Makes the written bytes and the file length durable (`fdatasync`). This call blocks. A
     /// failure is fatal.
     fn sync(&self) -> io::Result<()>;
+    /// Writes a range's dirty pages to the device, so that a later sync has less to do. This makes
+    /// nothing durable. The call blocks, and a failure is fatal, as it is for [`DiskFile::sync`].
+    fn write_back(&self, _range: Range<u64>, _phase: Writeback) -> io::Result<()> {
+        Ok(())
+    }
     /// Prevents the descriptor from being closed when idle. Use this for files that the broker
     /// cannot run without.
     fn keep_open(&self) {}

@@ -15,7 +15,7 @@ use ottla_base::flaws::Flaws;
 use ottla_base::ids::{LogId, PartitionId};
 
 use crate::checkpoint::{FilePosition, FlushedPoint};
-use crate::disk::Disk;
+use crate::disk::{Disk, Writeback};
 use crate::error::LogError;
 use crate::partition_log::{Log, SharedLogState};
 use crate::segment::Segment;
@@ -90,6 +90,11 @@ impl FlushPlan {
     }
 
     fn sync(&self) -> io::Result<()> {
+        // After a roll, the new file is written while the old one is synced. The disk records a
+        // failed writeback, so the syncs below report it.
+        for (segment, end) in self.files.iter().skip(1) {
+            drop(segment.file.write_back(0..*end, Writeback::Start));
+        }
         for (segment, _) in &self.files {
             match segment.file.sync() {
                 // The segment was removed by a truncation or deletion in the meantime, so it no

@@ -42,6 +42,7 @@ use crate::journal::frame::{Change, Record};
 use crate::journal::priority::{Priority, RemovedGroups};
 pub use crate::journal::state::GroupState;
 use crate::journal::state::{DeferredUpdates, Groups};
+use crate::removal::RemovalQueue;
 use crate::serial_jobs::SerialJobs;
 use crate::synced_dirs::{SHARED_SYNC_LOGS_MIN, SyncedDirs};
 
@@ -93,6 +94,21 @@ pub(super) struct Queue {
     after_compaction: Vec<(JournalCallback, io::Result<()>)>,
     failed: bool,
     on_failure: Option<OnFailure>,
+    removal_queue: Option<RemovalQueue>,
+    /// The number of [`CheckpointBatch`] guards.
+    batches: usize,
+}
+
+/// While this guard exists, checkpoints wait for the next frame instead of starting one.
+#[derive(Debug)]
+pub struct CheckpointBatch(Arc<Journal>);
+
+impl Drop for CheckpointBatch {
+    fn drop(&mut self) {
+        let mut queue = self.0.queue();
+        queue.batches -= 1;
+        self.0.commit_waiting(queue);
+    }
 }
 
 impl std::fmt::Debug for Queue {
@@ -154,6 +170,23 @@ impl Journal {
 
     pub(super) fn parents(&self) -> &SyncedDirs {
         &self.parents
+    }
+
+    /// Passes the deletions of [`crate::Log::delete_before`] to `queue`. Without one, they start at
+    /// once.
+    pub fn set_removal_queue(&self, queue: RemovalQueue) {
+        self.queue().removal_queue = Some(queue);
+    }
+
+    pub(super) fn removal_queue(&self) -> Option<RemovalQueue> {
+        self.queue().removal_queue.clone()
+    }
+
+    /// Lets the checkpoints of several groups share one sync. Hold the guard only briefly.
+    #[must_use]
+    pub fn batch_checkpoints(self: &Arc<Self>) -> CheckpointBatch {
+        self.queue().batches += 1;
+        CheckpointBatch(Arc::clone(self))
     }
 
     /// Returns a group's state. Votes and checkpoints are included only once they are durable.
@@ -362,8 +395,18 @@ impl Journal {
             )));
         }
 
+        let is_checkpoint = matches!(
+            asked,
+            Request::Record(Record::Group(_, Change::Checkpoint(_)))
+        );
         queue.waiting.push((asked, done));
-        if queue.committing {
+        if !(is_checkpoint && queue.batches > 0) {
+            self.commit_waiting(queue);
+        }
+    }
+
+    fn commit_waiting(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue, order::Journal>) {
+        if queue.committing || queue.waiting.is_empty() {
             return;
         }
         queue.committing = true;

@@ -24,6 +24,7 @@
 mod aborted_index;
 mod append;
 mod background;
+mod backlog;
 pub mod checkpoint;
 pub mod cleaned;
 mod codec;
@@ -49,6 +50,7 @@ mod partition_log;
 pub mod pooled;
 mod read;
 mod recovery;
+mod removal;
 pub mod repair;
 pub mod retention;
 mod segment;
@@ -66,6 +68,7 @@ pub mod wal;
 
 pub use aborted_index::AbortedTxn;
 pub use append::{has_reserve_left, is_disk_full, space_for_batches};
+pub use backlog::Backlog;
 pub use checkpoint::{Checkpoint, FilePosition, FlushedPoint};
 pub use disk::{mem_disk, mmap};
 pub use error::{CorruptRange, LogError, ReadError};
@@ -76,6 +79,7 @@ pub use partition_log::{
 };
 pub use read::{ColdRange, FetchedBatches, LogPoint, LogReadOutcome, TimedOffset};
 pub use recovery::{LogRecoveryReport, TruncatedTail};
+pub use removal::{RemovalQueue, SegmentRemoval};
 pub use repair::{
     Hole, OnlineRepairError, RepairPlan, RepairableRange, ScrubPosition, ScrubResult,
 };

@@ -56,6 +56,14 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
+    /// Reduces the segment size by up to an eighth, so that evenly loaded partitions do not roll
+    /// together. All replicas of a partition get the same size.
+    #[must_use]
+    pub fn staggered(mut self, id: PartitionId) -> Self {
+        self.segment_bytes -= self.segment_bytes / 8 / 1024 * id.slot(1024) as u64;
+        self
+    }
+
     /// Returns the maximum time span of the batches in a segment: `segment_ms` minus the segment's
     /// jitter.
     pub(super) fn span_ms(&self, id: PartitionId, segment: SegmentName) -> i64 {

@@ -82,6 +82,8 @@ pub(super) struct State {
     /// Whether the segment file is removed or about to be removed. If so, its index file is not
     /// written.
     pub(super) removed: bool,
+    /// Whether the removal is under way, so that recovery no longer needs any of the data.
+    pub(super) is_unlinked: bool,
     /// Incremented whenever a corrupt range is narrowed or repaired, so that a thread can detect
     /// that its earlier reads are stale.
     repair_generation: u64,
@@ -412,7 +414,10 @@ impl Segment {
 
     /// Removes the files of a segment that is no longer in its log.
     pub(super) fn remove(&self, disk: &dyn Disk) -> io::Result<()> {
-        self.lock().removed = true;
+        {
+            let mut state = self.lock();
+            (state.removed, state.is_unlinked) = (true, true);
+        }
         for suffix in [LOG, INDEX, ABORTED] {
             match disk.remove_file(&path(&self.dir, self.name, suffix)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -447,6 +452,7 @@ impl State {
             has_untimed: None,
             first_age_check: None,
             removed: false,
+            is_unlinked: false,
             repair_generation: 0,
         }
     }

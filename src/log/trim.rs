@@ -11,18 +11,17 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use ottla_base::ids::{LogId, Offset, RaftIndex};
-use ottla_base::sync::Mutex;
 
 use crate::append::SLACK_BYTES;
 use crate::checkpoint::FlushedPoint;
-use crate::disk::Disk;
+use crate::disk::Lane;
 use crate::entry::SegmentPoint;
 use crate::error::LogError;
 use crate::name::SegmentName;
 use crate::partition_log::Log;
+use crate::removal::{RemovalQueue, SegmentRemoval};
 use crate::segment::Segment;
 
 /// The amount of data that [`Log::delete_before`] removed.
@@ -254,13 +253,17 @@ impl Log {
             segments: removed.len(),
             bytes,
         };
-        self.remove_later(removed);
+        self.remove_through(self.journal.removal_queue(), removed);
         deleted
     }
 
     /// Deletes the segments' files once all earlier journal updates are durable. Files left over
     /// from earlier attempts are deleted first.
     pub(super) fn remove_later(&self, segments: Vec<Arc<Segment>>) {
+        self.remove_through(None, segments);
+    }
+
+    fn remove_through(&self, queue: Option<RemovalQueue>, segments: Vec<Arc<Segment>>) {
         self.unload(&segments);
         let segments = {
             let mut doomed = self.to_remove.lock();
@@ -275,26 +278,23 @@ impl Log {
             let shared = self.shared();
             shared.files_created > shared.files_created_synced
         };
-        let (disk, dir, background) = (
-            Arc::clone(&self.disk),
-            self.dir.clone(),
-            Arc::clone(&self.background),
-        );
-        let (failed, doomed) = (Arc::clone(&self.failed), Arc::clone(&self.to_remove));
+        let mut removal = SegmentRemoval {
+            disk: Arc::clone(&self.disk),
+            dir: self.dir.clone(),
+            segments: segments.into(),
+            has_new_names,
+            background: Arc::clone(&self.background),
+            failed: Arc::clone(&self.failed),
+            retries: Arc::clone(&self.to_remove),
+        };
         self.journal.sync(Box::new(move |synced| match synced {
-            Ok(()) => {
-                let from = Arc::clone(&disk);
-                background.schedule(&disk, move || {
-                    match remove_all(from.as_ref(), &dir, &segments, has_new_names) {
-                        Ok(()) => {}
-                        Err(RemovalError::Yet) => put_back(&doomed, segments),
-                        Err(RemovalError::Unsynced) => failed.store(true, Ordering::Release),
-                    }
-                });
-            }
-            // The disk is too full for the journal to record that the files are obsolete, so retry
-            // later.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => put_back(&doomed, segments),
+            Ok(()) => match queue {
+                Some(queue) => queue(removal),
+                None => Arc::clone(&removal.disk)
+                    .offload(Lane::Background, Box::new(move || removal.step(usize::MAX))),
+            },
+            // The disk is too full for the journal to record that the files are obsolete.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => removal.retry_later(),
             // The journal has failed, and the process is about to exit.
             Err(_) => {}
         }));
@@ -329,40 +329,4 @@ impl Log {
             Err(LogError::Damaged(Box::new(segment.missing(at, end))))
         }
     }
-}
-
-/// Requeues segments for deletion ahead of any that were queued since, so that the oldest files are
-/// deleted first.
-fn put_back(doomed: &Mutex<Vec<Arc<Segment>>>, mut segments: Vec<Arc<Segment>>) {
-    let mut doomed = doomed.lock();
-    segments.append(&mut doomed);
-    *doomed = segments;
-}
-
-/// The reason why deleting segment files failed.
-enum RemovalError {
-    /// Some files still exist. The deletion can be retried later.
-    Yet,
-    /// A directory sync failed, so it is unknown which files exist on disk.
-    Unsynced,
-}
-
-/// Deletes segment files, oldest first, so that a power failure can only leave the start of the log
-/// missing.
-fn remove_all(
-    disk: &dyn Disk,
-    dir: &str,
-    segments: &[Arc<Segment>],
-    has_new_names: bool,
-) -> Result<(), RemovalError> {
-    // The WAL stops tracking a removed segment immediately. If a power failure restores that
-    // segment without its tail, recovery must be able to find the next file, so sync new directory
-    // entries first.
-    if has_new_names {
-        disk.sync_dir(dir).map_err(|_| RemovalError::Unsynced)?;
-    }
-    for segment in segments {
-        segment.remove(disk).map_err(|_| RemovalError::Yet)?;
-    }
-    disk.sync_dir(dir).map_err(|_| RemovalError::Unsynced)
 }

@@ -8,7 +8,7 @@ use crate::entry::StampedEntry;
 
 /// The maximum size of a flush that goes through the WAL. Larger flushes sync their segment, which
 /// is cheaper than writing the bytes twice.
-pub const SMALL_FLUSH_BYTES: u64 = 32 << 10;
+pub const SMALL_FLUSH_BYTES: u64 = 48 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct UnflushedBuffer {

@@ -6,21 +6,27 @@
 //!   segment's file and directory entry.
 //! - A WAL file starts a new epoch only after the segments of all its records have been synced
 //!   (`wal-reused-early`).
+//! - Zeros overwrite only frames whose epoch has durably ended (`wal-erases-valid`).
 //! - All of a partition's records were written since its log was last opened. No log is opened
 //!   before [`replay`] has run.
 //! - After a failed write or sync, nothing more is written.
 
+mod contents;
 #[cfg(test)]
 mod crash_tests;
+mod erase;
+mod extents;
 mod file;
 mod frame;
 mod recovery;
+mod recycle;
 #[cfg(test)]
 mod test_kit;
 #[cfg(test)]
 mod tests;
 mod writer;
 
+pub use contents::WalCounts;
 pub use file::FILES;
 pub use recovery::{WalReplayReport, replay};
 pub use writer::{FILE_BYTES, Wal};

@@ -23,6 +23,7 @@ mod storage;
 mod topics;
 mod traffic;
 mod transactions;
+mod wal;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -51,6 +52,7 @@ pub use storage::{BackupStats, StorageStats};
 pub use topics::{TopicStats, TopicTraffic};
 pub use traffic::{ClientName, ClientTraffic, TrafficMeter, TrafficRates, TrafficSampler};
 pub use transactions::TransactionStats;
+pub use wal::WalMetrics;
 
 /// An API key or error code, with the name used as its label value.
 pub type NamedCode = (i16, &'static str);
@@ -182,6 +184,8 @@ pub struct Metrics {
     pub http: HttpMetrics,
     /// The bytes fetched by consumers with a rack.
     pub racks: RackMetrics,
+    /// The metrics of the write-ahead log's files.
+    pub wal: WalMetrics,
     /// This broker's disk and links, and the cluster's rack violations.
     pub health: HealthMetrics,
     groups: Arc<groups::GroupCollector>,
@@ -333,6 +337,7 @@ impl Metrics {
             partitions_compared,
             compaction: CompactionMetrics::register(&mut registry),
             http: HttpMetrics::register(&mut registry),
+            wal: WalMetrics::register(&mut registry),
             racks: RackMetrics::register(&mut registry),
             health: HealthMetrics::register(&mut registry),
             groups: collector(&mut registry),

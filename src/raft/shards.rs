@@ -42,22 +42,12 @@ impl Shards {
     }
 
     pub(crate) fn number_of(&self, partition: PartitionId) -> usize {
-        shard_number(partition, self.partitions.len())
+        partition.slot(self.partitions.len())
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Shard>> {
         self.partitions.iter().chain([&self.controller])
     }
-}
-
-/// Uses Fibonacci hashing, because a broker leads every Nth partition of a topic. A plain remainder
-/// would put all of those on one shard if there were N shards.
-fn shard_number(partition: PartitionId, count: usize) -> usize {
-    const GOLDEN_RATIO: u32 = 0x9e37_79b9;
-    let [a, b, c, d, ..] = partition.topic.0;
-    let key = u32::from_be_bytes([a, b, c, d]).wrapping_add(partition.partition.0.cast_unsigned());
-    let scaled = u64::from(key.wrapping_mul(GOLDEN_RATIO)) * count as u64;
-    usize::try_from(scaled >> 32).expect("less than the count")
 }
 
 #[cfg(test)]
@@ -75,7 +65,7 @@ mod tests {
                     topic: TopicId([7; 16]),
                     partition: PartitionIndex(index),
                 };
-                partitions[shard_number(partition, count)] += 1;
+                partitions[partition.slot(count)] += 1;
             }
             let is_even = partitions.iter().all(|count| (7..=13).contains(count));
             assert!(is_even, "{brokers} brokers: {partitions:?}");

@@ -15,7 +15,7 @@ use ottla_state::metadata::ClusterVersion;
 use crate::draw;
 
 /// A flush with a value of this size syncs its segment.
-pub const LARGE_VALUE_BYTES: usize = 33 << 10;
+pub const LARGE_VALUE_BYTES: usize = 49 << 10;
 const _: () = assert!(LARGE_VALUE_BYTES as u64 > ottla_log::SMALL_FLUSH_BYTES);
 /// WAL frames are aligned to this size.
 pub const BLOCK_BYTES: u64 = 4096;

@@ -51,8 +51,8 @@ const LOCK_PLACES: &[&str] = &[
     "log/disk/mem_disk.rs",
     "log/disk/mem_disk/",
 ];
-/// The only file that may use `unsafe`.
-const UNSAFE_PLACE: &str = "log/disk/mmap/map.rs";
+/// The only files that may use `unsafe`.
+const UNSAFE_PLACES: [&str; 2] = ["log/disk/mmap/map.rs", "log/disk/mmap/writeback.rs"];
 /// The files of pure crates that start threads: for disk jobs, and to wait for work that needs a
 /// large stack.
 const THREAD_PLACES: [&str; 2] = ["log/disk/mmap/lanes.rs", "schema/json_schema/validator.rs"];
@@ -259,16 +259,16 @@ fn clocks_randomness_and_threads_in_a_pure_crate_are_reported() {
     );
 }
 
-/// Checks that `unsafe` appears in only one file.
+/// Checks that `unsafe` appears only where it is allowed.
 fn unsafe_outside_its_file(source: &Source) -> Vec<String> {
-    let positions = if source.path == UNSAFE_PLACE {
+    let positions = if UNSAFE_PLACES.contains(&source.path.as_str()) {
         Vec::new()
     } else {
         words(&source.code, "unsafe")
     };
     positions
         .into_iter()
-        .map(|position| source.at(position, "`unsafe` stands in log/disk/mmap/map.rs only"))
+        .map(|position| source.at(position, "`unsafe` is allowed only in UNSAFE_PLACES"))
         .collect()
 }
 
@@ -279,7 +279,7 @@ fn unsafe_code_outside_the_allowed_file_is_reported() {
         unsafe_outside_its_file(&Source::new("log/segment.rs", bad)).len(),
         1
     );
-    assert!(unsafe_outside_its_file(&Source::new(UNSAFE_PLACE, bad)).is_empty());
+    assert!(unsafe_outside_its_file(&Source::new(UNSAFE_PLACES[0], bad)).is_empty());
     assert!(
         unsafe_outside_its_file(&Source::new("lib.rs", "#![deny(unsafe_code)] // unsafe"))
             .is_empty()

@@ -163,7 +163,7 @@ fn interleaved_appends_after_a_truncation_are_acknowledged_only_when_durable() {
 }
 
 /// Opens one of the logs that share a write-ahead log.
-fn open_log(disk: &MemDisk, journal: &Arc<Journal>, partition: i32) -> Arc<Log> {
+pub(super) fn open_log(disk: &MemDisk, journal: &Arc<Journal>, partition: i32) -> Arc<Log> {
     let id = PartitionId {
         topic: TopicId([7; 16]),
         partition: PartitionIndex(partition),
@@ -222,7 +222,7 @@ fn append_in_order(appender: &Appender, indexes: std::ops::Range<u64>, acked: &A
     let _ = last.map(shuttle::future::block_on);
 }
 
-/// Writes two logs through WAL files that hold one frame each, while the WAL is drained and one log
+/// Writes two logs through WAL files that hold one frame each, while the WAL is erased and one log
 /// is closed. Then simulates a power loss.
 fn two_logs_through_the_wal() {
     let disk = MemDisk::with_defer(Arc::new(|_, job| drop(thread::spawn(job))));
@@ -253,6 +253,7 @@ fn two_logs_through_the_wal() {
     flusher.tidy_wal();
     thread::yield_now();
     flusher.tidy_wal();
+    flusher.wal().unwrap().erase().expect("the disk works");
     shuttle::future::block_on(flusher.end(id));
     for writer in [first, second] {
         writer.join().expect("the writer should not panic");

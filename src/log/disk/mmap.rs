@@ -1,7 +1,7 @@
 //! The production [`Disk`]: a directory of files that are written with `pwritev` and read through
 //! read-only memory maps. Linux only.
 //!
-//! The `map` submodule contains the crate's only `unsafe` code, and `lanes` is the only pure module
+//! `map` and `writeback` contain the crate's only `unsafe` code, and `lanes` is the only pure module
 //! that starts threads.
 //!
 //! # Invariants
@@ -25,6 +25,7 @@ mod options;
 mod pending;
 #[cfg(test)]
 mod tests;
+mod writeback;
 
 use std::any::Any;
 use std::fs::{self, File, OpenOptions};
@@ -43,7 +44,7 @@ use self::lanes::Lanes;
 use self::open_files::{Cache, Shared, SharedFile, map_quota_error};
 pub use self::options::{MmapOptions, files_max};
 use crate::disk::args::{check_dir, check_file};
-use crate::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, PendingIo, Space};
+use crate::disk::{BulkLane, DirEntry, Disk, DiskFile, Job, Lane, Open, PendingIo, Space};
 
 /// A data directory on the local filesystem. Dropping it waits for all submitted jobs to finish.
 #[derive(Debug)]
@@ -266,5 +267,13 @@ impl Disk for MmapDisk {
 
     fn offload(&self, lane: Lane, job: Job) {
         self.lanes.push(lane, job);
+    }
+
+    fn offload_bulk(&self, lane: BulkLane, job: Job) {
+        self.lanes.push_bulk(lane, job);
+    }
+
+    fn pause(&self, time: std::time::Duration) {
+        lanes::pause(time);
     }
 }

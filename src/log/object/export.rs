@@ -233,7 +233,7 @@ impl Log {
     }
 
     fn bytes_from(&self, offset: Offset) -> Result<u64, ReadError> {
-        let segments = self.segments_from_offset(offset)?;
+        let segments = self.retry_on_swap(|| self.segments_from_offset(offset))?;
         Ok(segments.iter().map(|segment| segment.size_bytes).sum())
     }
 

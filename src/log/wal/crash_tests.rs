@@ -10,13 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_base::flaws::{Flaw, Flaws};
 
 use super::test_kit::Step::{
-    Append, BeginFlush, Drain, EndFlush, Erase, Mark, Recycle, Remake, Roll, Truncate, Write,
+    Append, BeginFlush, Drain, EndFlush, Erase, EraseBytes, Mark, Recycle, RecycleBytes, Remake,
+    Roll, Tick, Truncate, Write,
 };
 use super::test_kit::{ALL, Model, Outcome, Process, Step};
 use crate::disk::Disk;
 use crate::disk::mem_disk::MemDisk;
 
-const LARGE_BYTES: usize = 33 << 10;
+const LARGE_BYTES: usize = 49 << 10;
 
 const RUN: [&[Step]; 6] = [
     // New segment files are synced directly, as is a small append that follows a large one. The
@@ -69,6 +70,44 @@ const RUN: [&[Step]; 6] = [
         Write(&[1, 2]),
     ],
     &[Drain, Write(&[0, 1])],
+];
+
+const PACED_RUN: [&[Step]; 4] = [
+    // Log 2 is synced directly between two of its records in the first file.
+    &[
+        Write(ALL),
+        Write(ALL),
+        Append(2, LARGE_BYTES),
+        Write(&[0]),
+        Write(ALL),
+    ],
+    // The files switch by age. The first is recycled in steps, between frames.
+    &[
+        Tick(30),
+        Write(&[0]),
+        RecycleBytes(100),
+        Write(&[0]),
+        RecycleBytes(4096),
+        Write(&[0]),
+        RecycleBytes(1 << 20),
+    ],
+    // Frames and zeros take turns at overwriting the first file.
+    &[
+        Tick(60),
+        Write(&[0]),
+        EraseBytes(4096),
+        Write(&[0]),
+        EraseBytes(1 << 20),
+    ],
+    // A drain takes over from an unfinished step.
+    &[
+        RecycleBytes(100),
+        Write(ALL),
+        Drain,
+        Write(ALL),
+        RecycleBytes(1 << 20),
+        Mark,
+    ],
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -152,10 +191,15 @@ impl Fault {
     }
 
     fn throughout_the_run(self, flaws: Flaws) -> Outcome {
+        self.throughout(&PACED_RUN.concat(), flaws)?;
+        self.throughout(&RUN.concat(), flaws)
+    }
+
+    fn throughout(self, steps: &[Step], flaws: Flaws) -> Outcome {
         self.sweep(|at, seed| {
             let (mut process, mut model) = Process::first(seed, flaws)?;
             self.check(&process.disk.clone(), at, &mut model, |model| {
-                process.run(&RUN.concat(), model)
+                process.run(steps, model)
             })
         })
     }
@@ -234,6 +278,9 @@ fn planted_bugs_are_caught() {
         Flaw::WalReusedEarly,
         Flaw::WalOvertakes,
         Flaw::WalOverTruncation,
+        Flaw::WalValidFrameZeroed,
+        Flaw::WalEarlierSyncTrusted,
+        Flaw::WritebackTakenForSync,
     ] {
         let Err(why) = Fault::PowerCut.throughout_the_run(Flaws::plant(flaw)) else {
             panic!("{flaw:?} was not caught")

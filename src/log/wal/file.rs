@@ -1,6 +1,7 @@
 //! The write path for one of the WAL's two files.
 
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::frame::{BLOCK_BYTES, HEADERS_BYTES, encode_headers};
@@ -10,26 +11,22 @@ use crate::disk::{Disk, DiskFile, Open};
 /// The names of the WAL files, in the root of the data directory.
 pub const FILES: [&str; 2] = ["wal.0", "wal.1"];
 
-/// The step by which a file is extended with zeros. The frame that triggers an extension has to
-/// wait for it.
-const STEP_BYTES: u64 = 256 << 10;
+/// The step by which a file is extended or overwritten with zeros. A frame may have to wait for it.
+pub(super) const STEP_BYTES: u64 = 256 << 10;
 
-static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+pub(super) static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 
 #[derive(Debug)]
 pub(super) struct WalFile {
     /// The index of this file in [`FILES`].
     pub(super) number: usize,
     pub(super) epoch: u64,
-    file: Arc<dyn DiskFile>,
+    pub(super) file: Arc<dyn DiskFile>,
     /// The position of the next frame.
-    end: u64,
+    pub(super) end: u64,
     /// The number of bytes backed by allocated blocks. Syncing a write within this range needs no
     /// filesystem metadata update.
-    filled: u64,
-    /// The position up to which the file may contain record data, from this epoch or an earlier
-    /// one.
-    used: u64,
+    pub(super) filled: u64,
 }
 
 impl WalFile {
@@ -52,7 +49,6 @@ impl WalFile {
             file,
             end: 0,
             filled,
-            used: filled,
         };
         this.begin_epoch(epoch)?;
         Ok(this)
@@ -61,46 +57,11 @@ impl WalFile {
     /// Starts a new epoch, which durably invalidates all existing frames.
     pub(super) fn begin_epoch(&mut self, epoch: u64) -> io::Result<()> {
         (self.epoch, self.end) = (epoch, 0);
-        self.append(&encode_headers(epoch))
+        self.append(&[IoSlice::new(&encode_headers(epoch))])
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.end == HEADERS_BYTES as u64
-    }
-
-    /// Returns whether the file contains no record data, not even from earlier epochs.
-    pub(super) fn is_erased(&self) -> bool {
-        self.used <= HEADERS_BYTES as u64
-    }
-
-    /// Overwrites the frames of earlier epochs with zeros. The file must have no current frames, so
-    /// replay does not need any of them.
-    pub(super) fn erase(&mut self) -> io::Result<()> {
-        assert!(
-            self.is_empty(),
-            "wal-reused-early: only invalidated frames may be erased"
-        );
-        if self.is_erased() {
-            return Ok(());
-        }
-
-        let mut chunk = vec![0; usize::try_from(STEP_BYTES).expect("a constant fits")];
-        for at in (self.end..self.used).step_by(chunk.len()) {
-            let wanted = usize::try_from((self.used - at).min(STEP_BYTES)).expect("at most a step");
-            let read = self.file.read_at(at, &mut chunk[..wanted])?;
-            // Skip chunks that are already zero. After a clean shutdown all of them are, so startup
-            // writes nothing.
-            if chunk[..read]
-                .chunks(BLOCK_BYTES)
-                .any(|block| *block != ZEROS[..block.len()])
-            {
-                chunk.fill(0);
-                self.file.write_at(at, &[IoSlice::new(&chunk[..read])])?;
-            }
-        }
-        self.file.sync().map_err(io::Error::other)?;
-        self.used = self.end;
-        Ok(())
     }
 
     /// Extends the file for a frame if necessary, and returns whether the frame fits. The file
@@ -126,21 +87,34 @@ impl WalFile {
             Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(false),
             allocated => allocated?,
         }
-        let zeros: Vec<_> = (end..to)
-            .step_by(BLOCK_BYTES)
-            .map(|_| IoSlice::new(&ZEROS))
-            .collect();
-        self.file.write_at(end, &zeros)?;
+        write_zeros(self.file.as_ref(), &(end..to))?;
         self.filled = to;
         Ok(true)
     }
 
     /// Writes and syncs bytes. The caller must have ensured that they fit.
-    pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_at(self.end, &[IoSlice::new(bytes)])?;
-        self.end += bytes.len() as u64;
-        self.used = self.used.max(self.end);
+    pub(super) fn append(&mut self, slices: &[IoSlice<'_>]) -> io::Result<()> {
+        self.file.write_at(self.end, slices)?;
+        self.end += slices.iter().map(|it| it.len() as u64).sum::<u64>();
         // A failed sync is fatal, so drop the error kind to keep it from looking like a full disk.
         self.file.sync().map_err(io::Error::other)
     }
+}
+
+fn len_of(range: &Range<u64>) -> usize {
+    usize::try_from(range.end - range.start).expect("at most a step")
+}
+
+pub(super) fn write_zeros(file: &dyn DiskFile, range: &Range<u64>) -> io::Result<()> {
+    let len = len_of(range);
+    let block = |at: usize| IoSlice::new(&ZEROS[..BLOCK_BYTES.min(len - at)]);
+    let zeros: Vec<_> = (0..len).step_by(BLOCK_BYTES).map(block).collect();
+    file.write_at(range.start, &zeros)
+}
+
+pub(super) fn has_only_zeros(file: &dyn DiskFile, range: &Range<u64>) -> io::Result<bool> {
+    let mut bytes = vec![0; len_of(range)];
+    file.read_at(range.start, &mut bytes)?;
+    let mut blocks = bytes.chunks(BLOCK_BYTES);
+    Ok(blocks.all(|block| *block == ZEROS[..block.len()]))
 }

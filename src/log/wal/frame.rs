@@ -115,19 +115,26 @@ impl FrameHeader {
         }
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         HEAD_BYTES + (self.places.len() + self.previous_places.len()) * PLACE_BYTES
+    }
+
+    pub(super) fn record_bytes(&self) -> usize {
+        self.places.iter().map(|place| place.len as usize).sum()
+    }
+
+    pub(super) fn padding_bytes(&self) -> usize {
+        self.frame_bytes() - self.bytes() - self.record_bytes()
     }
 
     /// Returns the size of the complete frame, including padding.
     pub(super) fn frame_bytes(&self) -> usize {
-        let records: usize = self.places.iter().map(|place| place.len as usize).sum();
-        (self.bytes() + records).next_multiple_of(BLOCK_BYTES)
+        (self.bytes() + self.record_bytes()).next_multiple_of(BLOCK_BYTES)
     }
 
-    /// Encodes the frame. `records` yields the bytes for each record location, in order.
-    pub(super) fn encode<'a>(&self, records: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.frame_bytes());
+    /// Encodes the start of the frame, which its records and padding follow.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.bytes());
         out.put_u32(0);
         put_count(&mut out, self.bytes() - 8);
         out.put_u64(self.epoch);
@@ -137,8 +144,6 @@ impl FrameHeader {
         RecordLocation::encode_all(&self.previous_places, &mut out);
         let crc = crc32c(&[&out[8..]]);
         out[..4].copy_from_slice(&crc.to_be_bytes());
-        records.for_each(|bytes| out.put_slice(bytes));
-        out.resize(self.frame_bytes(), 0);
         out
     }
 }

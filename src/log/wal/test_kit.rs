@@ -45,6 +45,10 @@ pub(super) enum Step {
     Recycle,
     Drain,
     Erase,
+    /// Sets the WAL's clock to this many seconds.
+    Tick(u64),
+    RecycleBytes(u64),
+    EraseBytes(u64),
 }
 
 /// The expected contents of a log after a crash: a prefix of `entries` that is at least `acked`
@@ -285,6 +289,9 @@ impl Process {
                 self.wal.forget_removed();
                 self.wal.recycle()?;
             }
+            Step::Tick(seconds) => drop(self.wal.tick(std::time::Duration::from_secs(seconds))),
+            Step::RecycleBytes(bytes) => self.wal.recycle_step(bytes)?,
+            Step::EraseBytes(bytes) => self.wal.erase_step(bytes)?,
             Step::Drain => self.wal.drain()?,
             Step::Erase => self.wal.erase()?,
         }

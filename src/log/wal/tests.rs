@@ -296,6 +296,33 @@ fn a_deleted_segment_that_reappears_after_a_power_cut_is_not_reported_as_data_lo
 }
 
 #[test]
+fn a_segment_that_waits_for_its_deletion_is_still_synced() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(&[0]), Roll(0)], &mut model)?;
+    let log = &process.logs[0];
+    log.journal.set_removal_queue(Arc::new(drop));
+    let checkpoint = checkpoint_at(log, 1, 2, true);
+    process.disk.run_all();
+    log.purge(checkpoint.id)?;
+    assert_eq!(log.delete_before(Offset(2)).segments, 1);
+    process.run(&[Recycle, Drain], &mut model)?;
+    let process = Process::start(&process.lose_unsynced(), &mut model)?;
+    assert!(!process.recovered[0].forgotten);
+    Ok(())
+}
+
+#[test]
+fn recycling_skips_a_segment_that_was_synced_after_its_last_record() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(&[0]); 4], &mut model)?;
+    process.run(&[Append(0, 49 << 10), Write(&[]), Write(&[0])], &mut model)?;
+    let before = process.disk.counters().syncs;
+    process.run(&[Recycle], &mut model)?;
+    assert_eq!(process.disk.counters().syncs, before + 1, "only the header");
+    Process::recover(&process.lose_unsynced(), &mut model).map(drop)
+}
+
+#[test]
 fn an_erasure_zeroes_all_frames_including_those_of_earlier_epochs() -> Outcome {
     let (mut process, mut model) = begun()?;
     process.run(&[Write(ALL); 7], &mut model)?;

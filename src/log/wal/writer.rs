@@ -1,17 +1,20 @@
-//! Writes WAL frames and recycles full WAL files.
+//! Writes WAL frames.
 
-use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::{Mutex, order};
 
-use super::file::WalFile;
+use super::contents::{Contents, Segments, WalCounts};
+use super::extents::Extents;
+use super::file::{WalFile, ZEROS};
 use super::frame::{FrameHeader, RecordLocation};
-use crate::disk::Disk;
+use super::recycle::Recycler;
+use crate::disk::{Disk, DiskFile};
 use crate::flush::FlushPlan;
 use crate::segment::Segment;
 
@@ -20,35 +23,32 @@ pub const FILE_BYTES: u64 = 32 << 20;
 /// Limits each WAL file to 1/`DISK_PART` of the filesystem, which matters on small filesystems.
 const DISK_PART: u64 = 128;
 
-/// The partitions that have records in a WAL file, each with its segments that may be unsynced.
-type Segments = BTreeMap<PartitionId, Vec<Arc<Segment>>>;
-
 /// The write-ahead log of a data directory.
 #[derive(Debug)]
 pub struct Wal {
     disk: Arc<dyn Disk>,
-    file_bytes: u64,
-    flaws: Flaws,
-    /// Held while a file is being recycled. Frames go to the other file in the meantime.
-    recycling: Mutex<(), order::WalRecycling>,
+    pub(super) file_bytes: u64,
+    pub(super) flaws: Flaws,
+    pub(super) files: [Arc<dyn DiskFile>; 2],
+    /// Held while segments are synced. Frames go to the active file in the meantime.
+    pub(super) recycler: Mutex<Recycler, order::WalRecycling>,
+    /// Held while zeros are written and synced.
+    pub(super) erasing: Mutex<(), order::WalRecycling>,
     /// Held while a frame is written and synced.
-    files: Mutex<Files, order::WalFiles>,
-    /// The segments that have records in each WAL file, indexed by file number. The lock is held
-    /// only briefly.
-    segments: Mutex<[Segments; 2], order::WalSegments>,
+    pub(super) writer: Mutex<Writer, order::WalFiles>,
+    /// For each file, held while a range is chosen and zeroed, and while a frame claims its range.
+    /// Zeros therefore never land on a valid frame (`wal-erases-valid`).
+    pub(super) zeroing: [Mutex<(), order::WalZeroing>; 2],
+    /// Held only briefly.
+    pub(super) contents: Mutex<Contents, order::WalSegments>,
     has_full_file: AtomicBool,
     has_ended: AtomicBool,
     is_paused: AtomicBool,
-    /// Whether either file may contain record data. Set when a frame is written, and cleared by
-    /// [`Wal::erase`].
-    has_bytes: AtomicBool,
 }
 
 #[derive(Debug)]
-struct Files {
+pub(super) struct Writer {
     active: WalFile,
-    /// The inactive file, which is either empty or full. `None` while it is being recycled.
-    other: Option<WalFile>,
     last: FrameHeader,
 }
 
@@ -65,25 +65,31 @@ impl Wal {
         flaws: Flaws,
     ) -> io::Result<Self> {
         let active = WalFile::open(disk.as_ref(), 0, epoch)?;
-        let other = Some(WalFile::open(disk.as_ref(), 1, epoch.wrapping_add(1))?);
+        let inactive = WalFile::open(disk.as_ref(), 1, epoch.wrapping_add(1))?;
         disk.sync_dir("").map_err(io::Error::other)?;
+
+        let files = [&active, &inactive].map(|it| Arc::clone(&it.file));
+        let mut contents = Contents::default();
+        contents.extents = [&active, &inactive].map(|it| Extents::inherited(it.end..it.filled));
+        contents.inactive = Some(inactive);
         Ok(Self {
             file_bytes: file_bytes
                 .min(FILE_BYTES)
                 .min(disk.space()?.total_bytes / DISK_PART),
             disk,
             flaws,
-            recycling: Mutex::default(),
-            files: Mutex::new(Files {
+            files,
+            recycler: Mutex::default(),
+            erasing: Mutex::default(),
+            writer: Mutex::new(Writer {
                 active,
-                other,
                 last: FrameHeader::default(),
             }),
-            segments: Mutex::default(),
+            zeroing: Default::default(),
+            contents: Mutex::new(contents),
             has_full_file: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
-            has_bytes: AtomicBool::new(true),
         })
     }
 
@@ -102,66 +108,95 @@ impl Wal {
     /// # Panics
     /// If a flush is not [small](FlushPlan::is_small).
     pub fn write(&self, plans: &mut [&mut FlushPlan]) -> io::Result<bool> {
-        let copies = || {
-            plans.iter().map(|plan| {
-                plan.copy
-                    .as_ref()
-                    .expect("only small flushes go to the WAL")
-            })
-        };
         let places = plans
             .iter()
-            .zip(copies())
-            .map(|(plan, (_, bytes))| RecordLocation::new(plan.partition, plan.mark, bytes));
-        let mut files = self.files.lock();
-        let mut head = files.last.next(places.collect());
-        let is_closed =
-            self.has_ended.load(Ordering::Acquire) || self.is_paused.load(Ordering::Acquire);
-        if is_closed || !self.ensure_space(&mut files, head.frame_bytes())? {
+            .map(|plan| RecordLocation::new(plan.partition, plan.mark, &copy_of(plan).1));
+        let writer = &mut *self.writer.lock();
+        if self.has_ended.load(Ordering::Acquire) || self.is_paused.load(Ordering::Acquire) {
+            return Ok(false);
+        }
+        let mut head = writer.last.next(places.collect());
+        if !self.ensure_space(writer, head.frame_bytes())? {
+            self.contents.lock().counts.fallbacks += plans.len() as u64;
             return Ok(false);
         }
 
-        head.epoch = files.active.epoch;
-        {
-            let segments = &mut self.segments.lock()[files.active.number];
-            for (plan, (segment, _)) in plans.iter().zip(copies()) {
-                let known = segments.entry(plan.partition).or_default();
-                if !known.last().is_some_and(|last| Arc::ptr_eq(last, segment)) {
-                    known.push(Arc::clone(segment));
-                }
-            }
-        }
-
-        let frame = head.encode(copies().map(|(_, bytes)| bytes.as_slice()));
-        self.has_bytes.store(true, Ordering::Release);
-        files
+        head.epoch = writer.active.epoch;
+        self.add_frame(&writer.active, &head, plans);
+        let header = head.encode();
+        let mut frame = Vec::with_capacity(plans.len() + 2);
+        frame.push(IoSlice::new(&header));
+        frame.extend(plans.iter().map(|plan| IoSlice::new(&copy_of(plan).1)));
+        frame.push(IoSlice::new(&ZEROS[..head.padding_bytes()]));
+        writer
             .active
             .append(&frame)
             .inspect_err(|_| self.has_ended.store(true, Ordering::Release))?;
-        files.last = head;
+        writer.last = head;
         plans.iter_mut().for_each(|plan| plan.leave_unsynced());
         Ok(true)
     }
 
-    fn ensure_space(&self, files: &mut Files, bytes: usize) -> io::Result<bool> {
-        let fits =
-            |file: &mut WalFile| file.ensure_space(self.disk.as_ref(), bytes, self.file_bytes);
-        Ok(fits(&mut files.active)? || (self.switch(files) && fits(&mut files.active)?))
+    /// Records the frame that is about to be appended to `file`.
+    fn add_frame(&self, file: &WalFile, head: &FrameHeader, plans: &[&mut FlushPlan]) {
+        let _no_zeros = self.zeroing[file.number].lock();
+        let contents = &mut *self.contents.lock();
+        let range = file.end..file.end + head.frame_bytes() as u64;
+        if !self.flaws.has(Flaw::WalValidFrameZeroed) {
+            contents.extents[file.number].overwrite_until(range.end);
+        }
+        contents.extents[file.number].add_frame(range, contents.now);
+        contents.quiet_ticks = 0;
+        contents.counts.header_bytes += head.bytes() as u64;
+        contents.counts.record_bytes += head.record_bytes() as u64;
+        contents.counts.padding_bytes += head.padding_bytes() as u64;
+
+        for plan in plans {
+            let (segment, end) = (&copy_of(plan).0, plan.mark.place.position);
+            let known = contents.segments[file.number]
+                .entry(plan.partition)
+                .or_default();
+            match known.last_mut().filter(|it| Arc::ptr_eq(&it.0, segment)) {
+                Some(_) if self.flaws.has(Flaw::WalEarlierSyncTrusted) => {}
+                Some((_, last)) => *last = end,
+                None => known.push((Arc::clone(segment), end)),
+            }
+        }
     }
 
-    /// Switches to the other file if it is empty and the active file is not. Returns whether it
-    /// switched.
-    fn switch(&self, files: &mut Files) -> bool {
-        let Some(other) = files
-            .other
-            .as_mut()
-            .filter(|other| other.is_empty() && !files.active.is_empty())
-        else {
-            return false;
+    fn ensure_space(&self, writer: &mut Writer, bytes: usize) -> io::Result<bool> {
+        if self.contents.lock().is_active_file_old() {
+            self.switch(writer);
+        }
+        let fits = |file: &mut WalFile| {
+            let filled = file.filled.max(file.end + bytes as u64);
+            let fits = file.ensure_space(self.disk.as_ref(), bytes, self.file_bytes);
+            if file.filled > filled {
+                self.contents.lock().counts.zero_bytes += file.filled - filled;
+            }
+            fits
         };
-        std::mem::swap(&mut files.active, other);
-        self.has_full_file.store(true, Ordering::Release);
-        true
+        Ok(fits(&mut writer.active)? || (self.switch(writer) && fits(&mut writer.active)?))
+    }
+
+    pub(super) fn switch(&self, writer: &mut Writer) -> bool {
+        let has_switched = self.contents.lock().switch(&mut writer.active);
+        self.has_full_file.fetch_or(has_switched, Ordering::Release);
+        has_switched
+    }
+
+    /// Advances the clock that the ages of frames and the deadlines refer to, and returns the
+    /// counts since the previous call. Call this every second. Does not block.
+    pub fn tick(&self, now: Duration) -> WalCounts {
+        let mut contents = self.contents.lock();
+        contents.tick(now);
+        std::mem::take(&mut contents.counts)
+    }
+
+    /// Returns the size to which each file may grow.
+    #[must_use]
+    pub fn file_bytes(&self) -> u64 {
+        self.file_bytes
     }
 
     /// Returns whether a file has become full since the last call. If so, the caller should
@@ -170,101 +205,13 @@ impl Wal {
         self.has_full_file.swap(false, Ordering::AcqRel)
     }
 
-    /// Empties the full WAL file, if there is one, after syncing the segments that it has records
-    /// for. Blocks.
-    ///
-    /// # Errors
-    /// If a write or sync fails. The error is fatal, as for [`Wal::write`].
-    pub fn recycle(&self) -> io::Result<()> {
-        let _alone = self.recycling.lock();
-        self.recycle_other(false)
-    }
-
-    fn recycle_other(&self, erases: bool) -> io::Result<()> {
-        let full = match &mut self.files.lock().other {
-            // An earlier recycle failed to sync the file's segments and did not put the file back,
-            // because the next startup needs its frames.
-            None => {
-                return Err(io::Error::other(
-                    "an earlier sync for the write-ahead log has failed",
-                ));
-            }
-            other => other.take_if(|other| !other.is_empty() || (erases && !other.is_erased())),
-        };
-        let Some(mut full) = full else { return Ok(()) };
-
-        if !full.is_empty() {
-            let segments: Vec<_> = self.segments.lock()[full.number]
-                .values()
-                .flatten()
-                .cloned()
-                .collect();
-            if !self.flaws.has(Flaw::WalReusedEarly) {
-                segments.iter().try_for_each(|segment| sync(segment))?;
-            }
-            full.begin_epoch(full.epoch.wrapping_add(2))?;
-            self.segments.lock()[full.number].clear();
-        }
-
-        match if erases { full.erase() } else { Ok(()) } {
-            // A copy-on-write filesystem needs free space even for an overwrite. The next call
-            // retries.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                self.has_bytes.store(true, Ordering::Release)
-            }
-            erased => erased?,
-        }
-        self.files.lock().other = Some(full);
-        Ok(())
-    }
-
-    /// Syncs the segments of all records written before this call, and invalidates those records.
-    /// Blocks.
-    ///
-    /// # Errors
-    /// If a write or sync fails. The error is fatal, as for [`Wal::write`].
-    pub fn drain(&self) -> io::Result<()> {
-        let _alone = self.recycling.lock();
-        self.recycle_other(false)?;
-        self.switch(&mut self.files.lock());
-        self.recycle_other(false)
-    }
-
-    /// Like [`Wal::drain`], but also overwrites the records with zeros, because they may have been
-    /// deleted from their logs since. Blocks.
-    ///
-    /// # Errors
-    /// If a write or sync fails. The error is fatal, as for [`Wal::write`].
-    pub fn erase(&self) -> io::Result<()> {
-        let _alone = self.recycling.lock();
-        self.has_bytes.store(false, Ordering::Release);
-        self.recycle_other(true)?;
-        {
-            let Files { active, other, .. } = &mut *self.files.lock();
-            // If `other` has frames, a concurrent write has already switched files, so `other` is
-            // the file with the old frames.
-            if let Some(other) = other
-                .as_mut()
-                .filter(|other| other.is_empty() && !active.is_erased())
-            {
-                std::mem::swap(active, other);
-            }
-        }
-        self.recycle_other(true)
-    }
-
-    /// Returns whether both WAL files are free of record data.
-    #[must_use]
-    pub fn is_erased(&self) -> bool {
-        !self.has_bytes.load(Ordering::Acquire)
-    }
-
     /// Releases the segments of a deleted partition. Its records stay in the WAL until the next
     /// drain. This is safe because replay skips missing files and topic ids are never reused.
     pub fn forget_deleted(&self, partition: PartitionId) {
         let removed = self
-            .segments
+            .contents
             .lock()
+            .segments
             .each_mut()
             .map(|segments| segments.remove(&partition));
         // Drop the segments outside the lock, because closing a deleted file frees all its pages.
@@ -284,8 +231,9 @@ impl Wal {
     /// partition's log is reopened.
     #[must_use]
     pub fn has_records_of(&self, partition: PartitionId) -> bool {
-        self.segments
+        self.contents
             .lock()
+            .segments
             .iter()
             .any(|segments| segments.contains_key(&partition))
     }
@@ -293,7 +241,7 @@ impl Wal {
     /// Returns whether the WAL has no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.segments.lock().iter().all(Segments::is_empty)
+        self.contents.lock().segments.iter().all(Segments::is_empty)
     }
 
     /// Releases segments that were removed from their logs, because an open file keeps its disk
@@ -301,32 +249,21 @@ impl Wal {
     pub fn forget_removed(&self) {
         let mut removed = Vec::new();
         for segments in self
-            .segments
+            .contents
             .lock()
+            .segments
             .iter_mut()
             .flat_map(Segments::values_mut)
         {
-            removed.extend(segments.extract_if(.., |segment| segment.is_removed()));
+            removed.extend(segments.extract_if(.., |(segment, _)| segment.lock().is_unlinked));
         }
         // Drop the segments outside the lock, because closing a deleted file frees all its pages.
         drop(removed);
     }
 }
 
-fn sync(segment: &Segment) -> io::Result<()> {
-    let (synced, end) = {
-        let state = segment.lock();
-        (state.synced, state.end.pos)
-    };
-    if synced >= end || segment.is_removed() {
-        return Ok(());
-    }
-    match segment.file.sync() {
-        // The segment's partition was removed from this broker.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        outcome => outcome?,
-    }
-    let mut state = segment.lock();
-    state.synced = state.synced.max(end).min(state.end.pos);
-    Ok(())
+fn copy_of(plan: &FlushPlan) -> &(Arc<Segment>, Vec<u8>) {
+    plan.copy
+        .as_ref()
+        .expect("only small flushes go to the WAL")
 }

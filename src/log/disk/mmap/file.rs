@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,8 @@ use rustix::io::Errno;
 
 use crate::disk::args::{end_of, to_file_len};
 use crate::disk::mmap::open_files::{FileAccess, SharedFile, map_quota_error};
-use crate::disk::{DiskFile, FileSize};
+use crate::disk::mmap::writeback::write_back;
+use crate::disk::{DiskFile, FileSize, Writeback};
 
 /// The maximum number of buffers that the kernel accepts in one vectored write.
 const BUFFERS_PER_WRITE_MAX: usize = 1024;
@@ -200,6 +202,11 @@ impl DiskFile for MmapFile {
 
     fn sync(&self) -> io::Result<()> {
         self.entry.sync()
+    }
+
+    fn write_back(&self, range: Range<u64>, phase: Writeback) -> io::Result<()> {
+        self.entry
+            .write_back_by(|file| write_back(file, range, phase))
     }
 
     fn close_when_idle(&self) {

@@ -1,4 +1,4 @@
-//! The disk's I/O threads: one queue and one thread pool for each [`Lane`].
+//! The disk's I/O threads: one queue and one thread pool for each [`Lane`] and [`BulkLane`].
 //!
 //! A pool starts with one thread and adds another, up to its limit, whenever a job arrives and no
 //! thread is idle. It never shrinks. Each job wakes the thread that became idle last, whose stack is
@@ -12,10 +12,14 @@ use std::thread::{self, JoinHandle, Thread};
 use std::{fmt, io};
 
 use crate::disk::mmap::options::MmapOptions;
-use crate::disk::{Job, Lane};
+use crate::disk::{BulkLane, Job, Lane};
 
-/// The maximum number of threads that create files and allocate space.
-const WRITE_THREADS: usize = 4;
+/// The lowest limit on the threads that create files and allocate space.
+const WRITE_THREADS_MIN: usize = 4;
+
+pub(super) fn pause(time: std::time::Duration) {
+    thread::sleep(time);
+}
 
 /// Locks a mutex, ignoring poisoning. These mutexes are outside the lock order, because jobs are
 /// queued under any lock. No other lock is acquired while one of them is held.
@@ -30,6 +34,9 @@ pub(super) struct Lanes {
     read: Pool,
     background: Pool,
     write: Pool,
+    fetch: Pool,
+    compaction: Pool,
+    archive: Pool,
 }
 
 struct Pool {
@@ -61,7 +68,15 @@ impl Lanes {
             flush: Pool::start("flush", options.flush_threads, true)?,
             read: Pool::start("read", options.read_threads, false)?,
             background: Pool::start("background", options.background_threads, false)?,
-            write: Pool::start("write", WRITE_THREADS, false)?,
+            write: Pool::start(
+                "write",
+                WRITE_THREADS_MIN.max(options.flush_threads / 4),
+                false,
+            )?,
+            fetch: Pool::start("fetch", options.read_threads, false)?,
+            // Each cleaner has one job at a time.
+            compaction: Pool::start("compaction", usize::MAX, false)?,
+            archive: Pool::start("archive", options.read_threads / 4, false)?,
         })
     }
 
@@ -71,6 +86,14 @@ impl Lanes {
             Lane::Read => self.read.push(job),
             Lane::Background => self.background.push(job),
             Lane::Write => self.write.push(job),
+        }
+    }
+
+    pub(crate) fn push_bulk(&self, lane: BulkLane, job: Job) {
+        match lane {
+            BulkLane::Fetch => self.fetch.push(job),
+            BulkLane::Compaction => self.compaction.push(job),
+            BulkLane::Archive => self.archive.push(job),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A read-only memory map of a file. This file contains the crate's only `unsafe` code.
+//! A read-only memory map of a file.
 
 #![allow(unsafe_code)]
 

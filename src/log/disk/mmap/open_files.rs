@@ -197,10 +197,12 @@ impl Shared {
 
     /// Runs `sync`, or fails immediately if an earlier sync on this disk has failed.
     pub(super) fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.unless_failed(|| self.pending.sync(sync))
+    }
+
+    fn unless_failed(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.check_none_failed()?;
-        self.pending
-            .sync(sync)
-            .inspect_err(|_| self.sync_failed.store(true, Ordering::Release))?;
+        sync().inspect_err(|_| self.sync_failed.store(true, Ordering::Release))?;
         // Check again, because several threads may sync the same directory through different
         // descriptors. Once the kernel has reported an error to one descriptor, it does not report
         // it to descriptors opened later.
@@ -414,6 +416,18 @@ impl SharedFile {
         self.shared.sync(|| sync(&file))?;
         self.synced.fetch_max(written, Ordering::AcqRel);
         Ok(())
+    }
+
+    /// Like [`Self::sync_by`], because waiting for writeback also consumes the kernel's report of an
+    /// error. The file still counts as unsynced.
+    pub(super) fn write_back_by(
+        self: &Arc<Self>,
+        write_back: impl FnOnce(&File) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let file = self.reader()?;
+        let _alone = self.syncing.lock();
+        let _pending = self.shared.pending.writeback();
+        self.shared.unless_failed(|| write_back(&file))
     }
 
     /// Closes the descriptor unless the file has unsynced writes or was used recently. Returns

@@ -8,7 +8,8 @@ use rustix::process::Resource;
 pub struct MmapOptions {
     /// The maximum number of threads for syncs. At least one is always started.
     pub flush_threads: usize,
-    /// The maximum number of threads for reading cold data. At least one is always started.
+    /// The maximum number of threads for the broker's own reads, and for those of clients. At least
+    /// one of each is always started.
     pub read_threads: usize,
     /// The maximum number of threads for background work. At least one is always started.
     pub background_threads: usize,

@@ -54,6 +54,11 @@ impl PendingCalls {
         self.transfers.begin()
     }
 
+    /// A writeback may take as long as a sync, but its end does not show that syncs finish.
+    pub(super) fn writeback(&self) -> PendingCall<'_> {
+        self.syncs.begin()
+    }
+
     pub(super) fn sync<T>(&self, sync: impl FnOnce() -> T) -> T {
         let _pending = self.syncs.begin();
         let outcome = sync();

@@ -19,6 +19,7 @@ use tempfile::TempDir;
 
 use crate::disk::mmap::open_files::map_quota_error;
 use crate::disk::mmap::{MmapDisk, MmapOptions};
+use crate::disk::{BulkLane, Writeback};
 use crate::disk::{Disk, DiskFile, Lane, Open};
 use crate::entry::{EntryBody, NewEntry, RaftEntryKind};
 use crate::journal::Journal;
@@ -613,6 +614,42 @@ fn jobs_of_a_lane_run_in_parallel_on_named_threads_up_to_the_limit() {
     }
     drop(disk);
     assert!((1..=3).contains(&ids.lock().len()));
+}
+
+#[test]
+fn writeback_is_not_a_sync_but_its_failure_fails_the_next_one() {
+    let (_dir, disk) = disk(MmapOptions::default());
+    let file = files(&disk, 1).remove(0);
+    file.write_at(0, &[std::io::IoSlice::new(b"dirty")])
+        .unwrap();
+    for phase in [Writeback::Start, Writeback::Await] {
+        file.write_back(0..5, phase).unwrap();
+    }
+    assert!(!file.release(), "the descriptor stays open until a sync");
+
+    let entry = disk.shared.names.lock().get("f0").unwrap();
+    assert!(
+        entry
+            .write_back_by(|_| Err(std::io::Error::from_raw_os_error(5)))
+            .is_err()
+    );
+    assert!(file.sync().is_err());
+}
+
+#[test]
+fn stuck_bulk_work_delays_no_other_lane() {
+    let (_dir, disk) = disk(MmapOptions::default());
+    let release = Arc::new(std::sync::OnceLock::new());
+    for lane in [BulkLane::Fetch, BulkLane::Compaction, BulkLane::Archive].repeat(8) {
+        let release = Arc::clone(&release);
+        disk.offload_bulk(lane, Box::new(move || *release.wait()));
+    }
+    for lane in [Lane::Flush, Lane::Read, Lane::Write, Lane::Background] {
+        let (done, ran) = mpsc::channel();
+        disk.offload(lane, Box::new(move || done.send(()).unwrap()));
+        ran.recv().unwrap();
+    }
+    release.set(()).unwrap();
 }
 
 #[test]

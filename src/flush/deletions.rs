@@ -1,0 +1,90 @@
+//! The queue of segments whose files the pacer deletes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ottla_base::sync::{Mutex, order};
+use ottla_log::disk::Disk;
+use ottla_log::{Backlog, SegmentRemoval};
+use tokio::time::Duration;
+
+use crate::pacer::{Kind, PacedWork, STEP_BYTES};
+
+/// How long a deletion may be put off. This counts toward the erasure limit.
+const DELAY_MAX: Duration = Duration::from_secs(5);
+/// Deletion is not paced while less than this part of the filesystem is free.
+const LOW_SPACE_PART: u64 = 10;
+
+pub(crate) struct Deletions {
+    disk: Arc<dyn Disk>,
+    /// Held during a step, so that segments are deleted in order.
+    deleting: Mutex<(), order::Deletion>,
+    queue: Mutex<Queue>,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// Each removal with its deadline, oldest first.
+    removals: VecDeque<(SegmentRemoval, Duration)>,
+    segments: usize,
+    /// Whether the last step found the disk nearly full.
+    is_space_low: bool,
+}
+
+impl Deletions {
+    pub(crate) fn new(disk: Arc<dyn Disk>) -> Arc<Self> {
+        Arc::new(Self {
+            disk,
+            deleting: Mutex::default(),
+            queue: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn push(&self, removal: SegmentRemoval, now: Duration) {
+        let mut queue = self.queue.lock();
+        queue.segments += removal.remaining();
+        queue.removals.push_back((removal, now + DELAY_MAX));
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queue.lock().segments == 0
+    }
+
+    /// Deletes up to `count` segments. Blocks.
+    pub(crate) fn delete(&self, mut count: usize) {
+        let _alone = self.deleting.lock();
+        while count > 0 {
+            let Some((mut removal, deadline)) = self.queue.lock().removals.pop_front() else {
+                return;
+            };
+            let before = removal.remaining();
+            removal.step(count);
+            count = count.saturating_sub(before);
+
+            let mut queue = self.queue.lock();
+            queue.segments -= before - removal.remaining();
+            if removal.remaining() > 0 {
+                queue.removals.push_front((removal, deadline));
+            }
+        }
+    }
+}
+
+impl PacedWork for Deletions {
+    fn backlog(&self, _: Kind) -> Option<Backlog> {
+        let queue = self.queue.lock();
+        Some(Backlog {
+            bytes: queue.segments as u64 * STEP_BYTES,
+            overdue_bytes: if queue.is_space_low { u64::MAX } else { 0 },
+            deadline: queue.removals.front()?.1,
+        })
+    }
+
+    fn step(&self, _: Kind, bytes: u64) -> bool {
+        let space = self.disk.space();
+        let is_space_low = space.is_ok_and(|it| it.free_bytes < it.total_bytes / LOW_SPACE_PART);
+        self.queue.lock().is_space_low = is_space_low;
+        self.delete(usize::try_from(bytes / STEP_BYTES).unwrap_or(usize::MAX));
+        true
+    }
+}

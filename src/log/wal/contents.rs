@@ -1,0 +1,178 @@
+//! What the WAL's files contain, and when they must be switched, recycled and zeroed (decision 34).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_base::ids::PartitionId;
+
+use super::extents::{Extent, Extents};
+use super::file::WalFile;
+use super::frame::HEADERS_BYTES;
+use crate::backlog::Backlog;
+use crate::segment::Segment;
+
+/// The age at which the active file is replaced. New frames overwrite it at twice this age.
+const SWITCH_AGE: Duration = Duration::from_secs(20);
+/// Like [`SWITCH_AGE`], if syncing the file's segments costs more than zeroing it. There is a limit
+/// even then, because only a sync reveals that a segment cannot be written.
+const LATE_SWITCH_AGE: Duration = Duration::from_secs(30);
+const RECYCLE_TIME: Duration = Duration::from_secs(10);
+/// The age at which a frame no longer waits for another frame to overwrite it.
+const ZERO_AGE: Duration = Duration::from_secs(44);
+/// The age at which a frame must be gone. The rest of the 60 s erasure limit is for a slow disk.
+const ERASED_AGE: Duration = Duration::from_secs(48);
+/// The cost of syncing a segment whose data is already written back.
+pub(super) const SYNC_BYTES: u64 = 16 << 10;
+
+/// The partitions that have records in a WAL file, each with its segments and the position after
+/// their last record.
+pub(super) type Segments = BTreeMap<PartitionId, Vec<(Arc<Segment>, u64)>>;
+
+/// Counts of what the WAL has written or refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WalCounts {
+    /// The bytes of log entries.
+    pub record_bytes: u64,
+    /// The bytes of frame headers and file headers.
+    pub header_bytes: u64,
+    /// The bytes that align frames to blocks.
+    pub padding_bytes: u64,
+    /// The bytes of zeros that extended or erased a file.
+    pub zero_bytes: u64,
+    /// The flushes for which there was no space.
+    pub fallbacks: u64,
+}
+
+/// The arrays are indexed by file number.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    pub(super) segments: [Segments; 2],
+    pub(super) extents: [Extents; 2],
+    active: usize,
+    /// The inactive file. `None` while it starts a new epoch.
+    pub(super) inactive: Option<WalFile>,
+    /// Set while the inactive file has valid frames.
+    pub(super) recycling: Option<Recycling>,
+    /// By how much the last recycling missed its deadline.
+    overrun: Duration,
+    pub(super) has_unsynced_zeros: bool,
+    pub(super) counts: WalCounts,
+    /// The time of the last tick.
+    pub(super) now: Duration,
+    /// The number of ticks since the last frame.
+    pub(super) quiet_ticks: u8,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Recycling {
+    estimated_bytes: u64,
+    pub(super) done_bytes: u64,
+    deadline: Duration,
+}
+
+impl Contents {
+    pub(super) fn inactive_number(&self) -> usize {
+        1 - self.active
+    }
+
+    /// Returns whether a whole interval between ticks has passed without a frame.
+    pub(super) fn is_idle(&self) -> bool {
+        self.quiet_ticks >= 2
+    }
+
+    pub(super) fn tick(&mut self, now: Duration) {
+        (self.now, self.quiet_ticks) = (now, self.quiet_ticks.saturating_add(1));
+        self.select_zeros();
+    }
+
+    /// Selects the stale frames that new frames will not overwrite in time.
+    fn select_zeros(&mut self) {
+        let (now, is_idle) = (self.now, self.is_idle());
+        let recent = |extents: &Extents| extents.bytes_since(now.saturating_sub(SWITCH_AGE));
+        let reach = HEADERS_BYTES as u64 + self.extents.iter().map(recent).sum::<u64>() * 5 / 4;
+        for extents in &mut self.extents {
+            extents.set_due(|extent| {
+                let wait = match extent.range.end <= reach {
+                    true => ZERO_AGE,
+                    false => SWITCH_AGE,
+                };
+                is_idle || extent.written_at.is_none_or(|at| at + wait <= now)
+            });
+        }
+    }
+
+    pub(super) fn is_active_file_old(&self) -> bool {
+        let extents = &self.extents[self.active];
+        // A disk that is slow to sync the segments must start earlier to meet the erasure limit.
+        let now = self.now + self.overrun;
+        let is_older = |age| extents.valid_since().is_some_and(|at| at + age <= now);
+        // Switching late saves a third of the syncs.
+        let saved_bytes = self.sync_bytes(self.active) / 3;
+        is_older(LATE_SWITCH_AGE) || (is_older(SWITCH_AGE) && saved_bytes <= extents.valid_bytes())
+    }
+
+    fn sync_bytes(&self, file: usize) -> u64 {
+        self.segments[file].len() as u64 * SYNC_BYTES
+    }
+
+    /// Switches to the inactive file if it is empty and `active` is not. Returns whether it did.
+    pub(super) fn switch(&mut self, active: &mut WalFile) -> bool {
+        let is_usable = |inactive: &&mut WalFile| inactive.is_empty() && !active.is_empty();
+        let Some(inactive) = self.inactive.as_mut().filter(is_usable) else {
+            return false;
+        };
+        std::mem::swap(active, inactive);
+        let full = std::mem::replace(&mut self.active, active.number);
+        self.recycling = Some(Recycling {
+            // The segments keep growing until they are synced.
+            estimated_bytes: self.extents[full].valid_bytes() * 3 / 2 + self.sync_bytes(full),
+            done_bytes: 0,
+            deadline: self.now + RECYCLE_TIME,
+        });
+        true
+    }
+
+    /// Takes back the inactive file, which has durably started a new epoch.
+    pub(super) fn end_recycling(&mut self, file: WalFile) {
+        self.extents[file.number].invalidate();
+        self.inactive = Some(file);
+        if let Some(recycling) = self.recycling.take() {
+            self.overrun = self.now.saturating_sub(recycling.deadline);
+        }
+        self.select_zeros();
+    }
+
+    /// Returns the work that frees the inactive file, or both files if the WAL is idle. It keeps
+    /// ahead of the frames, so that it is done when the active file is half full.
+    pub(super) fn recycle_backlog(&self, file_bytes: u64) -> Option<Backlog> {
+        let filled = self.extents[self.active].valid_bytes();
+        let Some(recycling) = self.recycling else {
+            return (self.is_idle() && filled > 0).then_some(Backlog {
+                bytes: filled,
+                overdue_bytes: 0,
+                deadline: self.now + RECYCLE_TIME,
+            });
+        };
+        let half = file_bytes.saturating_sub(HEADERS_BYTES as u64) / 2;
+        let left_of = |bytes: u64| bytes.saturating_sub(recycling.done_bytes);
+        Some(Backlog {
+            bytes: left_of(recycling.estimated_bytes),
+            overdue_bytes: match filled < half {
+                true => left_of(recycling.estimated_bytes * filled / half),
+                false => u64::MAX,
+            },
+            deadline: recycling.deadline,
+        })
+    }
+
+    pub(super) fn erase_backlog(&self) -> Option<Backlog> {
+        let due = || self.extents.iter().flat_map(Extents::due);
+        let oldest = due().map(|it| it.written_at).min()?;
+        Some(Backlog {
+            bytes: due().map(Extent::bytes).sum(),
+            overdue_bytes: 0,
+            deadline: oldest.map_or(Duration::ZERO, |at| at + ERASED_AGE),
+        })
+    }
+}
