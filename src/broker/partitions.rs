@@ -25,6 +25,7 @@ pub(super) mod producer_expiry;
 pub(super) mod reconcile;
 pub(super) mod reopen;
 mod reopen_queue;
+mod rotation;
 pub(super) mod scrub;
 mod state;
 pub(super) mod unclean_recovery;

@@ -342,7 +342,8 @@ impl Replica {
     pub fn configure(&self, config: Arc<TopicConfig>) {
         let mut present = self.config.lock();
         if *present != config {
-            self.log().reconfigure(log_config(&config));
+            self.log()
+                .reconfigure(log_config(&config).staggered(self.id()));
             self.group
                 .flusher()
                 .set_page_cache(config.durability == Durability::PageCache);
@@ -594,6 +595,7 @@ impl Replica {
         self.published.node.close(self.id);
         self.published.marks.update(|marks| marks.term = None);
         self.group.stop().await;
+        self.group.flusher().shared().finish_deletions().await;
         // Wait for the log to close. Until then a thread may still create a file, which the next
         // replica to open this log would miss.
         close_log(self.log()).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use ottla_base::ids::{PartitionId, RaftIndex, TopicId};
 use ottla_controller::ControllerHandle;
 use ottla_flush::blocking::on_disk;
@@ -19,6 +19,7 @@ use ottla_state::metadata::names::is_internal;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
+use super::rotation::{Rotation, Turn};
 use super::state::Partitions;
 use crate::retry::STEP_TIMEOUT;
 use crate::tasks::stopped;
@@ -28,8 +29,7 @@ use crate::tasks::stopped;
 const TICK: Duration = Duration::from_millis(250);
 /// The interval between checks of recently written partitions.
 const ROUND: Duration = Duration::from_secs(1);
-/// Seconds between checks of all awake partitions. Each of these checks also checkpoints any new
-/// writes.
+/// Seconds between releases of idle files and of the leaders of deleted partitions.
 const FULL_ROUND: u32 = 30;
 /// Seconds between checks of time-based retention. This matches Kafka's
 /// `log.retention.check.interval.ms`, so records that arrive with old timestamps, as in an import,
@@ -39,9 +39,8 @@ const TIME_ROUND: u32 = 300;
 /// `offsets.retention.check.interval.ms`. Offsets of deleted topics are removed within seconds,
 /// independently of this scan.
 const OFFSETS_ROUND: u32 = TIME_ROUND;
-/// The maximum number of bytes that crash recovery should replay. Once more has been appended since
-/// the last checkpoints, all partitions are checkpointed.
-const REPLAY_BYTES_MAX: u64 = 256 << 20;
+/// How long the checkpoints of a round wait for each other, so that they share a sync.
+const CHECKPOINT_BATCH_TIME: Duration = Duration::from_millis(100);
 /// Seconds between checks for replicas whose Raft core has terminated.
 const ENDED_ROUND: u32 = 5;
 /// The timeout for expiring consumer offsets, across all coordinators.
@@ -56,6 +55,7 @@ pub(crate) async fn run(partitions: Arc<Partitions>, mut stop: watch::Receiver<b
     // Partitions that were written to in the last second.
     let mut busy = BTreeSet::new();
     let mut compared = Some(partitions.controller.version());
+    let mut rotation = Rotation::default();
     let mut sweep = RetentionSweep::Finished;
     // The metadata versions at the last two full rounds, oldest first.
     let mut versions = [None; 2];
@@ -74,37 +74,24 @@ pub(crate) async fn run(partitions: Arc<Partitions>, mut stop: watch::Receiver<b
         if second {
             next_round = (next_round + ROUND).max(Instant::now() + ROUND - TICK);
         }
-        let checkpoint_is_due =
-            partitions.flusher.replay_bytes.load(Ordering::Relaxed) > REPLAY_BYTES_MAX;
-        if !(second || woken || checkpoint_is_due) {
+        let replay_bytes = partitions.flusher.replay_bytes.load(Ordering::Relaxed);
+        let turn = rotation.next_turn(second, replay_bytes);
+        if !(second || woken || turn.has_checkpoints()) {
             continue;
         }
 
         round = (round + u32::from(second)) % TIME_ROUND;
-        let look = HousekeepingRound {
-            full: second && round.is_multiple_of(FULL_ROUND),
-            by_time: false,
-        };
-        let checkpoint = look.full || checkpoint_is_due;
-        let looked_at = due_jobs(&partitions, &mut busy, look, (second, checkpoint));
-        has_marks |= looked_at.iter().any(|turn| turn.touched);
-        run_jobs(&partitions, looked_at, look).await;
+        let jobs = due_jobs(&partitions, &mut busy, turn, second);
+        has_marks |= jobs.iter().any(|job| job.touched);
+        run_jobs(&partitions, jobs, second && std::mem::take(&mut has_marks)).await;
 
         if second {
             partitions.flusher.room.check_recovered();
         }
-        if checkpoint {
+        if turn.checkpoints(PartitionId::CONTROLLER) {
             partitions.controller.checkpoint().await;
-            busy.clear();
         }
-        if second && std::mem::take(&mut has_marks) {
-            // Flushed marks do not trigger a journal sync on their own, and without a recent mark,
-            // recovery would mistake corruption for an unsynced tail. The result can be ignored: a
-            // failed sync stops the journal, and the next task that waits on it sees the error.
-            partitions.journal.sync(Box::new(drop));
-        }
-
-        if look.full {
+        if second && round.is_multiple_of(FULL_ROUND) {
             partitions.clear_announced_leaders(&mut versions, round == 0);
             let disk = Arc::clone(&partitions.disk);
             partitions
@@ -126,11 +113,36 @@ pub(crate) async fn run(partitions: Arc<Partitions>, mut stop: watch::Receiver<b
     }
 }
 
-async fn run_jobs(partitions: &Partitions, jobs: Vec<HousekeepingJob>, look: HousekeepingRound) {
+/// Stores the jobs' flushed marks and checkpoints, in one journal frame if possible.
+async fn checkpoint(partitions: &Partitions, jobs: &[HousekeepingJob], syncs_marks: bool) {
+    for job in jobs.iter().filter(|job| job.touched) {
+        job.replica.log().mark_flushed();
+    }
+    let due = jobs.iter().filter(|job| job.checkpoint);
+    let checkpoints: Vec<_> = due.map(|job| job.replica.group().checkpoint()).collect();
+    let checkpoints = futures::stream::iter(checkpoints).buffer_unordered(MAX_CONCURRENT_JOBS);
+    let mut checkpoints = checkpoints.collect::<()>().boxed();
+
+    let batch = partitions.journal.batch_checkpoints();
+    let batched = tokio::time::timeout(CHECKPOINT_BATCH_TIME, &mut checkpoints).await;
+    if syncs_marks {
+        // Flushed marks do not trigger a journal sync on their own, and without a recent mark,
+        // recovery would mistake corruption for an unsynced tail. The result can be ignored: a
+        // failed sync stops the journal, and the next task that waits on it sees the error.
+        partitions.journal.sync(Box::new(drop));
+    }
+    drop(batch);
+    if batched.is_err() {
+        checkpoints.await;
+    }
+}
+
+async fn run_jobs(partitions: &Partitions, jobs: Vec<HousekeepingJob>, syncs_marks: bool) {
+    checkpoint(partitions, &jobs, syncs_marks).await;
     // Run the jobs concurrently. Each waits for its partition's tasks, so a thousand busy
     // partitions would take seconds in sequence.
     let deleted: Vec<DeletedRecords> = futures::stream::iter(jobs)
-        .map(|job| job.run(partitions, look))
+        .map(|job| job.run(partitions))
         .buffer_unordered(MAX_CONCURRENT_JOBS)
         .filter_map(std::future::ready)
         .collect()
@@ -180,12 +192,12 @@ impl RetentionSweep {
             replica,
             touched: false,
             checkpoint: true,
+            look: HousekeepingRound {
+                full: true,
+                by_time: true,
+            },
         };
-        let look = HousekeepingRound {
-            full: true,
-            by_time: true,
-        };
-        run_jobs(partitions, due.into_iter().map(job).collect(), look).await;
+        run_jobs(partitions, due.into_iter().map(job).collect(), false).await;
         // A restart may have interrupted a purge.
         for replica in idle {
             if has_removed_prefix(&replica) {
@@ -201,20 +213,19 @@ fn has_removed_prefix(replica: &Replica) -> bool {
     start.max(replica.log().cleaned().cut_limit).0 > 0
 }
 
-/// Returns the jobs for one housekeeping round and updates the set of `busy` partitions. If
-/// `checkpoint` is set, every partition that is not hibernating gets a checkpoint.
+/// Returns the jobs for one housekeeping round and updates the set of `busy` partitions.
 fn due_jobs(
     partitions: &Partitions,
     busy: &mut BTreeSet<PartitionId>,
-    look: HousekeepingRound,
-    (second, checkpoint): (bool, bool),
+    turn: Turn,
+    second: bool,
 ) -> Vec<HousekeepingJob> {
     let mut looked_at = Vec::new();
     // Skip hibernating partitions unless they were touched. Nothing else about them can change.
     let mut due = partitions.replicas.take_touched();
     due.extend(busy.iter());
     let awake = partitions.replicas.awake().into_iter();
-    let awake = awake.filter(|replica| checkpoint || replica.is_touched());
+    let awake = awake.filter(|replica| turn.checkpoints(replica.id()) || replica.is_touched());
     due.extend(awake.map(|replica| replica.id()));
     for id in due {
         let Some(replica) = partitions.replicas.get(id) else {
@@ -228,12 +239,16 @@ fn due_jobs(
         }
         // Checkpoint a partition that has just become idle, so that crash recovery has nothing to
         // replay for it.
-        let checkpoint = checkpoint || (was_busy && !touched);
-        if touched || look.full || checkpoint {
+        let checkpoint = turn.checkpoints(id) || (was_busy && !touched);
+        if touched || checkpoint {
             looked_at.push(HousekeepingJob {
                 replica,
                 touched,
                 checkpoint,
+                look: HousekeepingRound {
+                    full: turn.checks(id),
+                    by_time: false,
+                },
             });
         }
     }
@@ -292,25 +307,22 @@ struct HousekeepingJob {
     replica: Arc<Replica>,
     touched: bool,
     checkpoint: bool,
+    look: HousekeepingRound,
 }
 
 impl HousekeepingJob {
-    async fn run(self, partitions: &Partitions, look: HousekeepingRound) -> Option<DeletedRecords> {
+    async fn run(self, partitions: &Partitions) -> Option<DeletedRecords> {
         if self.touched {
-            self.replica.log().mark_flushed();
             partitions.archive.notify(&self.replica);
             if self.replica.is_compacted() {
                 partitions.compaction_due.add(self.replica.id());
             }
         }
-        if self.checkpoint {
-            self.replica.group().checkpoint().await;
-        }
         // Emptying a partition rolls its log, so a busy partition with `retention.bytes=0` is only
         // emptied when it is checkpointed.
         let may_empty = self.checkpoint && self.replica.config().retention_bytes == Some(0);
-        let deleted = if self.touched || look.full || may_empty {
-            apply_retention(partitions, &self.replica, look, may_empty).await
+        let deleted = if self.touched || self.look.full || may_empty {
+            apply_retention(partitions, &self.replica, self.look, may_empty).await
         } else {
             None
         };
@@ -369,6 +381,8 @@ async fn apply_retention(
     // Only the checks by age read files. A hibernating partition leaves them to the next sweep.
     let due = if replica.group().is_hibernating() && !round.by_time {
         Ok(replica.retention_due_in_round(now, false, may_empty))
+    } else if !round.by_time && replica.log().rolls_by_timestamp() {
+        Ok(replica.retention_due_keeping(now, false, may_empty, kept_from))
     } else {
         on_disk(&partitions.disk, Lane::Background, look).await
     };

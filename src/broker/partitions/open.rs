@@ -596,7 +596,7 @@ impl Partitions {
 
         let clean = self.left_clean.lock().remove(&id);
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
-        let config = log_config(&wanted.config);
+        let config = log_config(&wanted.config).staggered(id);
         let coordinates = self
             .controller
             .read(|controller| controller.has_coordinators(&wanted.name));

@@ -141,6 +141,7 @@ async fn discard_corrupt_replica(
 
     // Delete the files only after the replacement is committed. With an empty log, the old
     // incarnation would vote as if it had never acknowledged anything.
+    ottla_replica::close_log(log).await;
     let (disk, threads, journal) = (log.disk(), log.disk(), Arc::clone(journal));
     let removed = on_disk(&threads, Lane::Background, move || {
         journal.remove_group(id, Box::new(drop));
