@@ -7,8 +7,8 @@ use std::time::Duration;
 use ottla_base::ids::{Term, Timestamp};
 use ottla_base::sync::Mutex;
 use ottla_controller::handle::Unavailable;
-use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_flush::blocking::on_bulk_lane;
+use ottla_log::disk::BulkLane;
 use ottla_state::StateMachine;
 use ottla_state::archive::Revision;
 use ottla_state::metadata::storage::{HistoryChange, WrittenBackup};
@@ -144,7 +144,7 @@ impl BackupWriter {
             let from_file = controller.read(|it| controller.broker_values(it).from_file.clone());
             Some((claim?, revision, time, encode(time, &from_file, &finish())))
         };
-        let encoded = on_disk(&environment.disk, Lane::Background, encode).await?;
+        let encoded = on_bulk_lane(&environment.disk, BulkLane::Archive, encode).await?;
         let Some((claim, revision, time, object)) = encoded.filter(|_| leads_in(environment, term))
         else {
             return Err(Unavailable.into());

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::ids::{PartitionId, Term, Timestamp};
-use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_flush::blocking::on_bulk_lane;
+use ottla_log::disk::BulkLane;
 use ottla_state::archive::Revision;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::state_codec::{Reader, StateError, Writer};
@@ -113,7 +113,7 @@ pub async fn read_backup(
             ),
         }));
     };
-    let decoded = on_disk(&environment.disk, Lane::Background, move || {
+    let decoded = on_bulk_lane(&environment.disk, BulkLane::Archive, move || {
         decode(name, &body)
     })
     .await?;
@@ -163,7 +163,7 @@ async fn was_superseded(
                     .history()
                     .first_backup_at
             };
-            let first = on_disk(&environment.disk, Lane::Background, read).await?;
+            let first = on_bulk_lane(&environment.disk, BulkLane::Archive, read).await?;
             return Ok(first.is_some_and(|first| first <= as_of));
         }
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_base::ids::{Offset, Term};
-use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_flush::blocking::on_bulk_lane;
+use ottla_log::disk::BulkLane;
 use ottla_log::{Log, ReadError};
 use ottla_raft::reserve::Purpose;
 use ottla_replica::{Replica, SubmitError};
@@ -106,6 +106,6 @@ impl Leader<'_> {
             replica.shrink_if_hibernating();
             outcome
         };
-        Ok(on_disk(&self.environment.disk, Lane::Background, work).await??)
+        Ok(on_bulk_lane(&self.environment.disk, BulkLane::Archive, work).await??)
     }
 }

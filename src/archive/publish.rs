@@ -2,9 +2,9 @@
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::Offset;
-use ottla_flush::blocking::on_disk;
+use ottla_flush::blocking::on_bulk_lane;
 use ottla_log::Log;
-use ottla_log::disk::Lane;
+use ottla_log::disk::BulkLane;
 use ottla_state::archive::{ArchiveCommand, ArchiveState, LedgerChange, Publication, Revision};
 use ottla_store::envelope;
 use ottla_store::series::{Series, StoredRevision};
@@ -36,7 +36,7 @@ impl Leader<'_> {
             (head.revision, head.log_start, head.flushed_for, object)
         };
         let (revision, log_start, flushed_for, object) =
-            on_disk(&self.environment.disk, Lane::Background, encode).await?;
+            on_bulk_lane(&self.environment.disk, BulkLane::Archive, encode).await?;
         let publication = Publication {
             generation: author.generation,
             term: author.term,

@@ -7,8 +7,8 @@ use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId, ProducerId, Timestamp};
 use ottla_controller::handle::Unavailable;
 use ottla_controller::placement::avoided_brokers;
-use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_flush::blocking::on_bulk_lane;
+use ottla_log::disk::BulkLane;
 use ottla_state::metadata::storage::{HistoryChange, StorageChange, TopicChange};
 use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Resource, Topic};
 use ottla_store::{Bucket, StoreError};
@@ -287,7 +287,7 @@ async fn restore_metadata(
         ..
     } = backup;
     let split = move || (metadata.restore_entries(), metadata);
-    let (mut entries, metadata) = on_disk(&environment.disk, Lane::Background, split).await?;
+    let (mut entries, metadata) = on_bulk_lane(&environment.disk, BulkLane::Archive, split).await?;
     // Otherwise a shorter default in the new brokers' files would delete the restored records. These
     // come first, so that the backup's dynamic defaults override them.
     let pin = |(name, value)| Record::ConfigSet {

@@ -4,7 +4,7 @@
 //! - [`scheduler`] periodically checks the compacted partitions.
 //! - [`check`] checks one partition: the leader decides whether to compact, and each replica
 //!   advances its Raft purge point.
-//! - [`cleaner`] runs the committed compaction passes, one log at a time.
+//! - [`cleaner`] runs the committed compaction passes.
 
 mod check;
 pub(super) mod cleaner;

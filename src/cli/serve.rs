@@ -125,6 +125,25 @@ pub fn run(args: &Args) -> Exit {
     exit
 }
 
+fn disk_options(config: &Config) -> MmapOptions {
+    let (defaults, workers) = (
+        MmapOptions::default(),
+        Handle::current().metrics().num_workers(),
+    );
+    MmapOptions {
+        flush_threads: match config.broker.sync_threads {
+            0 => defaults.flush_threads.max(2 * workers),
+            // The WAL's frames, recycling and erasure must leave a thread for the journal.
+            threads => threads.max(4).into(),
+        },
+        read_threads: match config.broker.read_threads {
+            0 => defaults.read_threads.max(workers),
+            threads => threads.into(),
+        },
+        ..defaults
+    }
+}
+
 async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
     let started = Instant::now();
     let budget = DescriptorBudget {
@@ -132,7 +151,7 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
         has_peers: !config.cluster.seeds.is_empty(),
     };
     config.limits.connections = fit_connections(config.limits.connections, budget);
-    let mut options = MmapOptions::default();
+    let mut options = disk_options(&config);
     options.open_files = budget.cached_files(options.open_files, config.limits.connections);
     let store = ottla_cloud::check_outside(&config.storage, &config.broker.data_dir)
         .and_then(|()| ottla_cloud::open(&config.storage));

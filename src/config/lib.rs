@@ -104,6 +104,11 @@ pub struct Broker {
     /// The number of executors that run the Raft groups. 0 means half the number of worker threads,
     /// and at least 1.
     pub raft_shards: u16,
+    /// The maximum number of concurrent syncs. 0 means two per worker thread, and at least 16.
+    pub sync_threads: u16,
+    /// The maximum number of concurrent disk reads for clients. 0 means one per worker thread, and at
+    /// least 4.
+    pub read_threads: u16,
 }
 
 /// The point at which a write is acknowledged.
@@ -297,6 +302,8 @@ pub struct Compaction {
     /// The maximum combined read and write rate of the cleaner, in bytes per second. 0 disables
     /// this limit. Kafka's `log.cleaner.io.max.bytes.per.second`.
     pub bytes_per_second: u64,
+    /// The number of logs that are compacted at the same time. Kafka's `log.cleaner.threads`.
+    pub threads: u16,
 }
 
 /// The `[limits]` section: limits on connections, requests and background work.
@@ -384,6 +391,8 @@ impl Default for Broker {
             durability: Durability::Fsync,
             set_aside_seconds: 7 * 24 * 3_600,
             raft_shards: 0,
+            sync_threads: 0,
+            read_threads: 0,
         }
     }
 }
@@ -463,6 +472,7 @@ impl Default for Compaction {
         Self {
             memory_bytes: 128 << 20,
             bytes_per_second: 0,
+            threads: 1,
         }
     }
 }
@@ -524,9 +534,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 64 general keys, 36
+/// A cap on the number of keys, to keep the configuration manageable: 67 general keys, 36
 /// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 64 + 36 + 17;
+const KEYS_MAX: usize = 67 + 36 + 17;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -540,6 +550,8 @@ const REQUEST_BYTES_MIN: u32 = (1 << 20) + (64 << 10);
 /// Kafka's minimum for `segment.bytes`. With smaller segments, rolls and checkpoints would dominate
 /// the work.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
+/// The upper bound for the size of a pool of disk threads.
+const DISK_THREADS_MAX: u16 = 256;
 /// The upper bound for `broker.raft_shards`. A shard uses at most one core, so more shards than
 /// cores only make each shard's batches smaller.
 const RAFT_SHARDS_MAX: u16 = 256;
@@ -565,6 +577,14 @@ const KEYS: &[Key] = &[
     key("broker", "raft_shards", |c, v| {
         v.number(0, RAFT_SHARDS_MAX)
             .map(|n| c.broker.raft_shards = n)
+    }),
+    key("broker", "sync_threads", |c, v| {
+        v.number(0, DISK_THREADS_MAX)
+            .map(|n| c.broker.sync_threads = n)
+    }),
+    key("broker", "read_threads", |c, v| {
+        v.number(0, DISK_THREADS_MAX)
+            .map(|n| c.broker.read_threads = n)
     }),
     key("kafka", "listen", |c, v| {
         v.address().map(|address| c.kafka.listen = address)
@@ -740,6 +760,10 @@ const KEYS: &[Key] = &[
     key("compaction", "bytes_per_second", |c, v| {
         v.number(0, 1 << 50)
             .map(|n| c.compaction.bytes_per_second = n)
+    }),
+    key("compaction", "threads", |c, v| {
+        v.number(1, DISK_THREADS_MAX)
+            .map(|n| c.compaction.threads = n)
     }),
     key("limits", "connections", |c, v| {
         v.number(1, 1_000_000).map(|n| c.limits.connections = n)

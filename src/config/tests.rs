@@ -58,6 +58,8 @@ rack = "a"
 durability = "page-cache"
 set_aside_seconds = 20
 raft_shards = 21
+sync_threads = 41
+read_threads = 42
 [kafka]
 listen = "0.0.0.0:9093"
 advertise = "broker.example.com:0"
@@ -113,6 +115,7 @@ verify_partitions = false
 [compaction]
 memory_bytes = 5000000
 bytes_per_second = 16
+threads = 43
 [limits]
 connections = 11
 request_bytes = 2000000
@@ -194,6 +197,8 @@ fn every_key_can_be_set() {
     assert_eq!(config.broker.id, BrokerId(7));
     assert_eq!(config.broker.durability, Durability::PageCache);
     assert_eq!(config.broker.raft_shards, 21);
+    assert_eq!(config.broker.sync_threads, 41);
+    assert_eq!(config.broker.read_threads, 42);
     assert_eq!(
         config.kafka.advertised(9093),
         HostPort::new("broker.example.com", 9093)
@@ -242,7 +247,8 @@ fn every_key_can_be_set() {
         config.compaction,
         Compaction {
             memory_bytes: 5_000_000,
-            bytes_per_second: 16
+            bytes_per_second: 16,
+            threads: 43
         }
     );
     assert_eq!(config.limits.producer_idle_seconds, 14);

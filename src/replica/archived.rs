@@ -6,8 +6,8 @@ use std::task::{Context, Poll, Waker};
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{Offset, Timestamp};
-use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_flush::blocking::on_bulk_lane;
+use ottla_log::disk::BulkLane;
 use ottla_log::object::{FoundRecord, find_record};
 use ottla_log::{Log, ReadError, TimedOffset};
 use ottla_protocol::batch::BatchHeader;
@@ -143,7 +143,7 @@ impl Replica {
         search: impl FnOnce(&Log) -> Result<Option<TimedOffset>, ReadError> + Send + 'static,
     ) -> Result<Option<Option<FoundRecord>>, ReadFailure> {
         let log = Arc::clone(self.log());
-        let found = on_disk(&log.disk(), Lane::Read, move || search(&log)).await?;
+        let found = on_bulk_lane(&log.disk(), BulkLane::Fetch, move || search(&log)).await?;
         if self.if_tiered(|it| it.local_start > from.0) == Some(true) {
             return Ok(None);
         }
@@ -207,7 +207,7 @@ impl Replica {
                 return Ok(None);
             };
             let search = move || find_record(&batch, timestamp, from);
-            if let Some(found) = on_disk(&self.log().disk(), Lane::Read, search).await? {
+            if let Some(found) = on_bulk_lane(&self.log().disk(), BulkLane::Fetch, search).await? {
                 return Ok(Some(found));
             }
             from = Offset(header.next_offset());

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::Offset;
-use ottla_flush::blocking::{DiskStopped, on_disk};
-use ottla_log::disk::Lane;
+use ottla_flush::blocking::{DiskStopped, on_bulk_lane};
+use ottla_log::disk::BulkLane;
 use ottla_log::object::ObjectTransaction;
 use ottla_log::{AbortedTxn, FetchedBatches, Log, LogReadOutcome, ReadError};
 use tokio::time::{Duration, Instant};
@@ -167,7 +167,10 @@ impl Replica {
                 Ok(LogReadOutcome::NeedsDevice(cold)) if attempts < WARM_ATTEMPTS => {
                     let warming = Arc::clone(log);
                     // `warm` reports any corruption itself, which triggers the repair.
-                    drop(on_disk(&log.disk(), Lane::Read, move || warming.warm(cold)).await??);
+                    drop(
+                        on_bulk_lane(&log.disk(), BulkLane::Fetch, move || warming.warm(cold))
+                            .await??,
+                    );
                 }
                 Ok(LogReadOutcome::NeedsDevice(_)) => {
                     break copy(log, offset, limit.bytes.min(COPY_BYTES_MAX), end).await??;
@@ -250,7 +253,7 @@ impl Replica {
         }
         loop {
             let (log, range) = (Arc::clone(self.log()), range.clone());
-            match on_disk(&log.disk(), Lane::Read, move || {
+            match on_bulk_lane(&log.disk(), BulkLane::Fetch, move || {
                 log.aborted(&range, marks.high_watermark)
             })
             .await?
@@ -273,7 +276,7 @@ async fn copy(
     end: Offset,
 ) -> Result<Result<FetchedBatches, ReadError>, DiskStopped> {
     let copied = Arc::clone(log);
-    on_disk(&log.disk(), Lane::Read, move || {
+    on_bulk_lane(&log.disk(), BulkLane::Fetch, move || {
         copied.read_copy(offset, max_bytes, end)
     })
     .await

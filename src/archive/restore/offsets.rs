@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_base::ids::{Offset, Timestamp};
-use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_flush::blocking::on_bulk_lane;
+use ottla_log::disk::BulkLane;
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, assemble};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::{BatchBuilder, NewRecord};
@@ -34,7 +34,7 @@ pub(super) async fn append(
         let records = |values| restored_records(&values, &topics, now, flaws);
         head.values().map(records).map(|it| batches(&it, from, now))
     };
-    let built = on_disk(&environment.disk, Lane::Background, build).await?;
+    let built = on_bulk_lane(&environment.disk, BulkLane::Archive, build).await?;
     let built = built.map_err(|why| {
         ArchiveError::Other(format!(
             "the backup of the group offsets is unreadable: {why}"

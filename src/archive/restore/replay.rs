@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use ottla_base::ids::{Offset, Timestamp};
-use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_flush::blocking::on_bulk_lane;
+use ottla_log::disk::BulkLane;
 use ottla_log::object::find_record;
 use ottla_protocol::batch::BatchHeader;
 use ottla_state::archive::OffsetSet;
@@ -72,7 +72,7 @@ impl Replay<'_> {
             let batches;
             (batches, rewriter) = match next > end {
                 // The batch with the cut is decompressed.
-                true => on_disk(&environment.disk, Lane::Background, rewrite).await?,
+                true => on_bulk_lane(&environment.disk, BulkLane::Archive, rewrite).await?,
                 false => rewrite(),
             };
             appender
@@ -119,7 +119,7 @@ impl Replay<'_> {
                 continue;
             }
             let search = move || find_record(&batch, until, from);
-            if let Some(found) = on_disk(&environment.disk, Lane::Background, search).await? {
+            if let Some(found) = on_bulk_lane(&environment.disk, BulkLane::Archive, search).await? {
                 return Ok(Some(found.offset));
             }
         }

@@ -1,10 +1,9 @@
-//! The log cleaner. It runs one compaction pass at a time, always on the dirtiest log that has a
-//! committed compaction pending.
+//! The log cleaner. Each of its tasks runs one compaction pass at a time, always on the dirtiest log
+//! that has a committed compaction pending.
 //!
-//! The cleaner works in short steps on the disk's background thread. `pacing` decides how long it
-//! sleeps between them.
+//! A pass works in short steps on a disk thread. `pacing` decides how long it sleeps between them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,13 +11,13 @@ use std::sync::atomic::Ordering;
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::Mutex;
 use ottla_config::Config;
-use ottla_flush::blocking::{check_compaction_space, on_disk, swap};
+use ottla_flush::blocking::{check_compaction_space, on_bulk_lane, on_disk, swap};
 use ottla_log::LogError;
 use ottla_log::cleaned::{CleanError, CleanOptions, CleanerPass};
-use ottla_log::disk::Lane;
+use ottla_log::disk::{BulkLane, Lane};
 use ottla_replica::{Replica, log_config};
 use rand::Rng;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Duration, Instant, sleep_until};
 
 use super::load::{HostProbe, LoadProbe};
@@ -41,7 +40,9 @@ const RETENTION_PARTS: i64 = 8;
 pub(crate) struct Cleaner {
     pub(super) partitions: Arc<Partitions>,
     memory_bytes: usize,
-    bytes_per_second: u64,
+    pub(crate) threads: u16,
+    turns: Semaphore,
+    pacer: Mutex<Pacer>,
     load: Arc<dyn LoadProbe>,
     queue: Mutex<CleanerQueue>,
     wake: Notify,
@@ -51,7 +52,7 @@ pub(crate) struct Cleaner {
 struct CleanerQueue {
     /// The partitions waiting for a pass, with their dirty ratios.
     waiting: BTreeMap<PartitionId, u32>,
-    running: Option<PartitionId>,
+    running: BTreeSet<PartitionId>,
     /// The partitions whose last pass failed.
     blocked: BTreeMap<PartitionId, FailedPass>,
 }
@@ -95,7 +96,13 @@ impl Cleaner {
         Arc::new(Self {
             partitions: Arc::clone(partitions),
             memory_bytes: usize::try_from(config.compaction.memory_bytes).unwrap_or(usize::MAX),
-            bytes_per_second: config.compaction.bytes_per_second,
+            threads: config.compaction.threads,
+            turns: Semaphore::new(config.compaction.threads.into()),
+            pacer: Mutex::new(Pacer::new(
+                config.compaction.bytes_per_second,
+                Traffic::default(),
+                Instant::now(),
+            )),
             load: Arc::new(HostProbe {
                 disk: Arc::clone(&partitions.disk),
                 data_dir: partitions.data_dir.clone(),
@@ -110,7 +117,7 @@ impl Cleaner {
     pub(super) fn add(&self, id: PartitionId, dirty_ratio: u32) -> Option<String> {
         let mut queue = self.queue.lock();
         let blocked = queue.blocked.get(&id).cloned();
-        if queue.running != Some(id)
+        if !queue.running.contains(&id)
             && blocked
                 .as_ref()
                 .is_none_or(|blocked| blocked.pause.until <= Instant::now())
@@ -128,7 +135,7 @@ impl Cleaner {
     }
 
     pub(super) fn is_running(&self, id: PartitionId) -> bool {
-        self.queue.lock().running == Some(id)
+        self.queue.lock().running.contains(&id)
     }
 
     /// Runs compaction passes until `stop` becomes true.
@@ -145,32 +152,57 @@ impl Cleaner {
     async fn clean_next(&self) {
         let next = {
             let queue = &mut *self.queue.lock();
-            queue.running = queue
-                .waiting
-                .iter()
-                .max_by_key(|(_, ratio)| **ratio)
-                .map(|(id, _)| *id);
-            queue
-                .running
-                .filter(|id| queue.waiting.remove(id).is_some())
+            let dirtiest = queue.waiting.iter().max_by_key(|(_, ratio)| **ratio);
+            dirtiest.map(|(id, _)| *id).inspect(|id| {
+                queue.waiting.remove(id);
+                queue.running.insert(*id);
+            })
         };
         let Some(id) = next else {
             return self.wake.notified().await;
         };
+        let needs_check = self.clean(id).await;
+        self.queue.lock().running.remove(&id);
+        if needs_check {
+            self.partitions.compaction_due.add(id);
+        }
+    }
+
+    /// Runs a pass, and returns whether the partition should be checked again.
+    async fn clean(&self, id: PartitionId) -> bool {
         let Some(replica) = self.partitions.replicas.get(id) else {
-            return;
+            return false;
         };
+        let _turn = self
+            .turns
+            .acquire_many(self.turns_needed(&replica).await)
+            .await;
 
         let began = Instant::now();
         let passed = self.run_pass(&replica).await;
         self.partitions.metrics.compaction.took(began.elapsed());
         match passed {
             Ok(()) => self.clear_failure(id),
-            Err(CleanError::Superseded | CleanError::Log(LogError::Closed)) => return,
+            Err(CleanError::Superseded | CleanError::Log(LogError::Closed)) => return false,
             Err(error) => self.record_failure(id, &error, began.elapsed()),
         }
-        self.queue.lock().running = None;
-        self.partitions.compaction_due.add(id);
+        true
+    }
+
+    /// A pass checks for disk space but does not reserve it. It therefore runs alone, unless there
+    /// is space for every thread to copy a log of this size.
+    async fn turns_needed(&self, replica: &Replica) -> u32 {
+        let bytes = replica
+            .log()
+            .readable_segments()
+            .iter()
+            .map(|it| it.size_bytes)
+            .sum::<u64>()
+            * u64::from(self.threads);
+        match check_compaction_space(replica.log(), bytes).await {
+            Ok(()) => 1,
+            Err(_) => self.threads.into(),
+        }
     }
 
     fn record_failure(&self, id: PartitionId, error: &CleanError, took: Duration) {
@@ -212,11 +244,14 @@ impl Cleaner {
 
         let pass = CleanerPass::begin(log, cleaning, self.options(replica))?;
         let mut pass = Box::new(pass.starting_at(replica.log_start()));
-        let mut pacer = Pacer::new(self.bytes_per_second, self.traffic(), Instant::now());
         loop {
             let began = Instant::now();
-            let probe = pacer.needs_load(began).then(|| Arc::clone(&self.load));
-            let stepped = on_disk(&log.disk(), Lane::Background, move || {
+            let probe = self
+                .pacer
+                .lock()
+                .needs_load(began)
+                .then(|| Arc::clone(&self.load));
+            let stepped = on_bulk_lane(&log.disk(), BulkLane::Compaction, move || {
                 let step = pass.step();
                 step.map(|step| (pass, step, probe.map(|probe| probe.read())))
             })
@@ -226,12 +261,18 @@ impl Cleaner {
             metrics.stepped(step.read_bytes, step.written_bytes);
 
             if let Some(load) = load {
-                pacer.record_load(Instant::now(), load);
+                self.pacer.lock().record_load(Instant::now(), load);
             }
             let bytes = step.read_bytes + step.written_bytes;
-            let next = pacer.next_step_at(began..Instant::now(), bytes, self.traffic());
+            let traffic = self.traffic();
+            let next = self
+                .pacer
+                .lock()
+                .next_step_at(began..Instant::now(), bytes, traffic);
             if let Some(next) = step.swap {
                 swap(log, next).await?;
+                // Wait behind the deletion of the replaced files, because the next step may need their space.
+                let _ = on_disk(&log.disk(), Lane::Background, || ()).await;
             }
             if next > Instant::now() {
                 sleep_until(next).await;
@@ -247,6 +288,7 @@ impl Cleaner {
         Traffic {
             applied_bytes: self.partitions.flusher.replay_bytes.load(Ordering::Relaxed),
             fetched_bytes: self.partitions.metrics.fetched_bytes(),
+            paced_time: self.partitions.flusher.paced_time(),
         }
     }
 

@@ -1,8 +1,9 @@
-//! Paces the steps of a compaction pass.
+//! Paces the steps of all compaction passes.
 //!
 //! The steps run back to back while the broker is idle, or while the CPUs and the disk have spare
 //! capacity. Otherwise the cleaner sleeps after each step for as long as the step took, so it uses
-//! at most half of one core and half of the disk's time, regardless of their speed.
+//! at most half of one core and half of the disk's time, regardless of their speed. Work with a
+//! deadline (`flush/pacer`) is charged to the same half.
 
 use std::ops::Range;
 
@@ -24,6 +25,8 @@ pub(super) struct Traffic {
     /// Includes the records that the broker receives as a follower.
     pub(super) applied_bytes: u64,
     pub(super) fetched_bytes: u64,
+    /// The time spent on the background work that writes cause.
+    pub(super) paced_time: Duration,
 }
 
 pub(super) struct Pacer {
@@ -72,11 +75,18 @@ impl Pacer {
         bytes: u64,
         traffic: Traffic,
     ) -> Instant {
-        if std::mem::replace(&mut self.traffic, traffic) != traffic {
+        let before = std::mem::replace(&mut self.traffic, traffic);
+        if before != traffic {
             self.busy_at = step.end;
         }
         let is_busy = !self.has_headroom && step.end - self.busy_at < IDLE_AFTER;
-        let by_load = (step.end - step.start) * if is_busy { 2 } else { 1 };
+        let took = step.end - step.start;
+        // The charge is limited, so that compaction keeps a quarter of the time.
+        let paced = traffic
+            .paced_time
+            .saturating_sub(before.paced_time)
+            .min(took);
+        let by_load = (took + paced) * if is_busy { 2 } else { 0 };
         let nanos = bytes
             .saturating_mul(1_000_000_000)
             .checked_div(self.bytes_per_second);
@@ -86,7 +96,7 @@ impl Pacer {
             self.next = step.start;
         }
         self.next += by_limit.max(by_load);
-        self.next
+        self.next.max(step.end)
     }
 }
 
@@ -104,6 +114,7 @@ mod tests {
             let traffic = Traffic {
                 applied_bytes: 0,
                 fetched_bytes: fetched_bytes(step),
+                paced_time: Duration::ZERO,
             };
             let end = now + STEP;
             now = pacer.next_step_at(now..end, 1_000, traffic);
@@ -129,7 +140,7 @@ mod tests {
             }
             let traffic = Traffic {
                 applied_bytes: step + 1,
-                fetched_bytes: 0,
+                ..Traffic::default()
             };
             now = pacer.next_step_at(now..end, 1_000, traffic);
             now - end

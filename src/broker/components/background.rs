@@ -80,7 +80,9 @@ impl BrokerComponents {
             tuning,
             stopping.clone(),
         ));
-        tasks.spawn(cleaner.run(stopping.clone()));
+        for _ in 0..cleaner.threads {
+            tasks.spawn(Arc::clone(&cleaner).run(stopping.clone()));
+        }
 
         let repair = Arc::clone(&partitions.replica_repair);
         let (controller, replicas) = (Arc::clone(controller), Arc::clone(replicas));
@@ -99,6 +101,7 @@ impl BrokerComponents {
         ));
         tasks.spawn(scrub.run(stopping.clone()));
 
+        partitions.flusher.pace_deletions(&partitions.journal);
         tasks.spawn(wal::run_cleanup(
             Arc::clone(&partitions.flusher),
             stopping.clone(),
