@@ -12,6 +12,7 @@
 
 #[cfg(feature = "interleave")]
 mod interleave;
+pub mod left_right;
 
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
@@ -72,6 +73,8 @@ pub mod order {
         Queue,
         /// A partition's state machine.
         Partition,
+        /// Held while both copies of a value are updated (`base/sync/left_right`).
+        LeftRightWriter,
         /// The controller's state machine, which holds the cluster metadata.
         Controller,
         /// The failure detector.
@@ -210,11 +213,7 @@ impl<T, P: Rank> Mutex<T, P> {
     #[track_caller]
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T, P>> {
         let held = held::take::<P>();
-        let inner = match self.inner.try_lock() {
-            Ok(inner) => inner,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return None,
-        };
+        let inner = if_acquired(self.inner.try_lock())?;
         check::<P>(&self.broken);
         Some(MutexGuard {
             inner,
@@ -310,6 +309,15 @@ impl<T, P: Rank> RwLock<T, P> {
         ReadGuard { inner, _held: held }
     }
 
+    /// Acquires the read lock, unless that would block.
+    #[track_caller]
+    fn try_read(&self) -> Option<ReadGuard<'_, T, P>> {
+        let held = held::take::<P>();
+        let inner = if_acquired(self.inner.try_read())?;
+        check::<P>(&self.broken);
+        Some(ReadGuard { inner, _held: held })
+    }
+
     /// Acquires the write lock, blocking while another thread holds the lock.
     ///
     /// # Panics
@@ -399,13 +407,18 @@ fn acquire<G>(
     if interleave::is_exploring() {
         return wait().unwrap_or_else(PoisonError::into_inner);
     }
-    match at_once() {
-        Ok(guard) => guard,
-        Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-        Err(TryLockError::WouldBlock) => {
-            let _waits = threads::waits();
-            wait().unwrap_or_else(PoisonError::into_inner)
-        }
+    if let Some(guard) = if_acquired(at_once()) {
+        return guard;
+    }
+    let _waits = threads::waits();
+    wait().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn if_acquired<G>(attempt: std::sync::TryLockResult<G>) -> Option<G> {
+    match attempt {
+        Ok(guard) => Some(guard),
+        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+        Err(TryLockError::WouldBlock) => None,
     }
 }
 

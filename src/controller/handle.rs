@@ -36,6 +36,7 @@ use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
 use crate::pacing::{BroadcastPacer, conflict_backoff};
+use crate::shared_metadata::SharedMetadata;
 
 /// Notifies this broker's tasks when the controller applies entries.
 #[derive(Debug)]
@@ -144,12 +145,19 @@ struct ProducerIds {
     end: i64,
 }
 
+/// The state machine that the controller group was opened with.
+enum Machine {
+    Shared(Arc<SharedMetadata>),
+    /// Only for users of the library who call [`ControllerHandle::new`].
+    Locked(Arc<StateMutex<ClusterMetadata, order::Controller>>),
+}
+
 /// The interface through which the rest of the broker accesses the controller.
 pub struct ControllerHandle {
     /// The inputs of the balancer's latest run on this broker.
     pub balancer_inputs: StateMutex<BalancerInputs>,
     group: Arc<Group>,
-    machine: Arc<StateMutex<ClusterMetadata, order::Controller>>,
+    machine: Machine,
     wake: Arc<ControllerObserver>,
     order: Arc<Mutex<()>>,
     /// Held while this broker computes a change and forwards it to the leader.
@@ -172,6 +180,29 @@ impl ControllerHandle {
         machine: Arc<StateMutex<ClusterMetadata, order::Controller>>,
         wake: Arc<ControllerObserver>,
 
+        broker: BrokerId,
+        fixed: Values,
+    ) -> Self {
+        Self::with_machine(group, Machine::Locked(machine), wake, broker, fixed)
+    }
+
+    /// Like [`Self::new`], but reads never wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_shared_metadata(
+        group: Group,
+        metadata: Arc<SharedMetadata>,
+        wake: Arc<ControllerObserver>,
+        broker: BrokerId,
+        fixed: Values,
+    ) -> Self {
+        Self::with_machine(group, Machine::Shared(metadata), wake, broker, fixed)
+    }
+
+    fn with_machine(
+        group: Group,
+        machine: Machine,
+        wake: Arc<ControllerObserver>,
         broker: BrokerId,
         fixed: Values,
     ) -> Self {
@@ -246,10 +277,20 @@ impl ControllerHandle {
         self.group.log()
     }
 
-    /// Calls `read` with the committed state. `read` runs under the controller lock and must be
-    /// fast.
+    /// Calls `read` with the committed state. `read` runs under the shared controller lock, so it
+    /// delays metadata changes but no other reader.
     pub fn read<T>(&self, read: impl FnOnce(&ClusterMetadata) -> T) -> T {
-        read(&self.machine.lock())
+        let (shared, locked);
+        read(match &self.machine {
+            Machine::Shared(metadata) => {
+                shared = metadata.read();
+                &shared
+            }
+            Machine::Locked(metadata) => {
+                locked = metadata.lock();
+                &locked
+            }
+        })
     }
 
     /// Looks up a topic's id by name.

@@ -11,6 +11,7 @@ use ottla_base::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, ReplicaId};
 use ottla_base::sync::Mutex;
 use ottla_config::Config;
 use ottla_controller::handle::{ControllerHandle, ControllerObserver};
+use ottla_controller::shared_metadata::SharedMetadata;
 use ottla_flush::Flusher;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::{Disk, Lane, Open};
@@ -199,6 +200,7 @@ pub(crate) async fn controller(
     } else {
         BTreeSet::new()
     };
+    let metadata = SharedMetadata::new(std::mem::take(&mut *opened.machine.lock()));
     let group = Group::open(GroupConfig {
         me,
         initial_voters: founders,
@@ -208,7 +210,7 @@ pub(crate) async fn controller(
         journal: Arc::clone(journal),
         flusher: Arc::clone(flusher),
         page_cache: false,
-        machine: Arc::clone(&opened.machine) as _,
+        machine: Arc::clone(&metadata) as _,
         checkpoint: opened.recovered.checkpoint,
         observer: Arc::clone(&wake) as _,
         snapshots: SnapshotSource::Latest,
@@ -233,7 +235,7 @@ pub(crate) async fn controller(
         node.began_term(PartitionId::CONTROLLER, term);
     }
     let values = crate::topic_defaults::file_values(config);
-    let handle = ControllerHandle::new(group, opened.machine, wake, broker, values);
+    let handle = ControllerHandle::with_shared_metadata(group, metadata, wake, broker, values);
     if has_others {
         return Ok(handle);
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
+use ottla_controller::shared_metadata::run_blocking;
 use ottla_rpc::calls;
 use ottla_state::metadata::balance::{
     Availability, BalancerInputs, DiskReport, Goal, LOW_USAGE_PERCENT, Move,
@@ -82,7 +83,7 @@ impl Reassignment {
         self.controller.balancer_inputs.lock().clone_from(&inputs);
 
         let decide = |controller: &ClusterMetadata| {
-            let moves = controller.plan_balance(&inputs);
+            let moves = run_blocking(|| controller.plan_balance(&inputs));
             let records = moves.iter().map(Move::record).collect();
             Ok::<_, Infallible>((records, moves))
         };

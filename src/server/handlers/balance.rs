@@ -1,6 +1,7 @@
 //! OttlaBalance: explains the balancer's next moves, and changes its settings.
 
 use ottla_base::ids::{BrokerId, ReplicaId};
+use ottla_controller::shared_metadata::run_blocking;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::balance::{BalanceProblem, ManualTopic, PlannedMove};
 use ottla_protocol::messages::{OttlaBalanceRequest, OttlaBalanceResponse};
@@ -67,7 +68,10 @@ async fn balance(
         .map(|it| it.broker)
         .collect();
     let inputs = controller.balancer_inputs.lock().clone();
-    Ok(controller.read(|cluster| response(cluster, cluster.explain_balance(&inputs, &voters))))
+    Ok(controller.read(|cluster| {
+        let explanation = run_blocking(|| cluster.explain_balance(&inputs, &voters));
+        response(cluster, explanation)
+    }))
 }
 
 fn response(cluster: &ClusterMetadata, report: BalanceReport) -> OttlaBalanceResponse {

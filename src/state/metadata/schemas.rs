@@ -15,6 +15,14 @@ impl ClusterMetadata {
         &self.schemas
     }
 
+    /// Makes equal copies of the metadata share their registries, which can be large and whose
+    /// schemas are cached by address. The first copy fills `shared`.
+    #[doc(hidden)]
+    pub fn share_schemas(&mut self, shared: &mut Option<[Arc<SchemaStore>; 2]>) {
+        let own = || [&self.schemas, &self.staged_schemas].map(Arc::clone);
+        [self.schemas, self.staged_schemas] = shared.get_or_insert_with(own).clone();
+    }
+
     /// Checks that the cluster version supports the schema registry.
     ///
     /// # Errors
