@@ -20,7 +20,7 @@ impl Node {
         let next = now + USE_REPORT_INTERVAL;
         lease.report_use_at.store(next.as_secs(), Relaxed);
         if self.note_group_use(lease.group) {
-            let voters = self.voters.lock().get(&lease.group).cloned();
+            let voters = self.voters.read().get(&lease.group).cloned();
             let brokers: Vec<BrokerId> = voters.iter().flatten().map(|it| it.broker).collect();
             self.request_election(lease.group, &brokers);
         }

@@ -25,7 +25,7 @@ impl Node {
     pub fn follower_version(&self, now: Instant) -> Option<FollowerVersion> {
         let uptime = now.saturating_duration_since(self.born);
         Some(FollowerVersion {
-            leadership: self.liveness().leadership_version(self.now())?,
+            leadership: self.read_liveness().leadership_version(self.now())?,
             period: uptime.as_secs() / RECHECK_INTERVAL.as_secs(),
         })
     }
@@ -43,8 +43,8 @@ impl Node {
     pub fn in_sync_term(&self, group: PartitionId) -> Option<Term> {
         let replica = self.groups().here(group)?;
         let (me, state) = (replica.replica(), replica.standing());
-        let is_voter = self.voters.lock().get(&group)?.contains(&me);
-        let liveness = self.liveness();
+        let is_voter = self.voters.read().get(&group)?.contains(&me);
+        let liveness = self.read_liveness();
         let (leader, term) = liveness.leader(group)?;
         let follows = leader != self.me && (state.voted_for.broker, state.term) == (leader, term);
         let is_in_sync = !liveness.behind(group).contains(&self.me);
@@ -56,11 +56,11 @@ impl Node {
     #[must_use]
     pub fn in_sync_followers(&self, group: PartitionId, brokers: &[BrokerId]) -> Vec<ReplicaId> {
         let mut found: Vec<ReplicaId> = Vec::new();
-        if let Some(voters) = self.voters.lock().get(&group) {
+        if let Some(voters) = self.voters.read().get(&group) {
             found.extend(voters.iter().filter(|it| brokers.contains(&it.broker)));
         }
         if !found.is_empty() {
-            let liveness = self.liveness();
+            let liveness = self.read_liveness();
             let (lagging, now) = (liveness.behind(group), self.now());
             found.retain(|it| {
                 !lagging.contains(&it.broker) && liveness.is_followed_by(group, it.broker, now)

@@ -49,7 +49,7 @@ impl Node {
     /// Returns this broker's health, or what another one has last reported.
     #[must_use]
     pub fn health(&self, broker: BrokerId) -> BrokerHealth {
-        let mut health = self.liveness().health(broker);
+        let mut health = self.read_liveness().health(broker);
         // Below cluster version 12, only this is reported.
         health.is_disk_full |= health == BrokerHealth::default() && self.full_disks.is_full(broker);
         health
@@ -64,7 +64,7 @@ impl Node {
     /// Returns whether this broker is degraded, and its peers may be able to replace it.
     #[must_use]
     pub fn is_being_replaced(&self) -> bool {
-        self.is_degraded() && self.has_peers() && !self.liveness().are_most_degraded()
+        self.is_degraded() && self.has_peers() && !self.read_liveness().are_most_degraded()
     }
 
     /// Records that a request has waited in vain for a lease. Responses are sent in order, so the

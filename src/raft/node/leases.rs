@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use ottla_base::ids::{PartitionId, Term};
-use ottla_base::sync::{Mutex, MutexGuard, order};
+use ottla_base::sync::{ReadGuard, RwLock, WriteGuard, order};
 
 use crate::liveness::Liveness;
 
@@ -49,7 +49,7 @@ struct PublishedValidity {
 
 /// The failure detector, and the part of its state that can be read without its lock.
 pub(super) struct SharedLiveness {
-    liveness: Mutex<Liveness, order::Liveness>,
+    liveness: RwLock<Liveness, order::Liveness>,
     published: Box<PublishedValidity>,
 }
 
@@ -57,7 +57,7 @@ impl SharedLiveness {
     pub(super) fn new(liveness: Liveness) -> Self {
         let (generation, deadline) = liveness.lease_validity();
         Self {
-            liveness: Mutex::new(liveness),
+            liveness: RwLock::new(liveness),
             published: Box::new(PublishedValidity {
                 generation: AtomicU64::new(generation),
                 deadline_nanos: AtomicU64::new(nanos(deadline)),
@@ -68,9 +68,14 @@ impl SharedLiveness {
     #[track_caller]
     pub(super) fn lock(&self) -> LivenessGuard<'_> {
         LivenessGuard {
-            liveness: self.liveness.lock(),
+            liveness: self.liveness.write(),
             published: &self.published,
         }
+    }
+
+    #[track_caller]
+    pub(super) fn read(&self) -> ReadGuard<'_, Liveness, order::Liveness> {
+        self.liveness.read()
     }
 
     /// Returns the current generation, or `None` if the deadline has passed.
@@ -89,9 +94,9 @@ impl SharedLiveness {
     }
 }
 
-/// The guard of the failure detector's lock. Publishes the generation and deadline when dropped.
+/// The failure detector's exclusive guard. Publishes the generation and deadline when dropped.
 pub(super) struct LivenessGuard<'a> {
-    liveness: MutexGuard<'a, Liveness, order::Liveness>,
+    liveness: WriteGuard<'a, Liveness, order::Liveness>,
     published: &'a PublishedValidity,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
-use ottla_base::sync::{Mutex, MutexGuard, order};
+use ottla_base::sync::{Mutex, MutexGuard, ReadGuard, RwLock, order};
 use ottla_log::disk::Disk;
 use ottla_state::metadata::PartitionScope;
 use rand::rngs::StdRng;
@@ -83,7 +83,7 @@ pub struct Node {
     /// The disk-full status of each broker.
     pub full_disks: FullDisks,
     /// The voters of each group with a local replica, including both sets during joint consensus.
-    pub(super) voters: Mutex<BTreeMap<PartitionId, Box<[ReplicaId]>>>,
+    pub(super) voters: RwLock<BTreeMap<PartitionId, Box<[ReplicaId]>>>,
     pub(super) peers: Arc<Peers>,
     /// When each peer's address was last logged as reaching a broker of another cluster.
     pub(super) foreign_logged_at: Mutex<BTreeMap<BrokerId, Instant>>,
@@ -120,7 +120,7 @@ impl Node {
             Notify::new(),
             Mutex::default(),
         );
-        let (voters, work) = (Mutex::default(), Handle::try_current().ok());
+        let (voters, work) = (RwLock::default(), Handle::try_current().ok());
         let node = Arc::new(Self {
             me,
             flaws,
@@ -229,7 +229,7 @@ impl Node {
     /// Returns the current term if the local replica is the group's leader and may serve reads.
     #[must_use]
     pub fn serving(&self, group: PartitionId) -> Option<Term> {
-        self.serving_now(&self.liveness(), group)
+        self.serving_now(&self.read_liveness(), group)
     }
 
     /// Like [`Node::serving`], but takes no lock while the cached lease is valid. `now` must not be
@@ -238,6 +238,11 @@ impl Node {
     pub fn serving_cached(&self, lease: &CachedLease, now: Instant) -> Option<Term> {
         let now = now.saturating_duration_since(self.born);
         self.liveness.cached_term(lease, now).or_else(|| {
+            // A follower has no lease to cache, so it needs no exclusive lock unless the deadline
+            // has to be replaced.
+            if self.liveness.generation(now).is_some() {
+                self.read_liveness().claimed_in(lease.group)?;
+            }
             let mut liveness = self.liveness();
             let now = self.now();
             liveness.replace_expired_lease_deadline(now);
@@ -291,7 +296,7 @@ impl Node {
     /// Returns whether this broker has seen a leader for the group since it started.
     #[must_use]
     pub fn has_seen_leader(&self, group: PartitionId) -> bool {
-        self.liveness().was_led(group)
+        self.read_liveness().was_led(group)
     }
 
     /// Returns the highest term in which a group is known to have had a leader.
@@ -315,12 +320,12 @@ impl Node {
     /// Returns whether a broker is reachable.
     #[must_use]
     pub fn is_alive(&self, broker: BrokerId) -> bool {
-        self.liveness().is_alive(broker)
+        self.read_liveness().is_alive(broker)
     }
 
     /// Returns whether the brokers of all of a group's voters are reachable.
     pub(crate) fn all_voters_reachable(&self, group: PartitionId) -> bool {
-        let voters = self.voters.lock().get(&group).cloned();
+        let voters = self.voters.read().get(&group).cloned();
         voters
             .iter()
             .flatten()
@@ -336,7 +341,7 @@ impl Node {
     /// Returns the peers for which [`Node::is_alive`] holds.
     #[must_use]
     pub fn alive(&self) -> BTreeSet<BrokerId> {
-        let liveness = self.liveness();
+        let liveness = self.read_liveness();
         liveness
             .peers()
             .filter(|peer| liveness.is_alive(*peer))
@@ -347,7 +352,7 @@ impl Node {
     #[must_use]
     pub fn reported_alive(&self) -> BTreeSet<BrokerId> {
         let now = self.now();
-        let liveness = self.liveness();
+        let liveness = self.read_liveness();
         liveness
             .peers()
             .filter(|peer| liveness.is_reported_alive(*peer, now))
@@ -400,6 +405,10 @@ impl Node {
         self.liveness.lock()
     }
 
+    pub(super) fn read_liveness(&self) -> ReadGuard<'_, Liveness, order::Liveness> {
+        self.liveness.read()
+    }
+
     fn began(&self) -> MutexGuard<'_, BegunTerms, order::Began> {
         self.began.lock()
     }
@@ -446,7 +455,7 @@ impl Node {
     /// Removes a replica that was closed.
     pub fn close(&self, group: PartitionId) {
         self.groups.remove(group);
-        self.voters.lock().remove(&group);
+        self.voters.write().remove(&group);
         let mut began = self.began();
         began.remove(&group);
         self.handed_over.lock().remove(&group);
@@ -474,7 +483,7 @@ impl Node {
 
     fn note_voters(&self, group: PartitionId, voters: &[BTreeSet<ReplicaId>]) {
         let all: BTreeSet<ReplicaId> = voters.iter().flatten().copied().collect();
-        self.voters.lock().insert(group, all.into_iter().collect());
+        self.voters.write().insert(group, all.into_iter().collect());
     }
 
     /// Records that the local replica has applied the first entry of `term`, and claims the group
@@ -546,7 +555,7 @@ impl Node {
     /// Returns a group's leader and its term, based on the heartbeats that this broker receives.
     #[must_use]
     pub fn leader(&self, group: PartitionId) -> Option<(BrokerId, Term)> {
-        self.liveness().leader(group)
+        self.read_liveness().leader(group)
     }
 
     /// Returns the leader to report to clients, including a leader that only another broker can
@@ -557,7 +566,7 @@ impl Node {
         // noticed the closed connections.
         self.peers.look_for_ended();
         let now = self.now();
-        self.liveness().leader_for_clients(group, now)
+        self.read_liveness().leader_for_clients(group, now)
     }
 
     /// Returns a value that changes with any group's leader, lease or lagging voters, and with any
@@ -566,21 +575,21 @@ impl Node {
     pub fn leadership_version(&self) -> Option<crate::liveness::LeadershipVersion> {
         self.peers.look_for_ended();
         let now = self.now();
-        self.liveness().leadership_version(now)
+        self.read_liveness().leadership_version(now)
     }
 
     /// Returns whether a broker is reachable, either directly or according to another broker.
     #[must_use]
     pub fn is_reported_alive(&self, broker: BrokerId) -> bool {
         let now = self.now();
-        self.liveness().is_reported_alive(broker, now)
+        self.read_liveness().is_reported_alive(broker, now)
     }
 
     /// Returns whether this broker holds the leader lease for a group and may serve reads.
     #[must_use]
     pub fn has_lease(&self, group: PartitionId) -> bool {
         let now = self.now();
-        self.liveness().has_lease(group, now)
+        self.read_liveness().has_lease(group, now)
     }
 
     /// Handles a peer's heartbeat and returns the acknowledgment.
@@ -635,7 +644,7 @@ impl Node {
     /// Returns the brokers of a group's lagging voters, as reported by the group's leader.
     #[must_use]
     pub fn behind(&self, group: PartitionId) -> Vec<BrokerId> {
-        self.liveness().behind(group)
+        self.read_liveness().behind(group)
     }
 
     pub(super) fn due(&self) -> Vec<Due> {

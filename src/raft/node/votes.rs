@@ -67,7 +67,7 @@ impl VotePolicy for Node {
     }
 
     fn votes(&self, group: PartitionId, replica: ReplicaId) -> bool {
-        let voters = self.voters.lock();
+        let voters = self.voters.read();
         voters
             .get(&group)
             .is_none_or(|voters| voters.contains(&replica))
