@@ -11,14 +11,16 @@
 //! - The epoch wraps from its maximum to 1, because 0 opens a session and -1 closes it.
 //!
 //! The current time is passed in as an argument, and no function in this module waits. Lock order:
-//! the cache, then a session.
+//! the cache, then a session. Only opening and closing a session lock the cache exclusively.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ottla_base::ids::TopicId;
-use ottla_base::sync::{Mutex, order};
+use ottla_base::sync::{Mutex, RwLock, order};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::value::Text;
@@ -36,6 +38,8 @@ pub const EVICTION_AGE: Duration = Duration::from_secs(120);
 /// The maximum number of partitions across all sessions, which use about 250 MB. Beyond this limit,
 /// clients get no session.
 pub const PARTITIONS_MAX: usize = 1 << 20;
+/// How long a full cache refuses sessions without looking for one to evict again.
+const REFUSAL_TIME: Duration = Duration::from_secs(1);
 /// The session id that means "no session".
 const NO_SESSION: i32 = 0;
 /// The epoch of a request that opens a session.
@@ -134,7 +138,7 @@ enum FetchKind {
 /// The broker's fetch sessions.
 #[derive(Debug)]
 pub struct FetchSessionCache {
-    cache: Mutex<Cache, order::Sessions>,
+    cache: RwLock<Cache, order::Sessions>,
 }
 
 #[derive(Debug)]
@@ -147,10 +151,15 @@ struct Cache {
     by_last_use: BTreeSet<(Instant, i32)>,
     /// The ids of the established sessions, by number of partitions.
     established_by_size: BTreeSet<(usize, i32)>,
+    /// The sessions whose place in these two orders is outdated.
+    used: Mutex<Vec<i32>>,
+    /// When no session could last be evicted, and the size of the session that was refused.
+    refused: Option<(Instant, usize)>,
     /// The total number of partitions across all sessions.
-    partitions: usize,
+    partitions: AtomicUsize,
 }
 
+/// A session, with its last use and size as of [`Cache::update_eviction_order`].
 #[derive(Debug)]
 struct CacheEntry {
     session: Arc<Mutex<FetchSession>>,
@@ -173,6 +182,8 @@ struct FetchSession {
     /// The epoch that the next request must have.
     epoch: i32,
     uses_ids: bool,
+    /// The time of the last request, unless the eviction order reflects it.
+    used_at: Option<Instant>,
     places: HashMap<PartitionKey, usize>,
     in_order: BTreeMap<usize, CachedPartition>,
     next_place: usize,
@@ -200,13 +211,15 @@ impl FetchSessionCache {
     pub fn new(slots: usize, seed: u64) -> Self {
         let random = StdRng::seed_from_u64(seed);
         Self {
-            cache: Mutex::new(Cache {
+            cache: RwLock::new(Cache {
                 slots,
                 random,
                 sessions: BTreeMap::new(),
                 by_last_use: BTreeSet::new(),
                 established_by_size: BTreeSet::new(),
-                partitions: 0,
+                used: Mutex::default(),
+                refused: None,
+                partitions: AtomicUsize::new(0),
             }),
         }
     }
@@ -214,7 +227,7 @@ impl FetchSessionCache {
     /// Returns the number of sessions.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.cache.lock().sessions.len()
+        self.cache.read().sessions.len()
     }
 
     /// Starts a fetch request. Returns the handle needed to finish the request, and the partitions
@@ -244,7 +257,7 @@ impl FetchSessionCache {
     ) -> Result<(PendingFetch, Vec<(PartitionKey, FetchPosition)>), ErrorCode> {
         if ask.session_epoch == OPEN_EPOCH || ask.session_epoch == CLOSE_EPOCH {
             if ask.session_id != NO_SESSION {
-                self.cache.lock().remove(ask.session_id);
+                self.cache.write().remove(ask.session_id);
             }
             let kind = match ask.session_epoch {
                 CLOSE_EPOCH => FetchKind::Sessionless,
@@ -255,13 +268,19 @@ impl FetchSessionCache {
             return Ok((PendingFetch(kind), without_duplicates(ask.wanted)));
         }
 
-        let found = self.cache.lock().advance_session(ask, now)?;
+        let id = ask.session_id;
+        let found = self.cache.read().advance_session(ask, now)?;
+        if !matches!(found, SessionUpdate::Next { .. }) {
+            self.cache.write().remove(id);
+        }
         match found {
+            // The client will request a new session, be denied one, and fetch without a session.
+            SessionUpdate::TooLarge => Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND),
             SessionUpdate::Closed(wanted) => Ok((
                 PendingFetch(FetchKind::Sessionless),
                 without_duplicates(wanted),
             )),
-            SessionUpdate::Next { id, epoch, session } => Ok((
+            SessionUpdate::Next { epoch, session } => Ok((
                 PendingFetch(FetchKind::Incremental { id, epoch, session }),
                 Vec::new(),
             )),
@@ -296,7 +315,10 @@ impl FetchSessionCache {
         match ticket.0 {
             FetchKind::Sessionless => done(NO_SESSION, answers),
             FetchKind::Open { uses_ids } => {
-                done(self.cache.lock().open(uses_ids, &answers, now), answers)
+                if self.cache.read().refuses(answers.len(), now) {
+                    return done(NO_SESSION, answers);
+                }
+                done(self.cache.write().open(uses_ids, &answers, now), answers)
             }
             FetchKind::Incremental { id, epoch, session } => {
                 let mut session = session.lock();
@@ -322,10 +344,11 @@ impl FetchSessionCache {
 }
 
 enum SessionUpdate {
-    /// The session was closed because it has no partitions left.
+    /// The session must be closed because it has no partitions left.
     Closed(Vec<(PartitionKey, FetchPosition)>),
+    /// The session must be closed because the cache has too many partitions.
+    TooLarge,
     Next {
-        id: i32,
         epoch: i32,
         session: Arc<Mutex<FetchSession>>,
     },
@@ -333,14 +356,14 @@ enum SessionUpdate {
 
 impl Cache {
     fn advance_session(
-        &mut self,
+        &self,
         ask: SessionRequest,
         now: Instant,
     ) -> Result<SessionUpdate, ErrorCode> {
         let id = ask.session_id;
         let slot = self
             .sessions
-            .get_mut(&id)
+            .get(&id)
             .ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         let shared = Arc::clone(&slot.session);
         let mut session = shared.lock();
@@ -351,55 +374,76 @@ impl Cache {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
 
+        let before = session.places.len();
         session.update(&ask.wanted, &ask.forgotten);
-        if session.places.is_empty() {
-            self.remove(id);
-            return Ok(SessionUpdate::Closed(ask.wanted));
-        }
-
-        let size_before = slot.established_size();
-        self.by_last_use.remove(&(slot.last_used, id));
-        self.by_last_use.insert((now, id));
-        slot.last_used = now;
-        self.partitions = self.partitions - slot.partitions + session.places.len();
-        slot.partitions = session.places.len();
-        let size = slot.established_size();
-        if size != size_before {
-            if let Some(size) = size_before {
-                self.established_by_size.remove(&(size, id));
+        let size = session.places.len();
+        if size < before {
+            self.partitions.fetch_sub(before - size, Relaxed);
+        } else if size > before {
+            let added = size - before;
+            if self.partitions.fetch_add(added, Relaxed) + added > PARTITIONS_MAX {
+                return Ok(SessionUpdate::TooLarge);
             }
-            self.established_by_size.extend(size.map(|size| (size, id)));
         }
-        if self.partitions > PARTITIONS_MAX {
-            // The client will request a new session, be denied one, and fetch without a session.
-            self.remove(id);
-            return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+        if size == 0 {
+            return Ok(SessionUpdate::Closed(ask.wanted));
         }
 
         session.epoch = next_epoch(session.epoch);
         let epoch = session.epoch;
+        let is_listed = session.used_at.replace(now).is_some();
         drop(session);
+        if !is_listed {
+            self.used.lock().push(id);
+        }
         Ok(SessionUpdate::Next {
-            id,
             epoch,
             session: shared,
         })
     }
 
+    fn update_eviction_order(&mut self) {
+        let used = std::mem::take(&mut *self.used.lock());
+        for id in used {
+            let Some(slot) = self.sessions.get_mut(&id) else {
+                continue;
+            };
+            self.by_last_use.remove(&(slot.last_used, id));
+            self.established_by_size.remove(&(slot.partitions, id));
+
+            let mut session = slot.session.lock();
+            slot.last_used = session.used_at.take().unwrap_or(slot.last_used);
+            slot.partitions = session.places.len();
+            self.by_last_use.insert((slot.last_used, id));
+            self.established_by_size
+                .extend(slot.established_size().map(|size| (size, id)));
+        }
+    }
+
     fn remove(&mut self, id: i32) {
         if let Some(slot) = self.sessions.remove(&id) {
-            self.partitions -= slot.partitions;
+            *self.partitions.get_mut() -= slot.session.lock().places.len();
             self.by_last_use.remove(&(slot.last_used, id));
             self.established_by_size.remove(&(slot.partitions, id));
         }
     }
 
+    /// Returns whether a new session of this size is refused without an attempt to evict another.
+    fn refuses(&self, partitions: usize, now: Instant) -> bool {
+        let is_repeated = |(at, size)| now.duration_since(at) < REFUSAL_TIME && partitions <= size;
+        self.partitions.load(Relaxed) + partitions > PARTITIONS_MAX
+            || (self.sessions.len() >= self.slots && self.refused.is_some_and(is_repeated))
+    }
+
     /// Creates a session and returns its id, or 0 if the cache is full.
     fn open(&mut self, uses_ids: bool, answers: &[PartitionFetchResult], now: Instant) -> i32 {
-        if self.partitions + answers.len() > PARTITIONS_MAX {
+        if self.refuses(answers.len(), now) {
             return NO_SESSION;
         }
+        // Also needed while slots are free, so that closed sessions do not accumulate in `used`.
+        self.update_eviction_order();
         if self.sessions.len() >= self.slots && !self.evict(answers.len(), now) {
+            self.refused = Some((now, answers.len()));
             return NO_SESSION;
         }
 
@@ -419,8 +463,8 @@ impl Cache {
                 break id;
             }
         };
+        *self.partitions.get_mut() += session.places.len();
         let session = Arc::new(Mutex::new(session));
-        self.partitions += answers.len();
         self.by_last_use.insert((now, id));
         self.sessions.insert(
             id,
@@ -457,6 +501,7 @@ impl FetchSession {
         Self {
             epoch,
             uses_ids,
+            used_at: None,
             places: HashMap::new(),
             in_order: BTreeMap::new(),
             next_place: 0,

@@ -1,6 +1,8 @@
 use bytes::Bytes;
+use ottla_base::sync::explore;
 use ottla_protocol::value::Records;
 use ottla_replica::watermarks::PublishedWatermarks;
+use shuttle::thread;
 
 use super::*;
 
@@ -256,7 +258,7 @@ fn a_session_is_removed_when_closed_replaced_or_emptied() {
 fn an_epoch_wraps_to_one() {
     let (sessions, now) = (FetchSessionCache::new(10, 1), Instant::now());
     let id = open(&sessions, &[0], now);
-    let session = Arc::clone(&sessions.cache.lock().sessions[&id].session);
+    let session = Arc::clone(&sessions.cache.read().sessions[&id].session);
     session.lock().epoch = i32::MAX;
     assert!(
         sessions
@@ -328,14 +330,32 @@ fn the_eviction_order_follows_sessions_that_are_used_resized_and_closed() {
     assert_eq!(open(&sessions, &[0, 1], later), 0);
 
     let new = open(&sessions, &[0, 1, 2], later);
-    assert!(!sessions.cache.lock().sessions.contains_key(&other));
+    assert!(!sessions.cache.read().sessions.contains_key(&other));
     for id in [grown, new] {
         assert_eq!(fetch(session_request(id, -1, &[], &[])), ErrorCode::NONE);
     }
-    let cache = sessions.cache.lock();
+    let cache = sessions.cache.read();
     assert_eq!(cache.sessions.len(), 0);
     assert_eq!(cache.by_last_use.len(), 0);
     assert_eq!(cache.established_by_size.len(), 0);
+}
+
+#[test]
+fn an_idle_session_is_either_used_or_evicted_in_every_interleaving() {
+    explore(|| {
+        let (sessions, start) = (Arc::new(FetchSessionCache::new(1, 1)), Instant::now());
+        let id = open(&sessions, &[0], start);
+        let later = start + 2 * EVICTION_AGE;
+
+        let shared = Arc::clone(&sessions);
+        let grow = session_request(id, 1, &[1, 2], &[]);
+        let fetch = thread::spawn(move || shared.begin(grow, later).is_ok());
+        let is_evicted = open(&sessions, &[0, 1], later) != NO_SESSION;
+        assert_ne!(fetch.join().unwrap(), is_evicted);
+
+        let partitions = sessions.cache.read().partitions.load(Relaxed);
+        assert_eq!(partitions, if is_evicted { 2 } else { 3 });
+    });
 }
 
 #[test]
