@@ -12,6 +12,7 @@ use ottla_base::ids::TopicId;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_security::audit::Event;
 use ottla_state::access::{Acls, CLUSTER_NAME, Client, Operation, ResourceType};
+use ottla_state::metadata::ClusterMetadata;
 
 use crate::call::Call;
 use crate::checks::{checks, operations};
@@ -129,7 +130,16 @@ impl Call {
     /// Authorizes an operation on a topic given by id. If ACLs apply or auditing is on, an unknown
     /// id fails with `UNKNOWN_TOPIC_ID`.
     pub fn check_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), ErrorCode> {
-        if !self.is_restricted() && self.context.security.audit.is_none() {
+        // Only the audit log and a denial need a copy of the name.
+        let allows = |controller: &ClusterMetadata| {
+            controller.topic_by_id(id).is_some_and(|topic| {
+                let acls = &controller.access().acls;
+                acls.allows(self.client(), operation, ResourceType::Topic, &topic.name)
+            })
+        };
+        if self.context.security.audit.is_none()
+            && (!self.is_restricted() || self.context.controller.read(allows))
+        {
             return Ok(());
         }
         self.check_topic(

@@ -531,6 +531,7 @@ impl FetchSession {
             };
         }
         *self.topics.entry(key.topic.clone()).or_default() += 1;
+        self.places.insert(key.clone(), self.next_place);
         self.append(CachedPartition {
             key,
             want,
@@ -540,7 +541,6 @@ impl FetchSession {
     }
 
     fn append(&mut self, cached: CachedPartition) {
-        self.places.insert(cached.key.clone(), self.next_place);
         self.in_order.insert(self.next_place, cached);
         self.mark_unread(self.next_place);
         self.next_place += 1;
@@ -575,10 +575,6 @@ impl FetchSession {
         }
     }
 
-    fn find(&mut self, key: &PartitionKey) -> Option<&mut CachedPartition> {
-        self.in_order.get_mut(self.places.get(key)?)
-    }
-
     fn wanted(&self) -> Vec<(PartitionKey, FetchPosition)> {
         self.in_order
             .values()
@@ -598,9 +594,10 @@ impl FetchSession {
         let diverges = data.diverging_epoch.epoch >= 0;
         // The lookup always succeeds: the partition was read for this request, and the epoch check
         // shows that no other request has changed the session.
-        let Some(cached) = self.find(&answer.key) else {
+        let Some(place) = self.places.get_mut(&answer.key) else {
             return true;
         };
+        let cached = self.in_order.get_mut(place).expect("a place is in use");
         let moved = cached.told_high_watermark != data.high_watermark
             || cached.told_log_start != data.log_start_offset;
         cached.told_high_watermark = data.high_watermark;
@@ -611,10 +608,8 @@ impl FetchSession {
             cached.told_high_watermark = NOT_SENT;
         }
         if has_records {
-            let place = self.places.remove(&answer.key);
-            let cached = place
-                .and_then(|place| self.in_order.remove(&place))
-                .expect("it was found above");
+            let before = std::mem::replace(place, self.next_place);
+            let cached = self.in_order.remove(&before).expect("it was found above");
             self.append(cached);
         }
         has_records

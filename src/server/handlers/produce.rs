@@ -1,7 +1,7 @@
 //! Produce: runs the stateless checks on each batch and submits it to the partition leader, which
 //! runs the stateful checks. The response waits for the guarantee that `acks` requests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
@@ -55,6 +55,18 @@ enum ProduceOutcome {
     },
 }
 
+/// What the batches of one request share.
+struct RequestState<'a> {
+    acks: i16,
+    arrived: Instant,
+    samples: &'a BatchSampler,
+    admissions: TransactionVerification,
+    /// Whether the metadata has caught up, once a batch had an unknown schema.
+    caught_up: OnceCell<bool>,
+    /// Whether each broker that has been looked up is alive.
+    alive: BTreeMap<BrokerId, bool>,
+}
+
 /// Handles one Produce request: submits its batches in order, and reserves the reply's slot.
 ///
 /// # Errors
@@ -86,7 +98,8 @@ pub async fn handle(
         // The request's memory must stay reserved while its batches wait for an election.
         patience += call.context.node.timing().extend(ELECTION_WAIT_MAX);
     }
-    let deadline = (acks == -1 || call.context.node.has_peers()).then(|| Instant::now() + patience);
+    let arrived = Instant::now();
+    let deadline = (acks == -1 || call.context.node.has_peers()).then(|| arrived + patience);
     let allowed = request
         .transactional_id
         .as_ref()
@@ -110,7 +123,14 @@ pub async fn handle(
         None => TransactionVerification::default(),
     };
 
-    let caught_up = OnceCell::new();
+    let mut state = RequestState {
+        acks,
+        arrived,
+        samples,
+        admissions,
+        caught_up: OnceCell::new(),
+        alive: BTreeMap::new(),
+    };
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for (topic, found) in request
         .topic_data
@@ -135,18 +155,7 @@ pub async fn handle(
                         ErrorCode::INVALID_TOPIC_EXCEPTION,
                     )))
                 }
-                -1..=1 => {
-                    submit(
-                        call,
-                        found,
-                        partition,
-                        acks,
-                        samples,
-                        &admissions,
-                        &caught_up,
-                    )
-                    .await
-                }
+                -1..=1 => submit(call, found, partition, &mut state).await,
                 _ => ProduceOutcome::Known(Box::new(failed(
                     partition.index,
                     ErrorCode::INVALID_REQUIRED_ACKS,
@@ -290,12 +299,9 @@ async fn submit(
     call: &Call,
     topic: Result<TopicId, ErrorCode>,
     data: PartitionProduceData,
-    acks: i16,
-    samples: &BatchSampler,
-    admissions: &TransactionVerification,
-    caught_up: &OnceCell<bool>,
+    state: &mut RequestState<'_>,
 ) -> ProduceOutcome {
-    let index = data.index;
+    let (index, acks) = (data.index, state.acks);
     let known = |response| ProduceOutcome::Known(Box::new(response));
     let topic = match topic {
         Ok(topic) => topic,
@@ -311,24 +317,19 @@ async fn submit(
     };
 
     if acks != 0 {
-        replica.mark_in_use(Instant::now());
+        replica.mark_in_use(state.arrived);
     }
     let bytes = data
         .records
         .map(|records| records.into_bytes())
         .unwrap_or_default();
     let config = replica.config();
-    let needed = if acks == ALL {
-        required_replicas(call, id, config.min_insync_replicas)
-    } else {
-        0
-    };
     let checked = check(
         &config,
         call.version(),
         bytes,
         call.context.clock.now(),
-        samples,
+        state.samples,
     );
     if !checked
         .as_ref()
@@ -349,7 +350,7 @@ async fn submit(
             rules,
             &checked,
             limit,
-            caught_up,
+            &state.caught_up,
         ));
         if let Err(refused) = validation.await {
             if refused.is_retriable() {
@@ -365,7 +366,7 @@ async fn submit(
         ..
     } = checked;
 
-    let admission = match admissions.of(id, &header) {
+    let admission = match state.admissions.of(id, &header) {
         Ok(admission) => admission,
         Err(code) => {
             if code.is_retriable() {
@@ -374,7 +375,13 @@ async fn submit(
             return known(add_leader_hint(call, id, not_admitted(index, code)));
         }
     };
-    if needed > 1 && replica.term().is_some() && call.context.live_voters(id) < needed {
+    let (needed, are_alive) = match usize::try_from(config.min_insync_replicas) {
+        Ok(configured @ 2..) if acks == ALL => {
+            required_replicas(call, id, configured, &mut state.alive)
+        }
+        _ => (0, true),
+    };
+    if needed > 1 && !are_alive && replica.term().is_some() {
         replica.expect_retry(&header);
         return known(failed(index, ErrorCode::NOT_ENOUGH_REPLICAS));
     }
@@ -408,17 +415,24 @@ fn assigned_brokers(call: &Call, id: PartitionId) -> Vec<BrokerId> {
 }
 
 /// Returns the number of replicas that must have a batch: `min.insync.replicas`, capped at the
-/// replication factor.
-fn required_replicas(call: &Call, id: PartitionId, configured: i64) -> usize {
-    let configured = usize::try_from(configured).unwrap_or(0);
-    if configured <= 1 {
-        return configured;
-    }
-    configured.min(
-        call.context
-            .controller
-            .read(|controller| controller.replicas(id).map_or(0, <[_]>::len)),
-    )
+/// replication factor. Also returns whether that many voters are on live brokers.
+fn required_replicas(
+    call: &Call,
+    id: PartitionId,
+    configured: usize,
+    alive: &mut BTreeMap<BrokerId, bool>,
+) -> (usize, bool) {
+    let context = &call.context;
+    let is_alive = |broker: &BrokerId| {
+        *alive
+            .entry(*broker)
+            .or_insert_with(|| context.is_alive(*broker))
+    };
+    context.controller.read(|controller| {
+        let needed = configured.min(controller.replicas(id).map_or(0, <[_]>::len));
+        let live = controller.iter_holders(id).filter(is_alive);
+        (needed, live.take(needed).count() == needed)
+    })
 }
 
 /// Adds the current leader to a `NOT_LEADER_OR_FOLLOWER` response (KIP-951).

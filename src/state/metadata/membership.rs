@@ -57,9 +57,15 @@ impl ClusterMetadata {
     /// are still catching up, or whose copies were abandoned.
     #[must_use]
     pub fn holders(&self, partition: PartitionId) -> Vec<BrokerId> {
+        self.iter_holders(partition).collect()
+    }
+
+    /// Like [`Self::holders`], but does not allocate.
+    #[doc(hidden)]
+    pub fn iter_holders(&self, partition: PartitionId) -> impl Iterator<Item = BrokerId> {
         let moving = self.moving.get(&partition);
         self.reported_replicas(partition)
-            .filter(|replica| {
+            .filter(move |replica| {
                 moving.is_none_or(|it| {
                     !it.adding.contains(replica)
                         && it
@@ -69,7 +75,6 @@ impl ClusterMetadata {
                 })
             })
             .map(|it| it.broker)
-            .collect()
     }
 
     /// Returns the record that completes the reassignment requested at index `since`, given that
