@@ -10,6 +10,7 @@
 //! With the `interleave` feature, which only tests enable, locks that are created inside `explore`
 //! belong to a scheduler that explores thread interleavings.
 
+pub mod contention;
 #[cfg(feature = "interleave")]
 mod interleave;
 pub mod left_right;
@@ -40,6 +41,7 @@ pub mod order {
     macro_rules! in_order {
         ($($(#[$doc:meta])* $name:ident,)*) => {
             enum At { $($name,)* }
+            pub(super) const NAMES: &[&str] = &[$(stringify!($name),)*];
             $(
                 $(#[$doc])*
                 #[derive(Clone, Copy, Debug)]
@@ -196,7 +198,7 @@ impl<T, P: Rank> Mutex<T, P> {
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T, P> {
         let held = held::take::<P>();
-        let inner = acquire(|| self.inner.try_lock(), || self.inner.lock());
+        let inner = acquire(P::AT, || self.inner.try_lock(), || self.inner.lock());
         check::<P>(&self.broken);
         MutexGuard {
             inner,
@@ -304,7 +306,7 @@ impl<T, P: Rank> RwLock<T, P> {
     #[track_caller]
     pub fn read(&self) -> ReadGuard<'_, T, P> {
         let held = held::take::<P>();
-        let inner = acquire(|| self.inner.try_read(), || self.inner.read());
+        let inner = acquire(P::AT, || self.inner.try_read(), || self.inner.read());
         check::<P>(&self.broken);
         ReadGuard { inner, _held: held }
     }
@@ -325,7 +327,7 @@ impl<T, P: Rank> RwLock<T, P> {
     #[track_caller]
     pub fn write(&self) -> WriteGuard<'_, T, P> {
         let held = held::take::<P>();
-        let inner = acquire(|| self.inner.try_write(), || self.inner.write());
+        let inner = acquire(P::AT, || self.inner.try_write(), || self.inner.write());
         check::<P>(&self.broken);
         WriteGuard {
             inner,
@@ -396,9 +398,10 @@ impl<T, P: Rank> Drop for WriteGuard<'_, T, P> {
     }
 }
 
-/// Acquires a lock. If the lock is contended, records where this thread is waiting.
+/// Acquires a lock. If the lock is contended, records where this thread waits and for how long.
 #[track_caller]
 fn acquire<G>(
+    rank: u8,
     at_once: impl FnOnce() -> std::sync::TryLockResult<G>,
     wait: impl FnOnce() -> std::sync::LockResult<G>,
 ) -> G {
@@ -411,7 +414,7 @@ fn acquire<G>(
         return guard;
     }
     let _waits = threads::waits();
-    wait().unwrap_or_else(PoisonError::into_inner)
+    contention::measure_wait(rank, wait).unwrap_or_else(PoisonError::into_inner)
 }
 
 fn if_acquired<G>(attempt: std::sync::TryLockResult<G>) -> Option<G> {

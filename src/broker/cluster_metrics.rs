@@ -31,6 +31,8 @@ impl ClusterMetricsCollector {
     pub(super) async fn count(&self) {
         self.count_health();
         let node = &self.node;
+        let shards = node.peers().shard_busy_times();
+        self.metrics.contention.update(shards);
         let (brokers, topics, partitions) = self.controller.read(|controller| {
             let brokers: Vec<BrokerId> = controller.brokers().map(|(id, _)| id).collect();
             (

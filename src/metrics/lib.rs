@@ -9,6 +9,7 @@
 
 mod cluster;
 mod compaction;
+mod contention;
 mod deprecated_names;
 mod groups;
 mod health;
@@ -32,6 +33,7 @@ use std::time::Duration;
 
 pub use cluster::{ClusterStats, ReplicationLag};
 pub use compaction::{CompactionMetrics, CompactionStats};
+pub use contention::ContentionMetrics;
 pub use groups::{GroupPosition, GroupStats};
 pub use health::HealthMetrics;
 pub use http::{HttpMetrics, PortMetrics};
@@ -186,6 +188,9 @@ pub struct Metrics {
     pub racks: RackMetrics,
     /// The metrics of the write-ahead log's files.
     pub wal: WalMetrics,
+    /// The time spent waiting for locks and running shards.
+    #[doc(hidden)]
+    pub contention: ContentionMetrics,
     /// This broker's disk and links, and the cluster's rack violations.
     pub health: HealthMetrics,
     groups: Arc<groups::GroupCollector>,
@@ -338,6 +343,7 @@ impl Metrics {
             compaction: CompactionMetrics::register(&mut registry),
             http: HttpMetrics::register(&mut registry),
             wal: WalMetrics::register(&mut registry),
+            contention: ContentionMetrics::register(&mut registry),
             racks: RackMetrics::register(&mut registry),
             health: HealthMetrics::register(&mut registry),
             groups: collector(&mut registry),

@@ -25,7 +25,7 @@ use ottla_flush::round;
 use ottla_net::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::task::coop::unconstrained;
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep};
 
 /// The maximum number of polls in a round. It bounds how long a round delays its writes and the
 /// other tokio tasks on its thread.
@@ -47,6 +47,7 @@ pub(crate) struct Shard {
     flaws: Flaws,
     queue: Mutex<Queue, order::Wakeup>,
     polls: AtomicU64,
+    busy_nanos: AtomicU64,
 }
 
 #[derive(Default)]
@@ -81,6 +82,7 @@ impl Shard {
             flaws,
             queue: Mutex::default(),
             polls: AtomicU64::new(0),
+            busy_nanos: AtomicU64::new(0),
         })
     }
 
@@ -96,6 +98,11 @@ impl Shard {
     /// Returns the number of times that a task was polled.
     pub(crate) fn polls(&self) -> u64 {
         self.polls.load(Relaxed)
+    }
+
+    /// Returns the total duration of all rounds.
+    pub(crate) fn busy_time(&self) -> Duration {
+        Duration::from_nanos(self.busy_nanos.load(Relaxed))
     }
 
     fn push(self: &Arc<Self>, runnable: Runnable) {
@@ -310,7 +317,7 @@ impl Driver {
         let mut polls = 0;
         loop {
             self.poll_sweep(context);
-            let before = polls;
+            let (before, began) = (polls, Instant::now());
             round::run(|| {
                 while polls < POLLS_PER_ROUND {
                     let Some(runnable) = self.shard.queue.lock().runnable.pop_front() else {
@@ -321,6 +328,8 @@ impl Driver {
                 }
             });
             self.shard.polls.fetch_add(polls - before, Relaxed);
+            let nanos = u64::try_from(began.elapsed().as_nanos()).unwrap_or(0);
+            self.shard.busy_nanos.fetch_add(nanos, Relaxed);
             if polls == POLLS_PER_ROUND {
                 // Unlike `yield_now`, this lets an idle thread take over the shard.
                 context.waker().wake_by_ref();

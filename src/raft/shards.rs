@@ -1,6 +1,7 @@
 //! Assigns Raft groups to a broker's shards.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::PartitionId;
@@ -43,6 +44,12 @@ impl Shards {
 
     pub(crate) fn number_of(&self, partition: PartitionId) -> usize {
         partition.slot(self.partitions.len())
+    }
+
+    pub(crate) fn busy_times(&self) -> impl Iterator<Item = (String, Duration)> {
+        let numbers = (0..self.partitions.len()).map(|number| number.to_string());
+        let names = numbers.chain(["controller".to_owned()]);
+        names.zip(self.all().map(|shard| shard.busy_time()))
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Shard>> {

@@ -61,6 +61,7 @@ const THREAD_PLACES: [&str; 2] = ["log/disk/mmap/lanes.rs", "schema/json_schema/
 const CLOCK_PLACES: &[&str] = &[
     "admin/",
     "base/clock.rs",
+    "base/sync/contention.rs",
     "bench/",
     "cli/",
     "client/",

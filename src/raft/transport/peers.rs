@@ -112,6 +112,12 @@ impl Peers {
         all.map(|shard| shard.polls()).sum()
     }
 
+    /// Returns each shard's name, and the time for which it has run tasks.
+    #[doc(hidden)]
+    pub fn shard_busy_times(&self) -> impl Iterator<Item = (String, std::time::Duration)> {
+        self.shards.get().into_iter().flat_map(Shards::busy_times)
+    }
+
     /// Completes once every shard has run a task, which shows that none is stuck.
     pub async fn probe_shards(&self) {
         for shard in self.shards().all() {
