@@ -10,6 +10,8 @@
 //! With the `interleave` feature, which only tests enable, locks that are created inside `explore`
 //! belong to a scheduler that explores thread interleavings.
 
+#[cfg(feature = "test-kit")]
+pub mod acquisitions;
 pub mod contention;
 #[cfg(feature = "interleave")]
 mod interleave;
@@ -197,6 +199,8 @@ impl<T, P: Rank> Mutex<T, P> {
     /// value.
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T, P> {
+        #[cfg(feature = "test-kit")]
+        acquisitions::count_exclusive(P::AT);
         let held = held::take::<P>();
         let inner = acquire(P::AT, || self.inner.try_lock(), || self.inner.lock());
         check::<P>(&self.broken);
@@ -326,6 +330,8 @@ impl<T, P: Rank> RwLock<T, P> {
     /// Panics if the lock is poisoned.
     #[track_caller]
     pub fn write(&self) -> WriteGuard<'_, T, P> {
+        #[cfg(feature = "test-kit")]
+        acquisitions::count_exclusive(P::AT);
         let held = held::take::<P>();
         let inner = acquire(P::AT, || self.inner.try_write(), || self.inner.write());
         check::<P>(&self.broken);

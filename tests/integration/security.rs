@@ -10,6 +10,7 @@ mod before_login;
 mod certificates;
 pub mod kit;
 mod listeners;
+mod metadata_scans;
 mod passwords;
 mod queues;
 mod quotas;

@@ -23,6 +23,7 @@ mod offline;
 mod racks;
 mod readers;
 pub mod replicas;
+mod request_locks;
 mod resting;
 pub mod schedule;
 mod script;

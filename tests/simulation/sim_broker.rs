@@ -2,6 +2,7 @@
 //! next one starts.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,7 +19,9 @@ use ottla_log::disk::mem_disk::MemDisk;
 use ottla_log::disk::{Disk, Job, Lane, Open};
 use ottla_net::Network;
 use ottla_server::Context;
+use ottla_state::access::{AccessChange, Acl, Operation, Pattern, Permission, ResourceType};
 use ottla_state::groups::shard::GroupShard;
+use ottla_state::metadata::Record;
 use ottla_store::ObjectStore;
 use tokio::sync::{Notify, watch};
 
@@ -69,6 +72,8 @@ pub enum BrokerAction {
     RestoreCluster { take_over: bool },
     /// Copies the first topic to the second, up to a time.
     CopyTopic(&'static str, &'static str, Timestamp),
+    /// Enforces ACLs that give every client access to this topic only.
+    AllowOnly(&'static str),
 }
 
 impl BrokerAction {
@@ -80,6 +85,7 @@ impl BrokerAction {
             let outcome = match self {
                 Self::Transfer(to) => return Self::end_leaderships(running, Some(to)).await,
                 Self::StopCores => return Self::end_leaderships(running, None).await,
+                Self::AllowOnly(topic) => return Self::allow_only(running, topic).await,
                 Self::RestoreCluster { take_over } => {
                     let options = RestoreOptions {
                         take_over,
@@ -107,6 +113,24 @@ impl BrokerAction {
             println!("{self:?}: {error}");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
+    }
+
+    async fn allow_only(running: &Context, topic: &str) -> u64 {
+        let acl = Acl {
+            resource_type: ResourceType::Topic,
+            name: topic.to_owned(),
+            pattern: Pattern::Literal,
+            principal: "User:*".to_owned(),
+            host: "*".to_owned(),
+            operation: Operation::All,
+            permission: Permission::Allow,
+        };
+        let records =
+            [AccessChange::AclAdded(acl), AccessChange::Enforced(true)].map(Record::Access);
+        let change = running
+            .controller
+            .change(|_| Ok::<_, Infallible>((records.to_vec(), ())));
+        u64::from(Box::pin(change).await.is_ok())
     }
 
     /// Transfers each leadership to `successor`, or without one stops the leader's Raft core.

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// Far less than the delay of a commit notice to a follower without consumers.
 const PROMPTLY: Duration = Duration::from_millis(500);
 
-fn own_rack(config: &mut Config) {
+pub(super) fn own_rack(config: &mut Config) {
     config.broker.rack = Some(format!("rack-{}", config.broker.id.0));
 }
 

@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use ottla_base::sync::explore;
+use ottla_base::sync::{acquisitions, explore};
 use ottla_protocol::value::Records;
 use ottla_replica::watermarks::PublishedWatermarks;
 use shuttle::thread;
@@ -338,6 +338,19 @@ fn the_eviction_order_follows_sessions_that_are_used_resized_and_closed() {
     assert_eq!(cache.sessions.len(), 0);
     assert_eq!(cache.by_last_use.len(), 0);
     assert_eq!(cache.established_by_size.len(), 0);
+}
+
+#[test]
+fn resizing_a_session_and_a_repeated_refusal_need_no_exclusive_lock() {
+    let (sessions, now) = (FetchSessionCache::new(1, 1), Instant::now());
+    let id = open(&sessions, &[0], now);
+    assert_eq!(open(&sessions, &[0], now), NO_SESSION);
+
+    let before = acquisitions::exclusive::<order::Sessions>();
+    let resize = session_request(id, 1, &[1, 2], &[0]);
+    assert_eq!(run(&sessions, resize, now, |_| data(0, b"")).session_id, id);
+    assert_eq!(open(&sessions, &[0], now), NO_SESSION);
+    assert_eq!(acquisitions::exclusive::<order::Sessions>(), before);
 }
 
 #[test]
