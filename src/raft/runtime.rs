@@ -2,6 +2,8 @@
 //! custom channels and per-group panic tracking.
 
 mod mpsc;
+mod select;
+mod wait_list;
 mod watch;
 
 use std::future::Future;
@@ -11,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use openraft_rt::{AsyncRuntime, OptionalSend};
+use openraft_rt::{AsyncRuntime, OptionalSend, Select2, Select4};
 use openraft_rt_tokio::TokioRuntime;
 use ottla_base::sync::end_broker_on_panic;
 use ottla_net::BoxFuture;
@@ -182,6 +184,32 @@ impl AsyncRuntime for OrderedRuntime {
         TokioRuntime::timeout_at(deadline, future)
     }
 
+    fn select2<A, B>(
+        a: A,
+        b: B,
+    ) -> impl Future<Output = Select2<A::Output, B::Output>> + OptionalSend
+    where
+        A: Future + OptionalSend,
+        B: Future + OptionalSend,
+    {
+        select::FirstOf2 { a, b }
+    }
+
+    fn select4<A, B, C, D>(
+        a: A,
+        b: B,
+        c: C,
+        d: D,
+    ) -> impl Future<Output = Select4<A::Output, B::Output, C::Output, D::Output>> + OptionalSend
+    where
+        A: Future + OptionalSend,
+        B: Future + OptionalSend,
+        C: Future + OptionalSend,
+        D: Future + OptionalSend,
+    {
+        select::FirstOf4 { a, b, c, d }
+    }
+
     fn is_panic(join_error: &Self::JoinError) -> bool {
         *join_error == JoinError::Panicked
     }
@@ -222,6 +250,8 @@ mod tests {
         Suite::test_watch_borrow_and_update_marks_seen().await;
         Suite::test_watch_multiple_receivers().await;
         Suite::test_watch_subscribe().await;
+        Suite::test_watch_wait_loop_pattern().await;
+        Suite::test_mpsc_backpressure().await;
     }
 
     #[tokio::test]

@@ -40,8 +40,11 @@ impl<T: OptionalSend> MpscSender<BoxedMpsc, T> for Sender<T> {
     fn send(&self, message: T) -> impl Future<Output = Result<(), SendError<T>>> + OptionalSend {
         let message = Box::new(message);
         async move {
-            self.0
-                .send(message)
+            let Err(refused) = self.0.try_send(message) else {
+                return Ok(());
+            };
+            // Waiting is rare, and its large future would be copied along with every caller's.
+            Box::pin(self.0.send(refused.into_inner()))
                 .await
                 .map_err(|error| SendError(*error.0))
         }
@@ -59,8 +62,12 @@ impl<T: OptionalSend> MpscWeakSender<BoxedMpsc, T> for WeakSender<T> {
 }
 
 impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
-    async fn recv(&mut self) -> Option<T> {
-        self.0.recv().await.map(|message| *message)
+    fn recv(&mut self) -> impl Future<Output = Option<T>> + OptionalSend {
+        std::future::poll_fn(|context| {
+            self.0
+                .poll_recv(context)
+                .map(|it| it.map(|message| *message))
+        })
     }
 
     fn try_recv(&mut self) -> Result<T, TryRecvError> {

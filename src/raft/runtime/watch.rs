@@ -4,12 +4,15 @@
 //! non-reproducible, and each send would take eight locks, which is costly because a Raft core
 //! sends about a dozen values per entry.
 
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::task::Poll;
 
 use openraft_rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
 use openraft_rt::{OptionalSend, OptionalSync};
-use tokio::sync::Notify;
+
+use super::wait_list::{Registration, WaitList};
 
 pub struct OrderedWatch;
 
@@ -20,7 +23,7 @@ struct Channel<T> {
     /// Incremented while the write lock on `value` is held.
     version: AtomicU64,
     is_closed: AtomicBool,
-    changes: Notify,
+    changes: WaitList,
 }
 
 impl<T> Channel<T> {
@@ -35,7 +38,7 @@ struct Source<T>(Arc<Channel<T>>);
 impl<T> Drop for Source<T> {
     fn drop(&mut self) {
         self.0.is_closed.store(true, Ordering::SeqCst);
-        self.0.changes.notify_waiters();
+        self.0.changes.wake_all();
     }
 }
 
@@ -50,14 +53,33 @@ impl<T> Clone for Sender<T> {
 pub struct Receiver<T> {
     channel: Arc<Channel<T>>,
     seen: u64,
+    registration: Registration,
+}
+
+impl<T> Receiver<T> {
+    fn new(channel: Arc<Channel<T>>, seen: u64) -> Self {
+        Self {
+            channel,
+            seen,
+            registration: Registration::default(),
+        }
+    }
+
+    fn has_event(&self) -> bool {
+        self.channel.version.load(Ordering::SeqCst) != self.seen
+            || self.channel.is_closed.load(Ordering::SeqCst)
+    }
+}
+
+impl<T> Drop for Receiver<T> {
+    fn drop(&mut self) {
+        self.channel.changes.remove(&self.registration);
+    }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Self {
-            channel: Arc::clone(&self.channel),
-            seen: self.seen,
-        }
+        Self::new(Arc::clone(&self.channel), self.seen)
     }
 }
 
@@ -71,11 +93,11 @@ impl Watch for OrderedWatch {
             value: init.into(),
             version: 0.into(),
             is_closed: false.into(),
-            changes: Notify::new(),
+            changes: WaitList::default(),
         });
         (
             Sender(Arc::new(Source(Arc::clone(&channel)))),
-            Receiver { channel, seen: 0 },
+            Receiver::new(channel, 0),
         )
     }
 }
@@ -104,7 +126,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> 
         }
         channel.version.fetch_add(1, Ordering::SeqCst);
         drop(value);
-        channel.changes.notify_waiters();
+        channel.changes.wake_all();
         true
     }
 
@@ -113,31 +135,33 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> 
     }
 
     fn subscribe(&self) -> Receiver<T> {
-        Receiver {
-            channel: Arc::clone(&self.0.0),
-            seen: self.0.0.version.load(Ordering::SeqCst),
-        }
+        Receiver::new(
+            Arc::clone(&self.0.0),
+            self.0.0.version.load(Ordering::SeqCst),
+        )
     }
 }
 
 impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for Receiver<T> {
-    async fn changed(&mut self) -> Result<(), RecvError> {
-        loop {
-            // Create the future before checking the version. It receives every later
-            // `notify_waiters` call, even before it is first polled.
-            let change = self.channel.changes.notified();
-            // Load the closed flag before the version, so that the receiver sees the last value
-            // before it sees the channel close.
-            let is_closed = self.channel.is_closed.load(Ordering::SeqCst);
+    fn changed(&mut self) -> impl Future<Output = Result<(), RecvError>> + Send {
+        poll_fn(|context| {
+            if !self.has_event() {
+                self.channel
+                    .changes
+                    .register(&mut self.registration, context.waker());
+                if !self.has_event() {
+                    return Poll::Pending;
+                }
+            }
+            // The receiver sees the last value before it sees the channel close.
             let version = self.channel.version.load(Ordering::SeqCst);
-            if std::mem::replace(&mut self.seen, version) != version {
-                return Ok(());
-            }
-            if is_closed {
-                return Err(RecvError(()));
-            }
-            change.await;
-        }
+            Poll::Ready(
+                match std::mem::replace(&mut self.seen, version) == version {
+                    true => Err(RecvError(())),
+                    false => Ok(()),
+                },
+            )
+        })
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
