@@ -99,8 +99,26 @@ impl Term {
 }
 
 /// A topic id: a random version 4 UUID that is generated each time a topic is created (KIP-516).
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct TopicId(pub [u8; 16]);
+
+/// The order of the bytes. Every lookup of a partition compares ids, and integers do so faster.
+impl Ord for TopicId {
+    #[inline]
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        match self == other {
+            true => std::cmp::Ordering::Equal,
+            false => u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0)),
+        }
+    }
+}
+
+impl PartialOrd for TopicId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl fmt::Display for TopicId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

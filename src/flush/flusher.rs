@@ -590,10 +590,15 @@ impl LogFlusher {
             FlushCoverage::All => true,
             FlushCoverage::UpTo(end) => Some(index) <= end,
         };
-        let (durable, late): (Waiting, Waiting) = captured
-            .into_iter()
-            .partition(|(index, _)| is_covered(*index));
-        round::run(|| durable.into_iter().for_each(|(_, done)| done(Ok(()))));
+        let mut late = Waiting::new();
+        round::run(|| {
+            for (index, done) in captured {
+                match is_covered(index) {
+                    true => done(Ok(())),
+                    false => late.push_back((index, done)),
+                }
+            }
+        });
 
         {
             let mut queue = self.lock();

@@ -137,7 +137,8 @@ impl<L: DirtyLog> SmallFlushes<L> {
 
     /// Flushes the queued logs. Returns the earliest start of the next frame, if it has to wait.
     fn write_frame(&self) -> Option<Duration> {
-        let (mut flushes, mut bytes) = (Vec::new(), 0);
+        let queued = self.queue.lock().logs.len();
+        let (mut flushes, mut bytes) = (Vec::with_capacity(queued), 0);
         let bytes_max = self.wal.file_bytes() / FRAME_PART;
         while bytes <= bytes_max {
             let Some(log) = self.queue.lock().logs.pop_front() else {

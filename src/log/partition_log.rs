@@ -67,6 +67,9 @@ impl LogConfig {
     /// Returns the maximum time span of the batches in a segment: `segment_ms` minus the segment's
     /// jitter.
     pub(super) fn span_ms(&self, id: PartitionId, segment: SegmentName) -> i64 {
+        if self.segment_jitter_ms == 0 {
+            return self.segment_ms;
+        }
         let (topic, partition) = (id.topic.0, id.partition.0.to_be_bytes());
         let part = crc32c(&[&topic, &partition, &segment.first_index.0.to_be_bytes()]);
         let jitter = (i128::from(self.segment_jitter_ms.min(self.segment_ms)) * i128::from(part))

@@ -698,7 +698,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
             let id = log_id(&entry.log_id);
             if matches!(&entry.payload, EntryPayload::Normal(Command::Stored(summary)) if self.needs_batch(summary))
             {
-                self.read_ahead(id).await?;
+                Box::pin(self.read_ahead(id)).await?;
             }
             let applied = self.apply_one(id, entry.payload)?;
             replies.extend(responder.map(|responder| (responder, applied)));

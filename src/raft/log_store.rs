@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::Either;
 use futures::{Stream, stream};
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -27,6 +28,7 @@ use ottla_log::disk::Lane;
 use ottla_log::entry::{NewEntry, StoredEntry};
 use ottla_log::journal::Journal;
 use ottla_log::{Checkpoint, Log, LogError};
+use ottla_net::BoxFuture;
 use tokio::time::Instant;
 
 use crate::applier::decode_stored_membership;
@@ -401,15 +403,20 @@ impl LogStore {
     }
 
     /// Runs blocking work on the disk's thread pool.
-    async fn run_blocking<T: Send + 'static>(
+    ///
+    /// Futures of rare paths are boxed here and below, because openraft copies its enclosing future
+    /// a dozen times per entry.
+    fn run_blocking<T: Send + 'static>(
         &self,
         lane: Lane,
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
+    ) -> BoxFuture<'static, io::Result<T>> {
         let store = self.clone();
-        on_disk(&self.log.disk(), lane, move || work(&store))
-            .await
-            .map_err(io::Error::other)?
+        Box::pin(async move {
+            on_disk(&store.log.disk(), lane, move || work(&store))
+                .await
+                .map_err(io::Error::other)?
+        })
     }
 
     /// Waits for a corrupt entry to be repaired, if this log supports online repair. Returning the
@@ -652,12 +659,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
             .map_err(to_io)?
         {
             Some(stored) => stored,
-            None => self.read_within_budget(range).await?,
+            None => Box::pin(self.read_within_budget(range)).await?,
         };
         let there = stored.into_iter().take_while(|entry| !is_lost(entry));
         let entries: Vec<RaftEntry> = there.map(stored_entry).collect::<io::Result<_>>()?;
         if entries.is_empty() {
-            self.report_unreadable_entry(start).await;
+            Box::pin(self.report_unreadable_entry(start)).await;
         }
         Ok(entries)
     }
@@ -671,8 +678,15 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let store = self.clone();
         let range = self.resolve(&range);
+        let indexes = RaftIndex(range.start)..RaftIndex(range.end);
+        if !range.is_empty()
+            && let Some(cached) = self.log.cached_summaries(&indexes, usize::MAX)
+        {
+            return Either::Left(stream::iter(cached.into_iter().map(summary_entry)));
+        }
+
+        let store = self.clone();
         let step = u64::try_from(SUMMARIES_PER_READ).expect("a constant fits");
         let state = (store, range, Vec::new().into_iter());
         let steps = stream::unfold(state, move |(store, mut range, mut buffer)| async move {
@@ -696,7 +710,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             };
             item.map(|item| (item, (store, range, buffer)))
         });
-        Box::pin(steps)
+        Either::Right(Box::pin(steps))
     }
 }
 

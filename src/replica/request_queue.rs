@@ -25,11 +25,16 @@ impl<T> RequestQueue<T> {
     /// Adds a request, waiting in call order while the queue is full. Returns `true` if the caller
     /// must start a consumer, which calls [`RequestQueue::pop`] until that returns `None`.
     pub(super) async fn push(&self, request: T) -> bool {
-        let space = self.space.acquire().await;
+        let space = match self.space.try_acquire() {
+            Ok(space) => Ok(space),
+            Err(_) => Box::pin(self.space.acquire()).await,
+        };
         space.expect("the semaphore is never closed").forget();
         let mut requests = self.requests.lock();
         let needs_consumer = requests.is_none();
-        requests.get_or_insert_default().push_back(request);
+        requests
+            .get_or_insert_with(|| VecDeque::with_capacity(1))
+            .push_back(request);
         needs_consumer
     }
 

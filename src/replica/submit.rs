@@ -64,7 +64,7 @@ async fn run(replica: Arc<Replica>) {
                 .await;
             }
             Request::Command(request) => {
-                propose_command(&replica, &replica.proposals, request).await
+                Box::pin(propose_command(&replica, &replica.proposals, request)).await
             }
         }
     }

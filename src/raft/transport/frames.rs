@@ -55,7 +55,11 @@ impl FrameEncoder {
     }
 
     pub(super) fn put_request(&mut self, mut frame: proto::AppendFrame) {
-        self.begin_frame(frame.encoded_len());
+        let length = frame.encoded_len();
+        self.begin_frame(length);
+        if length < COPIED_BYTES_MAX {
+            return self.put_fields(&frame);
+        }
         // Protobuf allows fields in any order, so each batch can come last in its entry.
         let entries = std::mem::take(&mut frame.entries);
         self.put_fields(&frame);
@@ -72,7 +76,8 @@ impl FrameEncoder {
     }
 
     fn put_fields(&mut self, message: &impl Message) {
-        message.encode(&mut self.tail).expect("the buffer grows");
+        // `encode` would compute the length again.
+        message.encode_raw(&mut self.tail);
     }
 
     fn put_key(&mut self, key: u8, length: usize) {

@@ -253,6 +253,15 @@ impl Link {
         }
     }
 
+    /// Like [`Link::budget`] for a session that is not catching up, but does not wait.
+    pub(super) fn try_budget(&self, bytes: usize) -> Option<Budget> {
+        let all = Arc::clone(&self.under_way).try_acquire_many_owned(kib(bytes as u64));
+        Some(Budget {
+            _all: Some(all.ok()?),
+            _bulk: None,
+        })
+    }
+
     pub(super) fn reads(&self) -> &Reads {
         &self.reads
     }

@@ -30,8 +30,8 @@ task_local! {
 }
 
 /// Runs `request` and charges its reads to `route`.
-pub(super) async fn reading_for<T>(route: &Arc<Route>, request: impl Future<Output = T>) -> T {
-    READER.scope(Arc::clone(route), request).await
+pub(super) fn reading_for<T>(route: &Arc<Route>, request: impl FnOnce() -> T) -> T {
+    READER.sync_scope(Arc::clone(route), request)
 }
 
 /// A permit to read a number of bytes.

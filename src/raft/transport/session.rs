@@ -2,10 +2,11 @@
 //! order.
 
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::stream::BoxStream;
@@ -63,7 +64,7 @@ struct State<S> {
     /// The target, which is sent only in the first frame of a session.
     target: Option<Target>,
     /// The next request, while it waits for the throttle and the in-flight budget.
-    next: Option<(AppendFrame, usize, Waiting)>,
+    next: Option<(Box<AppendFrame>, usize, Waiting)>,
     /// Whether the session can continue without the response to that request.
     is_next_routine: bool,
     sent: VecDeque<Sent>,
@@ -107,7 +108,8 @@ where
         notice_due: Box::pin(tokio::time::sleep(NOTICE_DELAY)),
         over: false,
     };
-    futures::stream::unfold(state, |mut state| async move {
+    // The state moves with every response, so it is boxed.
+    futures::stream::unfold(Box::new(state), |mut state| async move {
         let answer = state.answer().await?;
         Some((answer, state))
     })
@@ -130,7 +132,7 @@ where
             {
                 return None;
             }
-            let event = self.event().await;
+            let event = poll_fn(|context| self.poll_event(context)).await;
             if let Event::Request(Some(request)) = &event
                 && let Some(committed) = &request.leader_commit
             {
@@ -163,20 +165,9 @@ where
                 }
                 Event::Allowed(budget) => {
                     let (frame, bytes, _) = self.next.take().expect("it was waited for");
-                    let budget = Arc::new(budget);
-                    let committed = frame.committed.as_ref().map_or(0, |id| id.index);
-                    let is_waiting = !self.is_next_routine || !self.sent.is_empty();
-                    let send = |session: &Session| session.send(frame, budget.clone(), is_waiting);
-                    if !self.session.as_ref().is_some_and(send) {
-                        return Some(self.end("the connection was lost"));
+                    if let Err(why) = self.send(*frame, bytes, budget) {
+                        return Some(self.end(why));
                     }
-                    self.sent.push_back(Sent {
-                        committed,
-                        bytes,
-                        at: Instant::now(),
-                        _budget: budget,
-                    });
-                    self.sent_bytes += bytes;
                 }
                 Event::Request(None) => self.requests = None,
                 Event::Request(Some(request)) if self.notices.may_delay(&request) => {
@@ -205,7 +196,30 @@ where
         }
     }
 
-    /// Stages a request to be sent next, or returns the reason why it cannot be sent.
+    fn send(
+        &mut self,
+        frame: AppendFrame,
+        bytes: usize,
+        budget: Budget,
+    ) -> Result<(), &'static str> {
+        let budget = Arc::new(budget);
+        let committed = frame.committed.as_ref().map_or(0, |id| id.index);
+        let is_waiting = !self.is_next_routine || !self.sent.is_empty();
+        let send = |session: &Session| session.send(frame, budget.clone(), is_waiting);
+        if !self.session.as_ref().is_some_and(send) {
+            return Err("the connection was lost");
+        }
+        self.sent.push_back(Sent {
+            committed,
+            bytes,
+            at: Instant::now(),
+            _budget: budget,
+        });
+        self.sent_bytes += bytes;
+        Ok(())
+    }
+
+    /// Sends a request, or stages it if it has to wait. Fails with the reason why it cannot be sent.
     fn prepare(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), &'static str> {
         let broker = self.route.target.replica.broker;
         if self.session.is_none() && self.route.votes.is_down(broker) {
@@ -229,6 +243,11 @@ where
         // A response that is held back also holds its request's budget.
         self.is_next_routine = is_routine && bytes <= ROUTINE_BYTES_MAX;
         let catches_up = self.sent_bytes + bytes > LIVE_BYTES_MAX;
+        if !(fills || catches_up)
+            && let Some(budget) = link.try_budget(bytes)
+        {
+            return self.send(frame, bytes, budget);
+        }
         let pace = fills.then(|| self.route.peers.pace().take(bytes));
         let budget = link.budget(bytes, catches_up);
         let waiting = async move {
@@ -237,7 +256,7 @@ where
             }
             budget.await
         };
-        self.next = Some((frame, bytes, Box::pin(waiting)));
+        self.next = Some((Box::new(frame), bytes, Box::pin(waiting)));
         Ok(())
     }
 
@@ -258,66 +277,46 @@ where
         }
     }
 
-    async fn event(&mut self) -> Event {
-        let has_room =
-            self.sent.len() < REQUESTS_MAX && self.sent_bytes < BYTES_MAX && self.next.is_none();
-        let Self {
-            session,
-            requests,
-            route,
-            next,
-            sent,
-            watch,
-            notice,
-            notice_due,
-            ..
-        } = self;
-        if requests.is_none() && notice.is_some() {
-            return Event::NoticeDue;
+    fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Event> {
+        if self.requests.is_none() && self.notice.is_some() {
+            return Poll::Ready(Event::NoticeDue);
         }
-        let request = async {
-            match requests {
-                Some(requests) if has_room => reading_for(route, requests.next()).await,
-                _ => std::future::pending().await,
-            }
-        };
-        let silence = async {
-            loop {
-                let Some(oldest) = sent.front() else {
-                    return std::future::pending().await;
-                };
-                let due = oldest.at + PATIENCE;
-                watch.as_mut().await;
-                if due <= Instant::now() {
-                    return;
-                }
-                watch.as_mut().reset(due);
-            }
-        };
         // Do not report a stream that broke while idle. After a failure, openraft backs off before
         // the next request but not before opening the next stream, so it would retry in a busy
         // loop.
-        let is_asked = !sent.is_empty() || next.is_some();
-        let reply = async {
-            match session {
-                Some(session) if is_asked => session.replies.recv().await,
-                _ => std::future::pending().await,
-            }
-        };
-        let allowed = async {
-            match next {
-                Some((_, _, waiting)) => waiting.await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            reply = reply => Event::Reply(reply),
-            budget = allowed => Event::Allowed(budget),
-            request = request => Event::Request(request),
-            () = notice_due, if notice.is_some() => Event::NoticeDue,
-            () = silence => Event::Silence,
+        if (!self.sent.is_empty() || self.next.is_some())
+            && let Some(session) = &mut self.session
+            && let Poll::Ready(reply) = session.replies.poll_recv(context)
+        {
+            return Poll::Ready(Event::Reply(reply));
         }
+
+        if let Some((_, _, waiting)) = &mut self.next {
+            if let Poll::Ready(budget) = waiting.as_mut().poll(context) {
+                return Poll::Ready(Event::Allowed(budget));
+            }
+        } else if self.sent.len() < REQUESTS_MAX
+            && self.sent_bytes < BYTES_MAX
+            && let Some(requests) = &mut self.requests
+            && let Poll::Ready(request) =
+                reading_for(&self.route, || requests.poll_next_unpin(context))
+        {
+            return Poll::Ready(Event::Request(request));
+        }
+
+        if self.notice.is_some() && self.notice_due.as_mut().poll(context).is_ready() {
+            return Poll::Ready(Event::NoticeDue);
+        }
+        while let Some(oldest) = self.sent.front()
+            && self.watch.as_mut().poll(context).is_ready()
+        {
+            let due = oldest.at + PATIENCE;
+            if due <= Instant::now() {
+                return Poll::Ready(Event::Silence);
+            }
+            self.watch.as_mut().reset(due);
+        }
+        Poll::Pending
     }
 
     fn end(&mut self, why: &str) -> Answer {
