@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import itertools
 import secrets
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from confluent_kafka import Producer
+from confluent_kafka import KafkaError, Message, Producer
 from confluent_kafka.admin import AdminClient
+from harness.brokers import Ottla
 from harness.cluster import Cluster
 from harness.table import expect
-from harness.wire import EARLIEST, LATEST
+from harness.wire import EARLIEST, LATEST, Wire, batch_of
 
 from .fixtures import (
     DEADLINE_SECONDS,
@@ -36,6 +41,10 @@ KEY = b"customer-7"
 OTHER_TOPIC = "other"
 # The WAL is reused from its start. These writes put the value too far in for later ones to overwrite it by chance.
 PADDING_WRITES = 100
+MIB, WAL_FILE_MIB = 1 << 20, 32
+# Just small enough for the WAL, where it takes a frame of 32 KiB.
+WAL_VALUE_BYTES = 32_000
+TRICKLE_SECONDS, WAL_IDLE_SECONDS = 0.1, 1
 
 
 def compact(cluster: Cluster, producer: Producer, topic: str, value: bytes) -> None:
@@ -141,6 +150,78 @@ def run(home: Path, brokers: int, removals: list[Removal], activity: str) -> Non
         expect("files after a crash", [files for value in values.values() if (files := holders(cluster, value))], [])
 
 
+@contextlib.contextmanager
+def repeating(step: Callable[[], None], interval: float = 0) -> Iterator[None]:
+    """Repeat a step in another thread. If it fails, its error is raised at the end."""
+    done = threading.Event()
+
+    def repeat() -> None:
+        while not done.wait(interval):
+            step()
+
+    with ThreadPoolExecutor(1) as pool:
+        future = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            done.set()
+        future.result()
+
+
+@contextlib.contextmanager
+def trickle(broker: Ottla) -> Iterator[list[bytes]]:
+    """Write ten records a second, because an idle WAL is erased at once. Yields the acknowledged values."""
+    with Wire(broker.bootstrap) as wire:
+        expect("CreateTopics", wire.create_topic(OTHER_TOPIC), 0)
+    producer, acked, sent_at = new_producer(broker), [b"first"], []
+    send(producer, OTHER_TOPIC, acked)
+
+    def report(error: KafkaError | None, message: Message) -> None:
+        expect("produce error", error, None)
+        acked.append(message.value())
+
+    def write() -> None:
+        producer.produce(OTHER_TOPIC, b"%d" % len(sent_at), on_delivery=report)
+        sent_at.append(time.monotonic())
+        producer.poll(0)
+
+    with repeating(write, TRICKLE_SECONDS):
+        yield acked
+    pause = max(later - earlier for earlier, later in itertools.pairwise(sent_at))
+    print(f"{len(acked)} small records acknowledged, sent at most {pause:.2f} s apart")
+    assert pause < WAL_IDLE_SECONDS, "the test paused for so long that the WAL may have been idle"
+
+
+def fill_wal(broker: Ottla, topic: str) -> tuple[bytes, int]:
+    """Write to a new topic until every MiB of both WAL files contains a marker. Returns it and the end offset."""
+    marker = secrets.token_bytes(32)
+    batch = batch_of([marker * (WAL_VALUE_BYTES // len(marker))], int(time.time() * 1000))
+
+    def marked_mib(file: Path) -> int:
+        with open(file, "rb") as opened:
+            return sum(marker in opened.read(MIB) for _ in range(WAL_FILE_MIB))
+
+    def write_and_count() -> list[int]:
+        for _ in range(8 * MIB // WAL_VALUE_BYTES):
+            expect("produce error", wire.produce(topic, 0, batch)[0], 0)
+        return [marked_mib(file) for file in broker.wal_files()]
+
+    with Wire(broker.bootstrap) as wire:
+        expect("CreateTopics", wire.create_topic(topic), 0)
+        wait_for("marked MiB in each WAL file", write_and_count, [WAL_FILE_MIB] * 2, 2 * DEADLINE_SECONDS)
+        return marker, wire.offset(topic, 0, LATEST)
+
+
+def full_wal(home: Path) -> None:
+    """After a burst, new frames are too few to overwrite the old ones."""
+    with running_cluster(home, 1) as cluster, trickle(cluster.brokers[1]):
+        marker, end = fill_wal(cluster.brokers[1], "burst")
+        delete_records(cluster, "burst", end)
+        removed_at = time.monotonic()
+        wait_for("files with removed values", lambda: holders(cluster, marker), {}, BOUND_SECONDS)
+        print(f"erased within {time.monotonic() - removed_at:.0f} s")
+
+
 def case(brokers: int, removals: list[Removal], activity: str) -> Case:
     return functools.partial(run, brokers=brokers, removals=removals, activity=activity)
 
@@ -150,4 +231,5 @@ ACTIVITIES = ("idle", "busy", "restart", "kill")
 CASES = {
     **{f"erasure/{each.topic}-{activity}": case(1, [each], activity) for each in REMOVALS for activity in ACTIVITIES},
     **{f"erasure/cluster-{activity}": case(3, REMOVALS, activity) for activity in ACTIVITIES},
+    "erasure/full-wal": full_wal,
 }

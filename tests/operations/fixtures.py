@@ -12,7 +12,7 @@ from typing import Self
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness.brokers import ottla_binary
+from harness.brokers import Broker, ottla_binary
 from harness.cluster import Cluster
 from harness.routes import Routes
 from harness.table import expect
@@ -124,12 +124,12 @@ def offset(cluster: Cluster, topic: str, when: int, partition: int = 0) -> int:
         return routes.offset(topic, partition, when)
 
 
-def client_config(cluster: Cluster) -> dict[str, object]:
+def client_config(cluster: Cluster | Broker) -> dict[str, object]:
     # Brokers are stopped on purpose, and librdkafka would log every failed connection.
     return {"bootstrap.servers": cluster.bootstrap, "log_level": 2, "reconnect.backoff.max.ms": 500}
 
 
-def new_producer(cluster: Cluster, config: dict[str, object] | None = None) -> Producer:
+def new_producer(cluster: Cluster | Broker, config: dict[str, object] | None = None) -> Producer:
     defaults = {"enable.idempotence": True, "linger.ms": 0, "allow.auto.create.topics": False}
     return Producer(client_config(cluster) | defaults | (config or {}))
 
@@ -146,7 +146,7 @@ def send(
     return [message.offset() for _, message in reports]
 
 
-def read_committed(cluster: Cluster, topic: str, partition: int = 0) -> list[bytes | None]:
+def read_committed(cluster: Cluster | Broker, topic: str, partition: int = 0) -> list[bytes | None]:
     """The values that a read_committed consumer gets, up to the last stable offset."""
     config = {
         "group.id": "unused",
@@ -182,7 +182,7 @@ def commit_offsets(cluster: Cluster, group: str, topic: str, offsets: dict[int, 
         wait_for(f"commit errors of {group}", commit, [None] * len(positions))
 
 
-def delete_records(cluster: Cluster, topic: str, before: int, partition: int = 0) -> None:
+def delete_records(cluster: Cluster | Broker, topic: str, before: int, partition: int = 0) -> None:
     admin = AdminClient(client_config(cluster))
 
     def delete() -> object:

@@ -12,7 +12,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 MIB = 1 << 20
-BLOCK = 4096
+BLOCK, SECTOR = 4096, 512
+CGROUPS = Path("/sys/fs/cgroup")
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 SETTLE_SECONDS = 10.0
 STILL_SECONDS = 0.05
@@ -93,6 +94,28 @@ class Filesystem:
         with subprocess.Popen(thaw, stdin=subprocess.PIPE, start_new_session=True):
             system("fsfreeze", "--freeze", path)
             yield
+
+    @contextmanager
+    def throttled(self, pid: int, bytes_a_second: int) -> Iterator[None]:
+        """Limit one process's writes to this device, in a new cgroup of version 1 or 2."""
+        number = Path(f"/sys/block/{Path(self.device).name}/dev").read_text().strip()
+        controller = "blkio" if (CGROUPS / "blkio").exists() else ""
+        groups = dict(line.split(":", 2)[1:] for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines())
+        origin = CGROUPS / controller / groups[controller].lstrip("/")
+        group = CGROUPS / controller / f"ottla-test-{pid}"
+        group.mkdir()
+        try:
+            file, key = ("blkio.throttle.write_bps_device", "") if controller else ("io.max", "wbps=")
+            (group / file).write_text(f"{number} {key}{bytes_a_second}")
+            (group / "cgroup.procs").write_text(str(pid))
+            yield
+        finally:
+            if (group / "cgroup.procs").read_text():
+                (origin / "cgroup.procs").write_text(str(pid))
+            group.rmdir()
+
+    def written_bytes(self) -> int:
+        return int(self.counters()[2]) * SECTOR
 
     def sync(self) -> None:
         system("sync", "--file-system", str(self.mount_point))

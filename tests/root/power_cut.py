@@ -8,17 +8,18 @@ import time
 from pathlib import Path
 
 from context import Context
-from device import BootId, Filesystem
+from device import BLOCK, BootId, Filesystem
 
 from harness import check
-from harness.brokers import WAL_SYNCS, Broker
+from harness.brokers import WAL_SYNCS, Broker, Ottla
 from harness.load import Load
 from harness.table import eventually, render
 from harness.wire import Wire
 
 PARTITIONS, ACKED_A_ROUND, SEGMENT_BYTES = 8, 10_000, 1 << 20
 PRODUCERS = 2
-IMAGE_MIB = 3072
+IMAGE_MIB = 4608
+"""On less than 4 GiB, the WAL's files would not have their full size."""
 CUTS_TRIED = 50
 NOTICED = ("the page cache was lost and the partition has no leader", "the page cache was lost, possibly including")
 
@@ -37,16 +38,36 @@ def require_wal_in_use(broker: Broker) -> None:
     eventually("the load goes through the WAL", lambda: broker.metric(WAL_SYNCS) > before, True)
 
 
+def has_valid_frame(file: Path, position: int = 2 * BLOCK) -> bool:
+    """Whether a frame of the WAL file's current epoch starts at a position, by default the first."""
+    with open(file, "rb") as opened:
+        file_epoch, frame_epoch = (os.pread(opened.fileno(), 8, start + 8) for start in (0, position))
+    return file_epoch == frame_epoch
+
+
+def is_recycling(broker: Ottla) -> bool:
+    return all(map(has_valid_frame, broker.wal_files()))
+
+
+def wait_for_recycling(broker: Ottla) -> None:
+    deadline = time.monotonic() + 120
+    while not is_recycling(broker):
+        assert time.monotonic() < deadline, "the WAL never switched files"
+        time.sleep(0.001)
+
+
 class Machine:
     """A broker on a filesystem whose power can be cut."""
 
-    def __init__(self, context: Context, durable: bool) -> None:
+    def __init__(self, context: Context, durable: bool, binary: Path | None = None) -> None:
         self.filesystem = Filesystem(context.home / "image", context.home / "mount", IMAGE_MIB).mount()
         context.after.callback(self.filesystem.unmount)
         self.boot_id = BootId(context.home / "boot-id")
         context.after.callback(self.boot_id.remove)
         self.copy = context.home / "copy"
         self.broker: Broker = context.broker(self.filesystem.mount_point, durable)
+        if binary:
+            self.broker.binary = binary
         self.broker.start()
         self.repeated = 0
 
@@ -66,9 +87,9 @@ class Machine:
             time.sleep(0.1)
         raise AssertionError(f"the device never stood still in {CUTS_TRIED} attempts")
 
-    def create(self, topic: str) -> None:
+    def create(self, topic: str, segment_bytes: int = SEGMENT_BYTES) -> None:
         with Wire(self.broker.bootstrap) as wire:
-            code = wire.create_topic(topic, PARTITIONS, segment_bytes=str(SEGMENT_BYTES), retention_ms="-1")
+            code = wire.create_topic(topic, PARTITIONS, segment_bytes=str(segment_bytes), retention_ms="-1")
         assert code == 0, f"CreateTopics answers {code}"
 
 
@@ -77,23 +98,35 @@ def no_small_write_is_lost(context: Context) -> None:
     nothing_acknowledged_is_lost(context, context.a_second)
 
 
-def nothing_acknowledged_is_lost(context: Context, a_second: int | None = None) -> None:
+def nothing_is_lost_while_recycling(context: Context) -> None:
+    """Cuts after the WAL has switched files, while the segments of the older file are being synced."""
+    nothing_acknowledged_is_lost(context, context.a_second, recycling=True)
+
+
+def nothing_acknowledged_is_lost(context: Context, a_second: int | None = None, recycling: bool = False) -> None:
     """Cuts under load: producers retry, a reader records everything, and at the end each record is there once."""
     machine = Machine(context, durable=True)
     machine.filesystem.sync()
-    machine.create("cut")
+    # Rolls would sync the segments, and leave little for recycling to do.
+    machine.create("cut", 64 * SEGMENT_BYTES if recycling else SEGMENT_BYTES)
     bootstrap = machine.broker.bootstrap
     a_round = a_second or ACKED_A_ROUND
     load = Load(bootstrap, "cut", PARTITIONS, PRODUCERS, a_second and a_second // PRODUCERS).start()
     tail = check.Tail(bootstrap, "cut", PARTITIONS)
     rows: list[tuple[object, ...]] = []
+    while_recycling = 0
     for number in range(1, context.rounds + 1):
         before = load.ledger.acked
         load.wait_acked(before + a_round, 180)
         if a_second and not context.of_kafka:
             require_wal_in_use(machine.broker)
-        time.sleep(context.draw.uniform(0, 0.3))
+        if recycling:
+            wait_for_recycling(machine.broker)
+        # Recycling may be brief, so every other cut follows its start at once.
+        if not recycling or number % 2 == 0:
+            time.sleep(context.draw.uniform(0, 3 if recycling else 0.3))
         machine.cut()
+        while_recycling += not context.of_kafka and is_recycling(machine.broker)
         acked = load.ledger.acked - before
         rows.append((number, acked, f"{machine.broker.start():.0f}", machine.repeated))
         print(f"cut {number}: {acked} acked, ready again in {rows[-1][2]} ms", flush=True)
@@ -105,6 +138,8 @@ def nothing_acknowledged_is_lost(context: Context, a_second: int | None = None) 
     print(verdict)
     if verdict.broken or ledger.refused:
         raise AssertionError(f"{verdict.broken}, refused {ledger.refused[:3]}")
+    print(f"{while_recycling} of {context.rounds} cuts left valid frames in both WAL files")
+    assert while_recycling or not recycling, "every cut missed the recycling"
 
 
 def page_cache_loses(context: Context) -> None:
