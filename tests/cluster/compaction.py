@@ -23,6 +23,7 @@ SLOWLY = str(12 << 20)
 """Bytes a second at which a pass lasts long enough to be interrupted."""
 SMALL = KEYS * VALUE_BYTES + 2 * SEGMENT_BYTES
 """The table, its indexes, and the Raft segment that a follower keeps."""
+THREADS = 3
 UPGRADE = "`ottla cluster upgrade`"
 
 
@@ -133,9 +134,25 @@ class Table:
         say(f"brokers {replicas} serve the same records of {self.topic}")
 
 
+def clean_many(cluster: Cluster, settings: Settings) -> None:
+    """Each broker leads more partitions than it has cleaners, and all are due at once."""
+    bootstrap, topic, partitions = cluster.bootstrap, "many", (THREADS + 1) * len(cluster.ids)
+    with Routes(bootstrap) as routes:
+        routes.create_topic(topic, partitions, REPLICAS, cleanup_policy="compact", min_cleanable_dirty_ratio="1")
+    keys = [b"key-%d" % settings.draw.randrange(KEYS) for _ in range(UPDATES)]
+    compacted.write(bootstrap, topic, [(key, settings.draw.randbytes(VALUE_BYTES)) for key in keys])
+    written = [compacted.read(bootstrap, topic, partition) for partition in range(partitions)]
+    expect("records before the cleaning", sum(map(len, written)), UPDATES)
+    compacted.compact(bootstrap, topic)
+    for at, records in enumerate(written):
+        compacted.expect_each(f"{topic}-{at}", compacted.read(bootstrap, topic, at), compacted.newest(records))
+    say(f"{partitions} partitions that were cleaned together hold only their newest records")
+
+
 def run(home: Path, port: int, settings: Settings) -> bool:
     """Kill -9 and a move amid cleanings, and a flipped bit: each replica shrinks, and serves the same table."""
-    cluster = Cluster(home, REPLICAS + 1, port, cluster_balance="false", compaction_bytes_per_second=SLOWLY)
+    cleaners = {"compaction_bytes_per_second": SLOWLY, "compaction_threads": str(THREADS)}
+    cluster = Cluster(home, REPLICAS + 1, port, cluster_balance="false", **cleaners)
     try:
         cluster.start()
         # With this ratio it is cleaned on request only.
@@ -144,6 +161,7 @@ def run(home: Path, port: int, settings: Settings) -> bool:
         table.moved()
         table.led_by_each()
         table.damaged()
+        clean_many(cluster, settings)
         return True
     finally:
         cluster.remove()
