@@ -146,7 +146,11 @@ pub struct Applier {
 
 impl Drop for Applier {
     fn drop(&mut self) {
-        let Some(heir) = self.heir.take() else { return };
+        let Some(heir) = self.heir.take() else {
+            self.replay_bytes
+                .fetch_sub(self.since_checkpoint, Ordering::Relaxed);
+            return;
+        };
         drop(heir.send(Self {
             log: Arc::clone(&self.log),
             journal: Arc::clone(&self.journal),

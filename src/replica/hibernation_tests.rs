@@ -118,3 +118,17 @@ async fn a_replica_is_listed_only_while_it_is_awake_touched_or_stopped() {
     replica.group().stop().await;
     assert_eq!(listed(), (1, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_replica_leaves_no_bytes_to_replay() {
+    let partition = open(MemDisk::inline(), config(&[]), PartitionState::default()).await;
+    let replay_bytes = Arc::clone(&partition.replica.flusher.replay_bytes);
+    let bytes = || replay_bytes.load(std::sync::atomic::Ordering::Relaxed);
+    produce(&partition.replica, 0..3).await;
+    assert!(bytes() > 0);
+    partition.replica.close().await;
+    drop(partition);
+    // The clock is paused, so this returns once all tasks are idle.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(bytes(), 0);
+}
