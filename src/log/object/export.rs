@@ -219,6 +219,10 @@ impl Log {
     /// # Errors
     /// If the first segment's index cannot be loaded.
     pub fn segments_from_offset(&self, offset: Offset) -> Result<Vec<SegmentInfo>, ReadError> {
+        self.retry_on_swap(|| self.try_segments_from_offset(offset))
+    }
+
+    fn try_segments_from_offset(&self, offset: Offset) -> Result<Vec<SegmentInfo>, ReadError> {
         let mut segments = self.readable_segments();
         segments.retain(|segment| segment.next_offset > offset);
         let holding = self.shared().readable_from(offset).next().cloned();
@@ -233,7 +237,7 @@ impl Log {
     }
 
     fn bytes_from(&self, offset: Offset) -> Result<u64, ReadError> {
-        let segments = self.retry_on_swap(|| self.segments_from_offset(offset))?;
+        let segments = self.segments_from_offset(offset)?;
         Ok(segments.iter().map(|segment| segment.size_bytes).sum())
     }
 
