@@ -63,7 +63,10 @@ impl Pacer {
     /// Records a load reading. If the load is unknown, the host is assumed to be contended.
     pub(super) fn record_load(&mut self, now: Instant, load: Option<LoadCounters>) {
         self.has_headroom = match (self.load.replace((now, load)), load) {
-            (Some((at, Some(before))), Some(load)) => load.has_headroom_since(&before, now - at),
+            // An earlier pass's reading says nothing about the current load.
+            (Some((at, Some(before))), Some(load)) if now - at < 10 * LOAD_INTERVAL => {
+                load.has_headroom_since(&before, now - at)
+            }
             _ => false,
         };
     }
