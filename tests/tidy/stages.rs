@@ -21,6 +21,7 @@ const SCENARIO_LISTS: &[(&str, &str, &str)] = &[
         "tests/packages/run",
         "ONLY_WHEN_NAMED",
     ),
+    ("tests/root/run", "tests/root/run", "ONLY_WHEN_NAMED"),
     ("tests/simulation/run", "tests/simulation/run", "PARTS"),
 ];
 
