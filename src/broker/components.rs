@@ -245,7 +245,7 @@ impl BrokerComponents {
         // Stop the background tasks first, so that a partition deletion cannot remove files while
         // they are being sealed.
         tasks.shutdown().await;
-        flusher.finish_deletions().await;
+        flusher.finish_deletions(None).await;
 
         let logs: Vec<_> = replicas
             .open()

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ottla_base::ids::PartitionId;
 use ottla_base::sync::{Mutex, order};
 use ottla_log::disk::Disk;
 use ottla_log::{Backlog, SegmentRemoval};
@@ -50,11 +51,19 @@ impl Deletions {
         self.queue.lock().segments == 0
     }
 
-    /// Deletes up to `count` segments. Blocks.
-    pub(crate) fn delete(&self, mut count: usize) {
+    /// Deletes up to `count` segments, of one log or of any. Blocks.
+    pub(crate) fn delete(&self, mut count: usize, log: Option<PartitionId>) {
+        let dir = log.map(ottla_log::directory);
+        let next = || {
+            let removals = &mut self.queue.lock().removals;
+            let at = removals
+                .iter()
+                .position(|(it, _)| dir.as_ref().is_none_or(|dir| dir == it.dir()))?;
+            removals.remove(at)
+        };
         let _alone = self.deleting.lock();
         while count > 0 {
-            let Some((mut removal, deadline)) = self.queue.lock().removals.pop_front() else {
+            let Some((mut removal, deadline)) = next() else {
                 return;
             };
             let before = removal.remaining();
@@ -84,7 +93,10 @@ impl PacedWork for Deletions {
         let space = self.disk.space();
         let is_space_low = space.is_ok_and(|it| it.free_bytes < it.total_bytes / LOW_SPACE_PART);
         self.queue.lock().is_space_low = is_space_low;
-        self.delete(usize::try_from(bytes / STEP_BYTES).unwrap_or(usize::MAX));
+        self.delete(
+            usize::try_from(bytes / STEP_BYTES).unwrap_or(usize::MAX),
+            None,
+        );
         true
     }
 }

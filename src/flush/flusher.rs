@@ -165,13 +165,13 @@ impl Flusher {
         }));
     }
 
-    /// Deletes all segments that are waiting for the pacer.
-    pub async fn finish_deletions(&self) {
+    /// Deletes the segments that are waiting for the pacer, of one log or of all.
+    pub async fn finish_deletions(&self, log: Option<PartitionId>) {
         if !self.deletions.is_empty() {
             let deletions = Arc::clone(&self.deletions);
             // If the disk has stopped, the next startup deletes the files.
             let _ = on_disk(&self.disk, Lane::Background, move || {
-                deletions.delete(usize::MAX)
+                deletions.delete(usize::MAX, log)
             })
             .await;
         }
@@ -310,12 +310,6 @@ impl LogFlusher {
         this.flusher.logs.lock().insert(id, Arc::downgrade(&this));
         this.set_page_cache(this.is_page_cache());
         this
-    }
-
-    /// Returns the broker's flusher.
-    #[must_use]
-    pub fn shared(&self) -> &Flusher {
-        &self.flusher
     }
 
     /// Sets the topic's `flush.messages` and `flush.ms`, which apply under page-cache durability.

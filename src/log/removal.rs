@@ -35,6 +35,12 @@ impl SegmentRemoval {
         self.segments.len()
     }
 
+    /// Returns the log's [directory](crate::directory).
+    #[must_use]
+    pub fn dir(&self) -> &str {
+        &self.dir
+    }
+
     /// Deletes up to `count` segments. Gives up on all of them if the log is closed, because files
     /// with the same names may then belong to another replica. Blocks.
     pub fn step(&mut self, count: usize) {

@@ -595,7 +595,7 @@ impl Replica {
         self.published.node.close(self.id);
         self.published.marks.update(|marks| marks.term = None);
         self.group.stop().await;
-        self.group.flusher().shared().finish_deletions().await;
+        self.flusher.finish_deletions(Some(self.id)).await;
         // Wait for the log to close. Until then a thread may still create a file, which the next
         // replica to open this log would miss.
         close_log(self.log()).await;

@@ -28,7 +28,10 @@ struct Broker {
 
 impl Broker {
     fn new(logs: i32) -> Self {
-        let disk = MemDisk::queued();
+        Self::on(MemDisk::queued(), logs)
+    }
+
+    fn on(disk: MemDisk, logs: i32) -> Self {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let journal = Journal::create(Arc::clone(&shared)).unwrap();
         let fatal: FatalHook = Arc::new(|fatal| panic!("{}", fatal.reason));
@@ -178,7 +181,25 @@ async fn closing_a_log_does_not_wait_for_the_pacer() {
     let mut broker = Broker::new(1);
     broker.expire_segments();
     broker.disk.run_all();
-    assert_eq!(broker.segment_files(), 41);
-    tokio::join!(biased; broker.flusher.finish_deletions(), async { broker.disk.run_all() });
-    assert_eq!(broker.segment_files(), 1);
+    for (log, files) in [(PartitionId::CONTROLLER, 41), (broker.logs[0].log.id(), 1)] {
+        let finished = broker.flusher.finish_deletions(Some(log));
+        tokio::join!(biased; finished, async { broker.disk.run_all() });
+        assert_eq!(broker.segment_files(), files);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_frames_of_an_earlier_process_are_erased_in_small_steps() {
+    let disk = MemDisk::queued();
+    let frames = vec![SECRET; usize::try_from(WAL_BYTES).unwrap()];
+    for name in FILES {
+        disk.open(name, Open::New)
+            .unwrap()
+            .write_at(0, &[io::IoSlice::new(&frames)])
+            .unwrap();
+    }
+    let mut broker = Broker::on(disk, 1);
+    broker.run(6, 20, 1).await;
+    assert!(broker.burst.0 < 2 * STEP_BYTES, "{:?}", broker.burst);
+    assert!(!broker.keeps_secret());
 }

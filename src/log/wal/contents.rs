@@ -22,6 +22,8 @@ const RECYCLE_TIME: Duration = Duration::from_secs(10);
 const ZERO_AGE: Duration = Duration::from_secs(44);
 /// The age at which a frame must be gone. The rest of the 60 s erasure limit is for a slow disk.
 const ERASED_AGE: Duration = Duration::from_secs(48);
+/// The time for erasing the frames of an earlier process, whose age is unknown.
+const INHERITED_TIME: Duration = Duration::from_secs(5);
 /// The cost of syncing a segment whose data is already written back.
 pub(super) const SYNC_BYTES: u64 = 16 << 10;
 
@@ -58,6 +60,7 @@ pub(super) struct Contents {
     overrun: Duration,
     pub(super) has_unsynced_zeros: bool,
     pub(super) counts: WalCounts,
+    first_tick: Option<Duration>,
     /// The time of the last tick.
     pub(super) now: Duration,
     /// The number of ticks since the last frame.
@@ -82,6 +85,7 @@ impl Contents {
     }
 
     pub(super) fn tick(&mut self, now: Duration) {
+        self.first_tick.get_or_insert(now);
         (self.now, self.quiet_ticks) = (now, self.quiet_ticks.saturating_add(1));
         self.select_zeros();
     }
@@ -172,7 +176,10 @@ impl Contents {
         Some(Backlog {
             bytes: due().map(Extent::bytes).sum(),
             overdue_bytes: 0,
-            deadline: oldest.map_or(Duration::ZERO, |at| at + ERASED_AGE),
+            deadline: match oldest {
+                Some(at) => at + ERASED_AGE,
+                None => self.first_tick? + INHERITED_TIME,
+            },
         })
     }
 }

@@ -77,14 +77,23 @@ impl Wal {
 
     /// Zeroes up to `bytes` at the start of the selected extent, and returns how many.
     fn zero_next(&self, number: usize, bytes: u64, select: Select) -> io::Result<u64> {
-        let _no_frame = self.zeroing[number].lock();
-        let Some(extent) = select(&self.contents.lock().extents[number]).cloned() else {
-            return Ok(0);
+        let next = || {
+            let mut extent = select(&self.contents.lock().extents[number])?.clone();
+            extent.range.end = extent.range.end.min(extent.range.start + bytes);
+            Some(extent)
         };
-        let (file, bytes) = (self.files[number].as_ref(), bytes.min(extent.bytes()));
-        let range = extent.range.start..extent.range.start + bytes;
-        // After a clean shutdown the file is already erased, so startup writes nothing.
-        let is_needed = extent.written_at.is_some() || !has_only_zeros(file, &range)?;
+        // After a clean shutdown the file is already erased, so startup writes nothing. The read may
+        // be cold, and must not delay a frame.
+        let file = self.files[number].as_ref();
+        let clean = match next() {
+            Some(it) if it.written_at.is_none() && has_only_zeros(file, &it.range)? => Some(it),
+            _ => None,
+        };
+
+        let _no_frame = self.zeroing[number].lock();
+        let Some(extent) = next() else { return Ok(0) };
+        let is_needed = clean.as_ref() != Some(&extent);
+        let (bytes, range) = (extent.bytes(), extent.range);
         if is_needed {
             write_zeros(file, &range)?;
         }
