@@ -133,8 +133,8 @@ fn disk_options(config: &Config) -> MmapOptions {
     MmapOptions {
         flush_threads: match config.broker.sync_threads {
             0 => defaults.flush_threads.max(2 * workers),
-            // The WAL's frames, recycling and erasure must leave a thread for the journal.
-            threads => threads.max(4).into(),
+            // The WAL's frames and paced work must leave a thread for the journal.
+            threads => threads.max(5).into(),
         },
         read_threads: match config.broker.read_threads {
             0 => defaults.read_threads.max(workers),

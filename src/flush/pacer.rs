@@ -22,6 +22,7 @@ const IDLE_STEP_BYTES: u64 = 4 << 20;
 /// The kinds of work. Each has at most one step in progress, and none waits for another.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
+    Writeback,
     Recycling,
     Erasure,
     Deletion,
@@ -39,7 +40,7 @@ pub(crate) struct Pacer {
     disk: Arc<dyn Disk>,
     started: Instant,
     /// Indexed by [`Kind`].
-    tracks: [Track; 3],
+    tracks: [Track; 4],
     /// The number of ticks since the last flush.
     quiet_ticks: AtomicU32,
     busy_micros: AtomicU64,
@@ -127,7 +128,12 @@ impl Pacer {
     /// Starts the steps that are due.
     pub(crate) fn poll(self: &Arc<Self>) {
         let (now, is_idle) = (self.now(), self.quiet_ticks.load(Relaxed) >= 2);
-        for kind in [Kind::Recycling, Kind::Erasure, Kind::Deletion] {
+        for kind in [
+            Kind::Writeback,
+            Kind::Recycling,
+            Kind::Erasure,
+            Kind::Deletion,
+        ] {
             let track = &self.tracks[kind as usize];
             let Some(work) = track.work.get().and_then(Weak::upgrade) else {
                 continue;
@@ -139,7 +145,9 @@ impl Pacer {
             let this = Arc::clone(self);
             let job = Box::new(move || this.run(work.as_ref(), kind, bytes));
             match kind {
-                Kind::Recycling | Kind::Erasure => self.disk.offload(Lane::Flush, job),
+                Kind::Writeback | Kind::Recycling | Kind::Erasure => {
+                    self.disk.offload(Lane::Flush, job)
+                }
                 Kind::Deletion => self.disk.offload(Lane::Background, job),
             }
         }

@@ -89,7 +89,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
             pacer,
             is_tidying: false.into(),
         });
-        for kind in [Kind::Recycling, Kind::Erasure] {
+        for kind in [Kind::Writeback, Kind::Recycling, Kind::Erasure] {
             this.pacer.register(kind, Arc::downgrade(&this));
         }
         this
@@ -200,7 +200,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
             .inspect_err(|error| (self.die)(format!("the write-ahead log failed: {error}")))
     }
 
-    /// Advances the write-ahead log's clock, and releases removed segments.
+    /// Advances the write-ahead log's clock, releases removed segments and plans the next writeback.
     pub(super) fn tidy(self: &Arc<Self>) {
         let (counts, metrics) = (self.wal.tick(self.pacer.now()), &self.metrics.wal);
         metrics.record_bytes.inc_by(counts.record_bytes);
@@ -214,6 +214,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
         }
         self.offload(move |this| {
             this.wal.forget_removed();
+            this.wal.plan_writeback();
             this.is_tidying.store(false, Ordering::Relaxed);
         });
     }
@@ -252,6 +253,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
 impl<L: DirtyLog> PacedWork for SmallFlushes<L> {
     fn backlog(&self, kind: Kind) -> Option<Backlog> {
         match kind {
+            Kind::Writeback => self.wal.writeback_backlog(),
             Kind::Recycling => self.wal.recycle_backlog(),
             _ => self.wal.erase_backlog(),
         }
@@ -259,6 +261,7 @@ impl<L: DirtyLog> PacedWork for SmallFlushes<L> {
 
     fn step(&self, kind: Kind, bytes: u64) -> bool {
         let outcome = self.or_die(|wal| match kind {
+            Kind::Writeback => wal.writeback_step(bytes),
             Kind::Recycling => wal.recycle_step(bytes),
             _ => wal.erase_step(bytes),
         });

@@ -84,6 +84,8 @@ pub(super) struct State {
     pub(super) removed: bool,
     /// Whether the removal is under way, so that recovery no longer needs any of the data.
     pub(super) is_unlinked: bool,
+    /// The position up to which writeback was started. This says nothing about durability.
+    pub(super) written_back: u64,
     /// Incremented whenever a corrupt range is narrowed or repaired, so that a thread can detect
     /// that its earlier reads are stale.
     repair_generation: u64,
@@ -429,6 +431,15 @@ impl Segment {
 }
 
 impl State {
+    pub(super) fn dirty_bytes(&self) -> u64 {
+        self.end.pos - self.clean_until()
+    }
+
+    /// Returns the position of the first byte that has not been sent to the device.
+    pub(super) fn clean_until(&self) -> u64 {
+        self.synced.max(self.written_back).min(self.end.pos)
+    }
+
     /// Creates the state of a segment whose data ends at `end`. All data counts as durable but not
     /// yet verified.
     pub(crate) fn at(end: SegmentPoint) -> Self {
@@ -453,6 +464,7 @@ impl State {
             first_age_check: None,
             removed: false,
             is_unlinked: false,
+            written_back: 0,
             repair_generation: 0,
         }
     }

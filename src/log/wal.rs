@@ -24,6 +24,7 @@ mod recycle;
 mod test_kit;
 #[cfg(test)]
 mod tests;
+mod writeback;
 mod writer;
 
 pub use contents::WalCounts;

@@ -144,7 +144,8 @@ async fn after_the_load_drops_both_files_are_erased_in_time_and_in_small_steps()
         broker.run(seconds, 10, 1).await;
         assert_eq!(broker.flusher.metrics.wal.fallbacks.get(), 0);
         let (bytes, syncs) = broker.burst;
-        assert!(bytes < 3 * STEP_BYTES && syncs <= 20, "{bytes}, {syncs}");
+        // Between two of the slow writes, at most two steps become due.
+        assert!(bytes < 3 * STEP_BYTES && syncs <= 34, "{bytes}, {syncs}");
         assert_eq!(broker.keeps_secret(), is_kept, "{logs} logs, {seconds} s");
     }
 }

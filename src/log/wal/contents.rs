@@ -1,7 +1,7 @@
 //! What the WAL's files contain, and when they must be switched, recycled and zeroed (decision 34).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_base::ids::PartitionId;
@@ -24,7 +24,7 @@ const ZERO_AGE: Duration = Duration::from_secs(44);
 const ERASED_AGE: Duration = Duration::from_secs(48);
 /// The time for erasing the frames of an earlier process, whose age is unknown.
 const INHERITED_TIME: Duration = Duration::from_secs(5);
-/// The cost of syncing a segment whose data is already written back.
+/// The least that syncing a segment costs.
 pub(super) const SYNC_BYTES: u64 = 16 << 10;
 
 /// The partitions that have records in a WAL file, each with its segments and the position after
@@ -51,20 +51,25 @@ pub struct WalCounts {
 pub(super) struct Contents {
     pub(super) segments: [Segments; 2],
     pub(super) extents: [Extents; 2],
-    active: usize,
+    pub(super) active: usize,
     /// The inactive file. `None` while it starts a new epoch.
     pub(super) inactive: Option<WalFile>,
     /// Set while the inactive file has valid frames.
     pub(super) recycling: Option<Recycling>,
     /// By how much the last recycling missed its deadline.
     overrun: Duration,
+    /// The segments to write back before the next tick, each with the position to reach.
+    pub(super) to_write_back: Vec<(Weak<Segment>, u64)>,
+    pub(super) writeback: Option<Backlog>,
     pub(super) has_unsynced_zeros: bool,
     pub(super) counts: WalCounts,
     first_tick: Option<Duration>,
     /// The time of the last tick.
     pub(super) now: Duration,
-    /// The number of ticks since the last frame.
+    /// The number of ticks since the last frame ended.
     pub(super) quiet_ticks: u8,
+    /// Set during a frame, so that a stalled disk does not look idle.
+    pub(super) is_writing: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +77,23 @@ pub(super) struct Recycling {
     estimated_bytes: u64,
     pub(super) done_bytes: u64,
     deadline: Duration,
+}
+
+/// The state that only the recycling thread uses.
+#[derive(Debug, Default)]
+pub(super) struct Recycler {
+    /// The segments that remain to be synced, last one first. `None` before a file's first step.
+    pub(super) segments: Option<Vec<Unsynced>>,
+    /// A failed sync is never retried. The next startup needs the file's frames.
+    pub(super) has_failed: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Unsynced {
+    /// Weak, because a deleted file keeps its space while it is open.
+    pub(super) segment: Weak<Segment>,
+    /// The position after the segment's last record in the WAL file.
+    pub(super) needed: u64,
 }
 
 impl Contents {
@@ -86,7 +108,8 @@ impl Contents {
 
     pub(super) fn tick(&mut self, now: Duration) {
         self.first_tick.get_or_insert(now);
-        (self.now, self.quiet_ticks) = (now, self.quiet_ticks.saturating_add(1));
+        self.now = now;
+        self.quiet_ticks = self.quiet_ticks.saturating_add(u8::from(!self.is_writing));
         self.select_zeros();
     }
 
@@ -112,12 +135,8 @@ impl Contents {
         let now = self.now + self.overrun;
         let is_older = |age| extents.valid_since().is_some_and(|at| at + age <= now);
         // Switching late saves a third of the syncs.
-        let saved_bytes = self.sync_bytes(self.active) / 3;
+        let saved_bytes = self.segments[self.active].len() as u64 * SYNC_BYTES / 3;
         is_older(LATE_SWITCH_AGE) || (is_older(SWITCH_AGE) && saved_bytes <= extents.valid_bytes())
-    }
-
-    fn sync_bytes(&self, file: usize) -> u64 {
-        self.segments[file].len() as u64 * SYNC_BYTES
     }
 
     /// Switches to the inactive file if it is empty and `active` is not. Returns whether it did.
@@ -128,9 +147,16 @@ impl Contents {
         };
         std::mem::swap(active, inactive);
         let full = std::mem::replace(&mut self.active, active.number);
+        let cost =
+            |(segment, _): &(Arc<Segment>, u64)| SYNC_BYTES.max(segment.lock().dirty_bytes());
         self.recycling = Some(Recycling {
             // The segments keep growing until they are synced.
-            estimated_bytes: self.extents[full].valid_bytes() * 3 / 2 + self.sync_bytes(full),
+            estimated_bytes: self.segments[full]
+                .values()
+                .flatten()
+                .map(cost)
+                .sum::<u64>()
+                + self.extents[full].valid_bytes() / 4,
             done_bytes: 0,
             deadline: self.now + RECYCLE_TIME,
         });

@@ -2,34 +2,16 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use ottla_base::flaws::Flaw;
 
-use super::contents::SYNC_BYTES;
+use super::contents::{Recycler, SYNC_BYTES, Unsynced};
 use super::frame::HEADERS_BYTES;
 use super::writer::Wal;
 use crate::backlog::Backlog;
 use crate::disk::Writeback;
 use crate::segment::Segment;
-
-/// The progress of recycling.
-#[derive(Debug, Default)]
-pub(super) struct Recycler {
-    /// The segments that remain to be synced, last one first. `None` before a file's first step.
-    segments: Option<Vec<Unsynced>>,
-    /// A failed sync is never retried. The next startup needs the file's frames.
-    has_failed: bool,
-}
-
-#[derive(Debug)]
-struct Unsynced {
-    /// Weak, because a deleted file keeps its space while it is open.
-    segment: Weak<Segment>,
-    /// The position after the segment's last record in the WAL file.
-    needed: u64,
-    written_back: u64,
-}
 
 /// The part of a segment that one step writes.
 struct Write {
@@ -112,7 +94,6 @@ impl Wal {
         let unsynced = segments.flatten().rev().map(|(segment, end)| Unsynced {
             segment: Arc::downgrade(segment),
             needed: *end,
-            written_back: 0,
         });
         unsynced.collect()
     }
@@ -154,28 +135,24 @@ impl Wal {
 fn next_writes(segments: &mut Vec<Unsynced>, budget: u64) -> (Vec<Write>, u64) {
     let (mut writes, mut bytes) = (Vec::new(), 0);
     while bytes < budget
-        && let Some(mut next) = segments.pop()
+        && let Some(next) = segments.pop()
     {
         let Some(segment) = next.segment.upgrade() else {
             continue;
         };
-        let (synced, end, is_unlinked) = {
-            let state = segment.lock();
-            (state.synced, state.end.pos, state.is_unlinked)
-        };
-        if is_unlinked || synced >= next.needed.min(end) {
+        let mut state = segment.lock();
+        let (from, end) = (state.clean_until(), state.end.pos);
+        if state.is_unlinked || state.synced >= next.needed.min(end) {
             continue;
         }
 
-        let from = synced.max(next.written_back).min(end);
         // Splitting a segment costs an operation, so only one that exceeds a whole step is split.
         let is_last = end - from <= budget;
         let to = if is_last { end } else { from + budget - bytes };
-        bytes += to - from;
-        if is_last {
-            bytes += SYNC_BYTES;
-        } else {
-            next.written_back = to;
+        state.written_back = to;
+        drop(state);
+        bytes += SYNC_BYTES.max(to - from);
+        if !is_last {
             segments.push(next);
         }
         writes.push(Write {
@@ -188,7 +165,7 @@ fn next_writes(segments: &mut Vec<Unsynced>, budget: u64) -> (Vec<Write>, u64) {
 }
 
 /// Returns `false` if the segment's partition was removed from this broker.
-fn unless_removed(outcome: io::Result<()>) -> io::Result<bool> {
+pub(super) fn unless_removed(outcome: io::Result<()>) -> io::Result<bool> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         outcome => outcome.map(|()| true),

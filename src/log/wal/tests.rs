@@ -323,6 +323,32 @@ fn recycling_skips_a_segment_that_was_synced_after_its_last_record() -> Outcome 
 }
 
 #[test]
+fn early_writeback_takes_large_segments_in_steps_and_does_not_replace_their_sync() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(ALL), Append(0, 100 << 10)], &mut model)?;
+    process.wal.plan_writeback();
+    for kib in [Some(100), Some(40), None] {
+        assert_eq!(
+            process.wal.writeback_backlog().map(|it| it.bytes >> 10),
+            kib
+        );
+        process.wal.writeback_step(60 << 10)?;
+    }
+    process.run(&[Drain], &mut model)?;
+    Process::recover(&process.lose_unsynced(), &mut model).map(drop)
+}
+
+#[test]
+fn a_stalled_frame_does_not_make_the_wal_idle() {
+    let mut contents = super::contents::Contents::default();
+    for is_writing in [true, false] {
+        contents.is_writing = is_writing;
+        (0..2).for_each(|_| contents.tick(std::time::Duration::ZERO));
+        assert_eq!(contents.is_idle(), !is_writing);
+    }
+}
+
+#[test]
 fn an_erasure_zeroes_all_frames_including_those_of_earlier_epochs() -> Outcome {
     let (mut process, mut model) = begun()?;
     process.run(&[Write(ALL); 7], &mut model)?;

@@ -9,11 +9,10 @@ use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::{Mutex, order};
 
-use super::contents::{Contents, Segments, WalCounts};
+use super::contents::{Contents, Recycler, Segments, WalCounts};
 use super::extents::Extents;
 use super::file::{WalFile, ZEROS};
 use super::frame::{FrameHeader, RecordLocation};
-use super::recycle::Recycler;
 use crate::disk::{Disk, DiskFile};
 use crate::flush::FlushPlan;
 use crate::segment::Segment;
@@ -132,6 +131,7 @@ impl Wal {
             .active
             .append(&frame)
             .inspect_err(|_| self.has_ended.store(true, Ordering::Release))?;
+        self.contents.lock().is_writing = false;
         writer.last = head;
         plans.iter_mut().for_each(|plan| plan.leave_unsynced());
         Ok(true)
@@ -146,7 +146,7 @@ impl Wal {
             contents.extents[file.number].overwrite_until(range.end);
         }
         contents.extents[file.number].add_frame(range, contents.now);
-        contents.quiet_ticks = 0;
+        (contents.is_writing, contents.quiet_ticks) = (true, 0);
         contents.counts.header_bytes += head.bytes() as u64;
         contents.counts.record_bytes += head.record_bytes() as u64;
         contents.counts.padding_bytes += head.padding_bytes() as u64;
