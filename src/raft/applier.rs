@@ -714,7 +714,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
         }
         self.publish(&mut replies);
         // openraft notifies the core next, which has nothing left to do for these proposals.
-        shard::hold_wakeups(is_proposed_records);
+        shard::note_event(is_proposed_records);
         Ok(())
     }
 

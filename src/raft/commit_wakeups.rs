@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crate::shard::TaskGroup;
 
@@ -19,8 +19,6 @@ pub(crate) struct CommitWakeups {
     committed: AtomicU64,
     /// Whether this replica is a leader that needs followers for a majority.
     needs_followers: AtomicBool,
-    /// The number of callers that wait for more than a majority.
-    watchers: AtomicUsize,
 }
 
 /// Makes every acknowledgment urgent until it is dropped.
@@ -28,7 +26,7 @@ pub(crate) struct ProgressWatch<'a>(&'a CommitWakeups);
 
 impl Drop for ProgressWatch<'_> {
     fn drop(&mut self) {
-        self.0.watchers.fetch_sub(1, SeqCst);
+        self.0.tasks.watchers.fetch_sub(1, SeqCst);
     }
 }
 
@@ -39,7 +37,6 @@ impl CommitWakeups {
             acknowledged: AtomicU64::new(0),
             committed: AtomicU64::new(0),
             needs_followers: AtomicBool::new(false),
-            watchers: AtomicUsize::new(0),
         })
     }
 
@@ -51,8 +48,12 @@ impl CommitWakeups {
         self.committed.store(index, Relaxed);
     }
 
+    pub(crate) fn is_committed(&self, index: u64) -> bool {
+        index <= self.committed.load(Relaxed)
+    }
+
     pub(crate) fn watch_progress(&self) -> ProgressWatch<'_> {
-        self.watchers.fetch_add(1, SeqCst);
+        self.tasks.watchers.fetch_add(1, SeqCst);
         self.tasks.release();
         ProgressWatch(self)
     }
@@ -71,16 +72,16 @@ impl CommitWakeups {
     pub(crate) fn responded(&self, matched: Option<u64>, is_awaited: bool, notify: impl FnOnce()) {
         self.acknowledged.fetch_max(matched.unwrap_or(0), SeqCst);
         self.deliver(notify, || {
-            let is_committed = matched.is_some_and(|index| index <= self.committed.load(Relaxed));
+            let is_committed = matched.is_some_and(|index| self.is_committed(index));
             is_committed && !is_awaited
         });
     }
 
     fn deliver(&self, notify: impl FnOnce(), can_wait: impl Fn() -> bool) {
-        let can_wait = || can_wait() && self.watchers.load(SeqCst) == 0;
+        let can_wait = || can_wait() && self.tasks.watchers.load(SeqCst) == 0;
         if !can_wait() {
             self.tasks.release();
-            return notify();
+            return self.tasks.hurry(notify);
         }
         self.tasks.hold(notify);
         // Another thread may have made the event urgent before the wakeup was held.

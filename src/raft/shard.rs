@@ -14,7 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -39,6 +39,8 @@ thread_local! {
     static POLLING: Cell<usize> = const { Cell::new(0) };
     /// The address of the group whose wakeups are being held back, or 0.
     static HOLDING: Cell<usize> = const { Cell::new(0) };
+    /// Whether the current poll has handled an event that cannot wait.
+    static IS_URGENT: Cell<bool> = const { Cell::new(false) };
 }
 
 /// An executor for the tasks of several Raft groups.
@@ -92,6 +94,8 @@ impl Shard {
             shard: Arc::clone(self),
             held: Mutex::default(),
             has_held: AtomicBool::new(false),
+            is_hurried: AtomicBool::new(false),
+            watchers: AtomicUsize::new(0),
         })
     }
 
@@ -151,6 +155,10 @@ pub(crate) struct TaskGroup {
     held: Mutex<HeldWakeups, order::Wakeup>,
     /// Whether `held` has tasks. Every poll checks this.
     has_held: AtomicBool,
+    /// Whether an urgent message has arrived since the current poll began.
+    is_hurried: AtomicBool,
+    /// The number of callers for whom every event is urgent.
+    pub(crate) watchers: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -197,10 +205,11 @@ impl TaskGroup {
     }
 
     /// Calls `notify` and holds back the wakeups of this group's tasks that it causes. They are
-    /// delivered when any task of the group is polled, by [`TaskGroup::release`], or by a sweep.
+    /// delivered when a task of the group is polled and does not call [`hold_wakeups`], by
+    /// [`TaskGroup::release`], or by a sweep.
     ///
     /// A channel wakes its receiver only once. Code outside the group that later sends an urgent
-    /// message on the same channel must therefore call [`TaskGroup::release`].
+    /// message on the same channel must therefore use [`TaskGroup::hurry`].
     pub(crate) fn hold(&self, notify: impl FnOnce()) {
         let before = HOLDING.replace(self.address());
         notify();
@@ -208,7 +217,22 @@ impl TaskGroup {
     }
 
     /// Delivers the wakeups that were held back.
+    #[inline]
     pub(crate) fn release(&self) {
+        if self.has_held.load(SeqCst) {
+            self.release_held();
+        }
+    }
+
+    /// Calls `notify`, and ensures that no held wakeup stands in for the ones that it causes, not
+    /// even one that the shard's thread is holding back at this moment.
+    pub(crate) fn hurry(&self, notify: impl FnOnce()) {
+        notify();
+        self.is_hurried.store(true, SeqCst);
+        self.release();
+    }
+
+    fn release_held(&self) {
         while self.has_held.load(SeqCst) {
             let task = {
                 let mut held = self.held.lock();
@@ -260,6 +284,13 @@ pub(crate) fn hold_wakeups(holds: bool) {
     HOLDING.set(if holds { POLLING.get() } else { 0 });
 }
 
+/// Like [`hold_wakeups`], for an event of the calling task. After an event that cannot wait, the end
+/// of this poll delivers all wakeups, because a held one may stand in for the urgent one.
+pub(crate) fn note_event(can_wait: bool) {
+    IS_URGENT.set(IS_URGENT.get() || !can_wait);
+    hold_wakeups(can_wait);
+}
+
 /// The waker of a task. The driver owns the future.
 struct Task {
     group: Arc<TaskGroup>,
@@ -290,6 +321,8 @@ struct Slot {
     task: Arc<Task>,
     waker: Waker,
     future: BoxFuture<'static, ()>,
+    /// Whether the task has ever held wakeups. Only the end of its poll shows whether it does again.
+    may_hold: bool,
 }
 
 /// The tokio task that owns and polls a shard's futures.
@@ -382,6 +415,7 @@ impl Driver {
             task: Arc::clone(&task),
             waker: Waker::from(Arc::clone(&task)),
             future,
+            may_hold: false,
         });
         task
     }
@@ -398,14 +432,21 @@ impl Driver {
             return;
         };
 
-        task.group.release();
+        if !slot.may_hold {
+            task.group.release();
+        }
         // A swap, so that this poll sees what preceded any wakeup that found the task queued.
         task.is_queued.swap(false, SeqCst);
         POLLING.set(task.group.address());
+        IS_URGENT.set(false);
+        task.group.is_hurried.store(false, SeqCst);
         let mut context = Context::from_waker(&slot.waker);
         let polled = catch_unwind(AssertUnwindSafe(|| slot.future.as_mut().poll(&mut context)));
         POLLING.set(0);
-        if HOLDING.replace(0) == 0 {
+        let holds = HOLDING.replace(0) != 0;
+        slot.may_hold |= holds;
+        let is_urgent = IS_URGENT.get() || task.group.is_hurried.load(SeqCst);
+        if !holds || is_urgent || task.group.watchers.load(SeqCst) > 0 {
             task.group.release();
         }
 

@@ -58,10 +58,14 @@ impl WaitList {
         }
     }
 
+    #[inline]
     pub(super) fn wake_all(&self) {
-        if self.issued.load(SeqCst) <= self.woken.load(SeqCst) {
-            return;
+        if self.issued.load(SeqCst) > self.woken.load(SeqCst) {
+            self.wake_waiting();
         }
+    }
+
+    fn wake_waiting(&self) {
         let wakers = {
             let mut wakers = self.wakers.lock();
             self.woken.store(self.issued.load(SeqCst), SeqCst);

@@ -175,3 +175,32 @@ async fn only_events_that_cannot_commit_an_entry_are_held() {
     wakeups.responded(Some(3), false, || core.send());
     assert_eq!(core.received().await, 7);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_wakeup_stays_held_across_polls_until_anything_is_urgent() {
+    type Event = fn(&TaskGroup);
+    let urgent_events: [Event; 3] = [
+        |_| note_event(false),
+        |group| group.hurry(|| ()),
+        |group| group.watchers.store(1, SeqCst),
+    ];
+    for urgent in urgent_events {
+        let group = shard(Flaws::NONE).task_group();
+        let core = Counter::start(&group).await;
+        let (events, mut received) = mpsc::unbounded_channel::<Event>();
+        let (own, to_core) = (Arc::clone(&group), core.sender.clone());
+        group.spawn(Box::pin(async move {
+            while let Some(event) = received.recv().await {
+                event(&own);
+                note_event(true);
+                to_core.send(()).unwrap();
+            }
+        }));
+
+        let routine: Event = |_| ();
+        for (event, count) in [(routine, 0), (routine, 0), (urgent, 3), (urgent, 4)] {
+            events.send(event).unwrap();
+            assert_eq!(core.received().await, count);
+        }
+    }
+}

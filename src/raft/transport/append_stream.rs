@@ -216,10 +216,7 @@ impl AppendStream {
         // A session that was dropped has already notified the peer.
         let Some(subscriber) = subscriber else { return };
 
-        let matched = match &reply.outcome {
-            Some(Outcome::Matching(matching)) => matching.upto.as_ref().map(|id| id.index),
-            _ => None,
-        };
+        let matched = matched_index(&reply);
         let is_awaited =
             reply.wants_prompt_commits || subscriber.is_waiting.load(Ordering::Relaxed);
         let notify = || drop(subscriber.replies.send(reply));
@@ -227,6 +224,14 @@ impl AppendStream {
             Some(wakeups) => wakeups.responded(matched, is_awaited, notify),
             None => notify(),
         }
+    }
+}
+
+/// Returns the last index that a response acknowledges.
+pub(super) fn matched_index(reply: &AppendReply) -> Option<u64> {
+    match &reply.outcome {
+        Some(Outcome::Matching(matching)) => matching.upto.as_ref().map(|id| id.index),
+        _ => None,
     }
 }
 

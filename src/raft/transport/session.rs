@@ -17,7 +17,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use ottla_base::flaws::Flaw;
 use tokio::time::{Instant, Sleep};
 
-use super::append_stream::Session;
+use super::append_stream::{Session, matched_index};
 use super::commits::{NOTICE_DELAY, NoticePolicy};
 use super::link::{Budget, Link};
 use super::proto::AppendFrame;
@@ -25,6 +25,7 @@ use super::read_budget::reading_for;
 use super::route::Route;
 use super::wire::{self, Target};
 use super::{FRAME_BYTES, MESSAGE_BYTES_MAX};
+use crate::shard;
 use crate::types::TypeConfig;
 
 /// The maximum number of in-flight requests per session. This is as many as the follower's core
@@ -49,6 +50,7 @@ struct Sent {
     /// The commit index that the request carried.
     committed: u64,
     bytes: usize,
+    is_routine: bool,
     at: Instant,
     _budget: Arc<Budget>,
 }
@@ -133,6 +135,7 @@ where
                 return None;
             }
             let event = poll_fn(|context| self.poll_event(context)).await;
+            shard::note_event(self.can_core_wait(&event));
             if let Event::Request(Some(request)) = &event
                 && let Some(committed) = &request.leader_commit
             {
@@ -196,6 +199,23 @@ where
         }
     }
 
+    /// Returns whether the event gives the Raft core nothing to commit or decide (decision 26).
+    fn can_core_wait(&self, event: &Event) -> bool {
+        let Some(wakeups) = &self.route.wakeups else {
+            return false;
+        };
+        match event {
+            Event::Request(Some(request)) => {
+                self.notices.may_delay(request) || self.notices.is_routine(request)
+            }
+            Event::Reply(Some(reply)) => {
+                self.sent.front().is_some_and(|sent| sent.is_routine)
+                    && matched_index(reply).is_some_and(|index| wakeups.is_committed(index))
+            }
+            _ => false,
+        }
+    }
+
     fn send(
         &mut self,
         frame: AppendFrame,
@@ -212,6 +232,7 @@ where
         self.sent.push_back(Sent {
             committed,
             bytes,
+            is_routine: self.is_next_routine,
             at: Instant::now(),
             _budget: budget,
         });
@@ -320,6 +341,7 @@ where
     }
 
     fn end(&mut self, why: &str) -> Answer {
+        shard::note_event(false);
         self.over = true;
         self.route.is_refused.store(true, Ordering::Relaxed);
         let at = self
