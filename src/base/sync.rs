@@ -321,6 +321,13 @@ fn acquire<G>(
     if let Some(guard) = if_acquired(at_once()) {
         return guard;
     }
+    wait_for(rank, wait)
+}
+
+#[cold]
+#[inline(never)]
+#[track_caller]
+fn wait_for<G>(rank: u8, wait: impl FnOnce() -> std::sync::LockResult<G>) -> G {
     let _waits = threads::waits();
     contention::measure_wait(rank, wait).unwrap_or_else(PoisonError::into_inner)
 }

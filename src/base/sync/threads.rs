@@ -4,9 +4,10 @@
 //! Tracking costs two plain stores per lock acquisition. Each thread writes only its own record,
 //! and other threads only read it.
 
+use std::cell::Cell;
 use std::fmt::Write;
 use std::panic::Location;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crossbeam_utils::atomic::AtomicCell;
 
@@ -18,64 +19,96 @@ const HELD_MAX: usize = 8;
 
 #[derive(Default)]
 struct ThreadLocks {
-    name: String,
     held: [CallSite; HELD_MAX],
     waits: CallSite,
 }
 
-/// The lock records of all running threads that have acquired a lock.
-static THREADS: Mutex<Vec<Weak<ThreadLocks>>> = Mutex::new(Vec::new());
+/// Every record, with the name of its thread while that runs. Records are reused and never freed, so
+/// that a lock's guard can refer to one.
+static THREADS: Mutex<Vec<(&ThreadLocks, Option<String>)>> = Mutex::new(Vec::new());
 
-thread_local! {
-    static NOTES: Arc<ThreadLocks> = {
-        let name = std::thread::current().name().unwrap_or("unnamed").to_owned();
-        let notes = Arc::new(ThreadLocks { name, ..ThreadLocks::default() });
-        let mut threads = THREADS.lock().unwrap_or_else(PoisonError::into_inner);
-        threads.retain(|thread| thread.strong_count() > 0);
-        threads.push(Arc::downgrade(&notes));
-        notes
-    };
+fn threads() -> MutexGuard<'static, Vec<(&'static ThreadLocks, Option<String>)>> {
+    THREADS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A guard that removes a held lock from the thread's record when dropped.
-pub(super) struct HeldLockGuard(Option<usize>);
+/// A thread's use of the record at this index of [`THREADS`].
+struct Registration(usize);
 
-/// Records that this thread holds, or is about to acquire, a lock at the caller's location.
-#[track_caller]
-pub(super) fn holds() -> HeldLockGuard {
-    let here = Location::caller();
+impl Registration {
+    fn new() -> Self {
+        let name = std::thread::current()
+            .name()
+            .unwrap_or("unnamed")
+            .to_owned();
+        let mut threads = threads();
+        let free = threads.iter().position(|(_, name)| name.is_none());
+        let at = free.unwrap_or_else(|| {
+            threads.push((Box::leak(Box::default()), None));
+            threads.len() - 1
+        });
+        threads[at].1 = Some(name);
+        NOTES.set(Some(threads[at].0));
+        Self(at)
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        NOTES.set(None);
+        threads()[self.0].1 = None;
+    }
+}
+
+thread_local! {
+    static NOTES: Cell<Option<&'static ThreadLocks>> = const { Cell::new(None) };
+    static REGISTRATION: Registration = Registration::new();
+}
+
+#[inline]
+fn notes() -> Option<&'static ThreadLocks> {
+    NOTES.get().or_else(register)
+}
+
+#[cold]
+fn register() -> Option<&'static ThreadLocks> {
     // Use `try_with`, because destructors may take locks after thread-local storage is destroyed.
-    let at = NOTES.try_with(|notes| {
-        let free = notes.held.iter().position(|held| held.load().is_none())?;
-        notes.held[free].store(Some(here));
-        Some(free)
-    });
-    HeldLockGuard(at.ok().flatten())
+    REGISTRATION.try_with(|_| NOTES.get()).ok()?
+}
+
+/// A guard that clears its entry in the thread's record when dropped.
+pub(super) struct HeldLockGuard(Option<&'static CallSite>);
+
+impl HeldLockGuard {
+    #[inline]
+    #[track_caller]
+    fn new(entry: Option<&'static CallSite>) -> Self {
+        if let Some(entry) = entry {
+            entry.store(Some(Location::caller()));
+        }
+        Self(entry)
+    }
 }
 
 impl Drop for HeldLockGuard {
+    #[inline]
     fn drop(&mut self) {
-        if let Some(at) = self.0 {
-            let _ = NOTES.try_with(|notes| notes.held[at].store(None));
+        if let Some(entry) = self.0 {
+            entry.store(None);
         }
     }
 }
 
-/// Marks its thread as waiting for a lock until it is dropped.
-pub(super) struct WaitGuard;
+/// Records that this thread holds, or is about to acquire, a lock at the caller's location.
+#[inline]
+#[track_caller]
+pub(super) fn holds() -> HeldLockGuard {
+    HeldLockGuard::new(notes().and_then(|notes| notes.held.iter().find(|it| it.load().is_none())))
+}
 
 /// Records that this thread is waiting for a lock at the caller's location.
 #[track_caller]
-pub(super) fn waits() -> WaitGuard {
-    let here = Location::caller();
-    let _ = NOTES.try_with(|notes| notes.waits.store(Some(here)));
-    WaitGuard
-}
-
-impl Drop for WaitGuard {
-    fn drop(&mut self) {
-        let _ = NOTES.try_with(|notes| notes.waits.store(None));
-    }
+pub(super) fn waits() -> HeldLockGuard {
+    HeldLockGuard::new(notes().map(|notes| &notes.waits))
 }
 
 impl ThreadLocks {
@@ -90,36 +123,33 @@ impl ThreadLocks {
     }
 }
 
-fn all() -> Vec<Arc<ThreadLocks>> {
-    THREADS
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
+fn all() -> Vec<(&'static ThreadLocks, String)> {
+    let threads = threads();
+    let running = threads
         .iter()
-        .filter_map(Weak::upgrade)
-        .collect()
+        .filter_map(|(notes, name)| Some((*notes, name.clone()?)));
+    running.collect()
 }
 
 /// Returns the names of the threads that hold a lock.
 #[must_use]
 pub fn holders() -> Vec<String> {
-    let holds = |notes: &Arc<ThreadLocks>| !notes.held().is_empty();
-    all()
-        .iter()
-        .filter(|notes| holds(notes))
-        .map(|notes| notes.name.clone())
-        .collect()
+    let holding = all()
+        .into_iter()
+        .filter(|(notes, _)| !notes.held().is_empty());
+    holding.map(|(_, name)| name).collect()
 }
 
 /// Returns a report with one line for each thread that holds or is waiting for a lock.
 #[must_use]
 pub fn report() -> String {
     let mut out = String::new();
-    for notes in all() {
+    for (notes, name) in all() {
         let (waits, held) = (notes.waits.load(), notes.held());
         if waits.is_none() && held.is_empty() {
             continue;
         }
-        let _ = write!(out, "\n  thread {}", notes.name);
+        let _ = write!(out, "\n  thread {name}");
         if let Some(at) = waits {
             let _ = write!(out, " waits for the lock at {at}");
         }
