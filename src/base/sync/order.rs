@@ -53,10 +53,10 @@ in_order! {
     Liveness,
     /// The entries that a follower appends without its Raft core (`raft/direct`).
     Direct,
-    /// The deletion of segment files (`flush/deletions`).
-    Deletion,
     /// The state of a log's single writer.
     Writer,
+    /// The deletion of segment files (`flush/deletions`).
+    Deletion,
     /// Background work on a log's files (`log/background`).
     Background,
     /// The log state shared between readers and the writer.
