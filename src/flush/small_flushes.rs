@@ -146,7 +146,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
             };
             match log.begin() {
                 Some(flush) if flush.plan.is_small() => {
-                    bytes += flush.bytes;
+                    bytes += flush.plan.wal_bytes();
                     flushes.push((log, flush));
                 }
                 Some(flush) => log.sync_alone(flush),

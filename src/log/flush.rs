@@ -66,6 +66,12 @@ impl FlushPlan {
         self.copy.is_some()
     }
 
+    /// Returns the number of bytes that a small flush adds to a frame.
+    #[must_use]
+    pub fn wal_bytes(&self) -> u64 {
+        self.copy.as_ref().map_or(0, |(_, it)| it.len() as u64)
+    }
+
     /// Records that the entries were made durable by the WAL, so their segment is still unsynced.
     pub(super) fn leave_unsynced(&mut self) {
         self.files.clear();
