@@ -238,7 +238,7 @@ impl Segment {
                 at = bad.to;
                 continue;
             }
-            match walker.header(at)? {
+            match walker.confirmed_header(at, upto)? {
                 Ok((header, next)) => {
                     index.add(at, &header, next);
                     at = next;

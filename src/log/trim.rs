@@ -317,7 +317,7 @@ impl Log {
             let known = segment.lock().corruption_at(at.pos);
             at = match known {
                 Some(bad) => bad.to,
-                None => match walker.header(at)? {
+                None => match walker.confirmed_header(at, end)? {
                     Ok((_, next)) => next,
                     Err(_) => break,
                 },

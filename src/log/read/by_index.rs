@@ -304,17 +304,18 @@ impl Log {
             };
             while at.pos < end.pos && at.index < range.end {
                 let wanted = (at.index >= index).then_some(whole);
-                let (header, next) = match self.scan_entry(&segment, &mut walker, at, wanted)? {
-                    Ok(step) => step,
-                    Err(bad) if bad.to.index <= index => {
-                        at = bad.to;
-                        continue;
-                    }
-                    Err(_) if index > range.start => return Ok(()),
-                    Err(bad) => {
-                        return Err(LogError::Damaged(Box::new(segment.corrupt_range(bad))));
-                    }
-                };
+                let (header, next) =
+                    match self.scan_entry(&segment, &mut walker, at, end, wanted)? {
+                        Ok(step) => step,
+                        Err(bad) if bad.to.index <= index => {
+                            at = bad.to;
+                            continue;
+                        }
+                        Err(_) if index > range.start => return Ok(()),
+                        Err(bad) => {
+                            return Err(LogError::Damaged(Box::new(segment.corrupt_range(bad))));
+                        }
+                    };
                 if at.index >= index {
                     let wanted = if whole || has_body(&header) {
                         header.size_bytes()
@@ -368,6 +369,7 @@ impl Log {
         segment: &Arc<Segment>,
         walker: &mut EntryReader<'_>,
         at: SegmentPoint,
+        end: SegmentPoint,
         wanted: Option<bool>,
     ) -> std::io::Result<Result<(BatchHeader, SegmentPoint), CorruptSpan>> {
         let known = segment.lock().corruption_at(at.pos);
@@ -375,8 +377,8 @@ impl Log {
             return Ok(Err(bad));
         }
         let met = match wanted {
-            Some(whole) => self.read_verified(walker, at, whole)?,
-            None => walker.header(at)?,
+            Some(whole) => self.read_verified(walker, at, end, whole)?,
+            None => walker.confirmed_header(at, end)?,
         };
         match met {
             Ok(met) => Ok(Ok(met)),
@@ -390,11 +392,12 @@ impl Log {
         &self,
         walker: &mut EntryReader<'_>,
         at: SegmentPoint,
+        end: SegmentPoint,
         whole: bool,
     ) -> std::io::Result<Result<(BatchHeader, SegmentPoint), EntryFault>> {
         let found = match walker.header(at)? {
             Ok((header, _)) if whole || has_body(&header) => walker.entry(at)?,
-            other => other,
+            _ => walker.confirmed_header(at, end)?,
         };
         Ok(found.and_then(
             |(header, next)| match self.shared().epochs.term_at(at.index) {

@@ -374,7 +374,7 @@ impl Log {
             let next = match known {
                 Some(bad) if bad.to.offset > offset => return Ok(at),
                 Some(bad) => bad.to,
-                None => match walker.header(at)? {
+                None => match walker.confirmed_header(at, end)? {
                     Ok((_, next)) if next.offset > offset => return Ok(at),
                     Ok((_, next)) => next,
                     Err(_) => return Ok(at),

@@ -263,13 +263,6 @@ impl Scan<'_> {
         fault: EntryFault,
         walker: &mut EntryReader<'_>,
     ) -> io::Result<Option<SegmentPoint>> {
-        if matches!(fault, EntryFault::Crc | EntryFault::Epoch(_))
-            && let Ok((_, next)) = walker.header(at)?
-            && (next.pos == file.len || walker.header(next)?.is_ok())
-        {
-            return Ok(Some(next));
-        }
-
         let known = self
             .marks
             .iter()
@@ -282,15 +275,26 @@ impl Scan<'_> {
         let after = known
             .filter(|point| point.pos > at.pos && point.pos <= file.len && point.index > at.index)
             .min();
+        let next = self.files.live.get(number + 1).map(|next| SegmentPoint {
+            pos: file.len,
+            ..SegmentPoint::start_of(next.name)
+        });
+
+        if matches!(fault, EntryFault::Crc | EntryFault::Epoch(_))
+            && let Ok((_, end)) = walker.header(at)?
+            && (end.pos == file.len || walker.header(end)?.is_ok())
+        {
+            // No header confirms the offset after a file's last entry, so prefer a known one.
+            let mut known = after.into_iter().chain(next);
+            let same = known.find(|it| (it.pos, it.index) == (end.pos, end.index));
+            return Ok(Some(same.unwrap_or(end)));
+        }
+
         let floor = self.last.map_or(Term(0), |last| last.term);
         if let Some(after) = after {
             return resync(file.file.as_ref(), at, after, floor).map(Some);
         }
 
-        let next = self.files.live.get(number + 1).map(|next| SegmentPoint {
-            pos: file.len,
-            ..SegmentPoint::start_of(next.name)
-        });
         match next
             .filter(|next| next.index > at.index && self.was_durable(RaftIndex(next.index.0 - 1)))
         {
@@ -330,14 +334,14 @@ pub(crate) fn superseded_end(
 ) -> io::Result<(SegmentPoint, Option<CorruptSpan>)> {
     let mut walker = EntryReader::headers(file.file.as_ref(), file.len);
     let mut at = SegmentPoint::start_of(file.name);
+    let to = SegmentPoint {
+        pos: file.len,
+        ..next
+    };
     while at.index < next.index {
-        match walker.header(at)? {
+        match walker.confirmed_header(at, to)? {
             Ok((_, behind)) => at = behind,
             Err(fault) => {
-                let to = SegmentPoint {
-                    pos: file.len,
-                    ..next
-                };
                 return Ok((
                     to,
                     Some(CorruptSpan {

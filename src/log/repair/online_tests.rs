@@ -199,6 +199,64 @@ fn a_flipped_bit_is_repaired_from_a_peer_and_nothing_else_changes() {
     assert!(found > 250, "corruption was detected in only {found} runs");
 }
 
+/// A wrong length or offset count makes a header point to a boundary that does not exist.
+#[test]
+fn a_header_with_a_wrong_end_is_repaired_whichever_reader_finds_it() {
+    let peer = replica(3, 1700);
+    let state = peer.log.state();
+    let (end, entries) = (state.log_end_offset, state.last.expect("entries").index.0);
+    // Reading backward makes each reader skip over the corrupt entry first.
+    let readers: [&dyn Fn(&Kit); 3] = [
+        &|kit| (0..end.0).rev().for_each(|at| drop(kit.read(at, 1, end.0))),
+        &|kit| {
+            for at in (0..end.0).rev() {
+                drop(kit.log.read_copy(Offset(at), 1, end));
+            }
+        },
+        &|kit| {
+            for at in (0..=entries).rev().map(RaftIndex) {
+                drop(kit.log.read_entries(at..at.next(), 1));
+            }
+        },
+    ];
+
+    let original = replica(3, SEGMENT_BYTES).disk;
+    let before = logs(&original);
+    let mut flips = Vec::new();
+    for (name, bytes) in &before {
+        let mut pos = 0;
+        while let Ok(header) = ottla_protocol::batch::BatchHeader::parse(&bytes[pos..]) {
+            // The low bits of the length and of the last offset delta.
+            for (byte, bit) in [(10, 0), (10, 1), (11, 0), (11, 6), (26, 0), (26, 2)] {
+                flips.push((path(name), pos as u64 + byte, bit));
+            }
+            pos += header.size_bytes();
+        }
+    }
+
+    for (path, pos, bit) in flips {
+        for (case, read) in readers.iter().cycle().take(6).enumerate() {
+            let what = format!("{path}, byte {pos}, bit {bit}, case {case}");
+            let mut kit = Kit::open(
+                replica(3, SEGMENT_BYTES).disk.crash_process(),
+                SEGMENT_BYTES,
+                false,
+            );
+            contents(&kit);
+            kit.disk.flip_bit(&path, pos, bit).expect("there");
+            if case >= readers.len() {
+                kit = Kit::open(kit.disk.crash_process(), SEGMENT_BYTES, false);
+            }
+            kit.disk.set_cold(&path).expect("there");
+            read(&kit);
+            readers[2](&kit);
+            repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("{what}: {error}"));
+            assert_whole(&kit, &before, &what);
+            assert_same(&kit, &peer, &what);
+        }
+    }
+}
+
 #[test]
 fn multiple_corrupt_ranges_are_repaired_from_a_peer() {
     let mut forgotten = 0;

@@ -75,7 +75,7 @@ impl Segment {
                 continue;
             }
             let entry = match walker.header(at)? {
-                Ok((_, next)) if next.pos <= first_byte => Ok(next),
+                Ok((_, next)) if next.pos <= first_byte && walker.header(next)?.is_ok() => Ok(next),
                 Ok((header, _))
                     if term_at(at.index)
                         .is_some_and(|term| term.0 != epoch(header.leader_epoch)) =>
@@ -84,7 +84,10 @@ impl Segment {
                 }
                 Ok((_, next)) => match walker.entry(at)? {
                     Ok(_) => Ok(next),
-                    Err(fault) => Err((fault, Some(next))),
+                    Err(fault) => {
+                        let is_confirmed = walker.confirmed_header(at, end)?.is_ok();
+                        Err((fault, is_confirmed.then_some(next)))
+                    }
                 },
                 Err(fault) => Err((fault, None)),
             };

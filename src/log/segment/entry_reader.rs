@@ -95,6 +95,20 @@ impl<'a> EntryReader<'a> {
         Ok(next.map(|next| (header, next)))
     }
 
+    /// Like [`EntryReader::header`], but confirms the boundary after the entry: it is the known
+    /// `end`, a header starts there, or the entry's CRC matches. Otherwise a corrupt length would
+    /// be blamed on the next entry, at a position where no replica has one.
+    pub(crate) fn confirmed_header(
+        &mut self,
+        point: SegmentPoint,
+        end: SegmentPoint,
+    ) -> io::Result<Result<(BatchHeader, SegmentPoint), EntryFault>> {
+        match self.header(point)? {
+            Ok((_, next)) if next != end && self.header(next)?.is_err() => self.entry(point),
+            found => Ok(found),
+        }
+    }
+
     /// Like [`EntryReader::header`], but also verifies the CRC of the complete entry. An intact
     /// entry of an unknown kind is reported as [`EntryFault::Newer`].
     pub(crate) fn entry(
