@@ -258,6 +258,23 @@ fn a_header_with_a_wrong_end_is_repaired_whichever_reader_finds_it() {
 }
 
 #[test]
+fn data_that_the_kernel_reads_ahead_is_verified_before_it_is_served() {
+    let kit = Kit::new(1 << 30);
+    for seed in 0..60 {
+        kit.append(1, batch(seed, 1, 100_000));
+    }
+    kit.flush();
+    let path = path(&kit.files(".log")[0]);
+    kit.disk.flip_bit(&path, 5_050_000, 0).expect("there");
+    kit.disk.set_cold(&path).expect("there");
+
+    kit.read(0, 1, 60).expect("served");
+    // This loads the whole file behind the log's back.
+    logs(&kit.disk);
+    assert!(matches!(kit.read(50, 1, 60), Err(ReadError::Corrupt(_))));
+}
+
+#[test]
 fn multiple_corrupt_ranges_are_repaired_from_a_peer() {
     let mut forgotten = 0;
     for seed in 0..100 {

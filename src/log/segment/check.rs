@@ -12,25 +12,39 @@ use super::{CorruptSpan, Segment};
 use crate::entry::{EntryFault, SegmentPoint};
 use crate::error::CorruptRange;
 
+/// Two windows of a very large `read_ahead_kb`.
+const KERNEL_READ_AHEAD_MAX: u64 = 32 << 20;
+
 impl ReadWatcher for Segment {
     /// Marks chunks that were evicted from the page cache as unverified. This must happen before
     /// the read, which loads them again and would hide the eviction from a later fetch.
     fn will_read(&self, from: u64, to: u64) {
+        let mut is_cached = true;
         for chunk in chunks(from, to) {
-            if self
-                .trusted_until(
-                    from.max(chunk * CHUNK_BYTES),
-                    to.min((chunk + 1) * CHUNK_BYTES),
-                )
-                .is_err()
-            {
-                self.lock().checked.set(chunk, false);
+            is_cached &= self.is_still_trusted(chunk, from, to);
+        }
+        if !is_cached {
+            // The kernel also loads what follows.
+            let end = self.lock().end.pos.min(to + KERNEL_READ_AHEAD_MAX);
+            for chunk in chunks(to, end).filter(|_| to < end) {
+                self.is_still_trusted(chunk, to, end);
             }
         }
     }
 }
 
 impl Segment {
+    /// Checks the part of a chunk that lies in `from..to`, and marks the chunk as unverified unless
+    /// that part is cached.
+    fn is_still_trusted(&self, chunk: u64, from: u64, to: u64) -> bool {
+        let to = to.min((chunk + 1) * CHUNK_BYTES);
+        let until = self.trusted_until(from.max(chunk * CHUNK_BYTES), to);
+        if until.is_err() {
+            self.lock().checked.set(chunk, false);
+        }
+        until.is_ok_and(|until| until == to)
+    }
+
     /// Returns a reader for the entry headers before position `end`.
     pub(crate) fn headers(&self, end: u64) -> EntryReader<'_> {
         EntryReader::headers(self.file.as_ref(), end).watched(self)
