@@ -205,6 +205,10 @@ impl DiskFile for MmapFile {
     }
 
     fn write_back(&self, range: Range<u64>, phase: Writeback) -> io::Result<()> {
+        // To the kernel, a length of zero means the rest of the file.
+        if range.is_empty() {
+            return Ok(());
+        }
         self.entry
             .write_back_by(|file| write_back(file, range, phase))
     }

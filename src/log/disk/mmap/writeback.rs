@@ -24,13 +24,18 @@ pub(super) fn write_back(file: &File, range: Range<u64>, phase: Writeback) -> io
         Writeback::Await => WAIT_BEFORE,
     };
     let [start, end] = [range.start, range.end].map(u64::cast_signed);
-    // A length of zero would mean the rest of the file.
-    if range.is_empty() || sync_file_range(file.as_raw_fd(), start, end - start, flags) == 0 {
+    if sync_file_range(file.as_raw_fd(), start, end - start, flags) == 0 {
         return Ok(());
     }
     match io::Error::last_os_error() {
-        // Some sandboxes lack the call. The next sync then does all the work.
+        // Some sandboxes lack the call or forbid it. The next sync then does all the work.
         error if error.kind() == ErrorKind::Unsupported => Ok(()),
+        error if error.kind() == ErrorKind::PermissionDenied && is_forbidden(file) => Ok(()),
         error => Err(error),
     }
+}
+
+/// Tells a sandbox's refusal from a writeback error. Without flags, the call reports none.
+fn is_forbidden(file: &File) -> bool {
+    sync_file_range(file.as_raw_fd(), 0, 1, 0) != 0
 }
