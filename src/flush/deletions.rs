@@ -80,12 +80,17 @@ impl Deletions {
 }
 
 impl PacedWork for Deletions {
-    fn backlog(&self, _: Kind) -> Option<Backlog> {
+    fn backlog(&self, _: Kind, now: Duration) -> Option<Backlog> {
         let queue = self.queue.lock();
+        let (oldest, deadline) = queue.removals.front()?;
         Some(Backlog {
             bytes: queue.segments as u64 * STEP_BYTES,
-            overdue_bytes: if queue.is_space_low { u64::MAX } else { 0 },
-            deadline: queue.removals.front()?.1,
+            overdue_bytes: match (queue.is_space_low, *deadline <= now) {
+                (true, _) => u64::MAX,
+                (false, true) => oldest.remaining().max(1) as u64 * STEP_BYTES,
+                (false, false) => 0,
+            },
+            deadline: queue.removals.back()?.1,
         })
     }
 

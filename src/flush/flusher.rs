@@ -30,7 +30,7 @@ use ottla_log::wal::Wal;
 use ottla_log::{Log, SMALL_FLUSH_BYTES};
 use ottla_metrics::Metrics;
 use tokio::sync::oneshot;
-use tokio::time::{Duration, Instant};
+use tokio::time::Duration;
 
 use crate::blocking::on_disk;
 use crate::deletions::Deletions;
@@ -175,6 +175,13 @@ impl Flusher {
             })
             .await;
         }
+    }
+
+    /// Announces a consumer's read of `bytes` from disk, and returns how long it should wait so as
+    /// not to delay syncs.
+    #[must_use]
+    pub fn pause_before_read(&self, bytes: u64) -> Duration {
+        self.pacer.pause_before_read(bytes)
     }
 
     /// Returns how long the disk has spent on paced work.
@@ -529,11 +536,10 @@ impl LogFlusher {
     /// Syncs the log's segment files and completes the flush. Returns whether another flush is
     /// needed.
     fn sync(&self, flush: Flush<Waiting>) -> bool {
-        let began = Instant::now();
-        let outcome = flush.plan.run();
-        self.flusher.metrics.flushed(began.elapsed(), flush.bytes);
+        let (outcome, took) = self.flusher.pacer.flush(flush.bytes, || flush.plan.run());
+        self.flusher.metrics.flushed(took, flush.bytes);
         let has_more = self.finish(flush, outcome);
-        self.flusher.pacer.flushed();
+        self.flusher.pacer.poll();
         has_more
     }
 

@@ -2,6 +2,7 @@
 //! off the runtime.
 
 pub mod blocking;
+mod cold_reads;
 mod deletions;
 mod disk_full;
 pub mod flusher;

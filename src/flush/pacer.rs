@@ -12,6 +12,8 @@ use ottla_log::Backlog;
 use ottla_log::disk::{Disk, Lane};
 use tokio::time::{Duration, Instant};
 
+use crate::cold_reads::ColdReads;
+
 /// The unit of work. It occupies a device for about as long as a sync.
 pub(crate) const STEP_BYTES: u64 = 256 << 10;
 /// A step is due at least this often, so that work with a distant deadline does not pile up.
@@ -31,7 +33,7 @@ pub(crate) enum Kind {
 /// Work that can be done in steps.
 pub(crate) trait PacedWork: Send + Sync {
     /// Returns the remaining work, if any. Must not block.
-    fn backlog(&self, kind: Kind) -> Option<Backlog>;
+    fn backlog(&self, kind: Kind, now: Duration) -> Option<Backlog>;
     /// Does about `bytes` of the work. Returns `false` after a fatal error.
     fn step(&self, kind: Kind, bytes: u64) -> bool;
 }
@@ -43,7 +45,10 @@ pub(crate) struct Pacer {
     tracks: [Track; 4],
     /// The number of ticks since the last flush.
     quiet_ticks: AtomicU32,
+    /// The flushes in progress. A stalled disk is not idle.
+    flushes: AtomicU32,
     busy_micros: AtomicU64,
+    cold_reads: Mutex<ColdReads>,
 }
 
 #[derive(Default)]
@@ -97,7 +102,9 @@ impl Pacer {
             started: Instant::now(),
             tracks: Default::default(),
             quiet_ticks: 0.into(),
+            flushes: 0.into(),
             busy_micros: 0.into(),
+            cold_reads: Mutex::default(),
         })
     }
 
@@ -115,13 +122,27 @@ impl Pacer {
         Duration::from_micros(self.busy_micros.load(Relaxed))
     }
 
-    pub(crate) fn flushed(self: &Arc<Self>) {
+    /// Runs a flush of `bytes`, and returns its outcome and duration. Call [`Pacer::poll`] once the
+    /// flush is acknowledged.
+    pub(crate) fn flush<T>(&self, bytes: u64, flush: impl FnOnce() -> T) -> (T, Duration) {
+        self.flushes.fetch_add(1, Relaxed);
         self.quiet_ticks.store(0, Relaxed);
-        self.poll();
+        let (began, outcome, now) = (self.now(), flush(), self.now());
+        self.flushes.fetch_sub(1, Relaxed);
+        let took = now.saturating_sub(began);
+        self.cold_reads.lock().synced(now, took, bytes);
+        (outcome, took)
+    }
+
+    pub(crate) fn pause_before_read(&self, bytes: u64) -> Duration {
+        let now = self.now();
+        self.cold_reads.lock().pause_before(now, bytes)
     }
 
     pub(crate) fn tick(self: &Arc<Self>) {
-        self.quiet_ticks.fetch_add(1, Relaxed);
+        if self.flushes.load(Relaxed) == 0 {
+            self.quiet_ticks.fetch_add(1, Relaxed);
+        }
         self.poll();
     }
 
@@ -138,9 +159,14 @@ impl Pacer {
             let Some(work) = track.work.get().and_then(Weak::upgrade) else {
                 continue;
             };
-            let backlog = work.backlog(kind);
+            let backlog = work.backlog(kind, now);
             let Some(bytes) = track.progress.lock().begin(backlog, now, is_idle) else {
                 continue;
+            };
+            let bytes = match (kind, backlog) {
+                // Work that is added before the step runs has its own deadline.
+                (Kind::Writeback | Kind::Deletion, Some(it)) => bytes.min(it.bytes.max(STEP_BYTES)),
+                _ => bytes,
             };
             let this = Arc::clone(self);
             let job = Box::new(move || this.run(work.as_ref(), kind, bytes));
@@ -167,6 +193,8 @@ impl Pacer {
 
 #[cfg(test)]
 mod tests {
+    use ottla_log::disk::mem_disk::MemDisk;
+
     use super::*;
 
     const BYTES: u64 = 64 << 20;
@@ -205,6 +233,45 @@ mod tests {
         let (largest, last) = pace(step_time, false);
         assert!(largest < BYTES / 10, "{largest}");
         assert!(last <= DEADLINE + step_time, "{last:?}");
+    }
+
+    /// Always has the same backlog, and records the size of its only step.
+    struct Work(Backlog, OnceLock<u64>);
+
+    impl PacedWork for Work {
+        fn backlog(&self, _: Kind, _: Duration) -> Option<Backlog> {
+            Some(self.0)
+        }
+
+        fn step(&self, _: Kind, bytes: u64) -> bool {
+            self.1.get_or_init(|| bytes);
+            false
+        }
+    }
+
+    fn first_step(deadline: Duration, events: impl FnOnce(&Arc<Pacer>)) -> Option<u64> {
+        let backlog = Backlog {
+            bytes: BYTES,
+            overdue_bytes: 0,
+            deadline,
+        };
+        let work = Arc::new(Work(backlog, OnceLock::new()));
+        let pacer = Pacer::new(Arc::new(MemDisk::inline()));
+        pacer.register(Kind::Writeback, Arc::downgrade(&work));
+        events(&pacer);
+        work.1.get().copied()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_missed_deadline_does_not_hurry_later_work() {
+        assert_eq!(first_step(Duration::ZERO, Pacer::poll), Some(BYTES));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_disk_is_not_idle() {
+        let ticks = |pacer: &Arc<Pacer>| (0..3).for_each(|_| pacer.tick());
+        assert_eq!(first_step(DEADLINE, ticks), Some(IDLE_STEP_BYTES));
+        assert_eq!(first_step(DEADLINE, |it| it.flush(0, || ticks(it)).0), None);
     }
 
     #[test]

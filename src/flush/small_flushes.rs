@@ -165,10 +165,10 @@ impl<L: DirtyLog> SmallFlushes<L> {
             .iter_mut()
             .map(|(_, flush)| &mut flush.plan)
             .collect();
-        let written = self.or_die(|wal| wal.write(&mut plans));
+        let write = || self.or_die(|wal| wal.write(&mut plans));
+        let (written, took) = self.pacer.flush(bytes, write);
         let mut next_start = None;
         if let Ok(true) = written {
-            let took = self.pacer.now().saturating_sub(began);
             self.metrics.flushed_to_wal(took, bytes);
             let queue = &mut *self.queue.lock();
             let start = queue.gap.next_start(began, took, queue.logs.is_empty());
@@ -191,7 +191,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
         } else {
             round::run(complete);
         }
-        self.pacer.flushed();
+        self.pacer.poll();
         next_start
     }
 
@@ -251,7 +251,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
 }
 
 impl<L: DirtyLog> PacedWork for SmallFlushes<L> {
-    fn backlog(&self, kind: Kind) -> Option<Backlog> {
+    fn backlog(&self, kind: Kind, _: Duration) -> Option<Backlog> {
         match kind {
             Kind::Writeback => self.wal.writeback_backlog(),
             Kind::Recycling => self.wal.recycle_backlog(),

@@ -25,6 +25,8 @@ const COPY_BYTES_MAX: usize = 1 << 20;
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a waiting request checks whether the repair has finished.
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The most that pacing its reads from disk adds to a request.
+const PAUSES_MAX: Duration = Duration::from_millis(500);
 
 /// The limits on a single read.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +57,8 @@ impl ReadLimit {
 pub struct RepairWait {
     deadline: Option<Instant>,
     waits_for_store: bool,
+    /// The sum of the request's pauses before reads from disk.
+    paused: Duration,
 }
 
 impl RepairWait {
@@ -64,6 +68,15 @@ impl RepairWait {
         Self {
             deadline: None,
             waits_for_store: true,
+            paused: Duration::ZERO,
+        }
+    }
+
+    async fn pause(&mut self, time: Duration) {
+        let time = time.min(PAUSES_MAX - self.paused);
+        if !time.is_zero() {
+            self.paused += time;
+            tokio::time::sleep(time).await;
         }
     }
 
@@ -151,7 +164,7 @@ impl Replica {
         patience: &mut RepairWait,
     ) -> Result<FetchedBatches, ReadFailure> {
         let log = self.log();
-        let mut attempts = 0;
+        let (mut attempts, mut has_paused) = (0, false);
         let fetched = loop {
             match log.read_as(offset, limit.bytes, end, limit.is_copied) {
                 Err(ReadError::Corrupt(_))
@@ -164,7 +177,15 @@ impl Replica {
                     continue;
                 }
                 Ok(LogReadOutcome::Fetched(fetched)) => break fetched,
+                Ok(LogReadOutcome::NeedsDevice(cold)) if !has_paused => {
+                    let pause = self.flusher.pause_before_read(cold.load_bytes());
+                    patience.pause(pause).await;
+                    // Look again, because retention may have deleted the segment meanwhile.
+                    has_paused = true;
+                    continue;
+                }
                 Ok(LogReadOutcome::NeedsDevice(cold)) if attempts < WARM_ATTEMPTS => {
+                    has_paused = false;
                     let warming = Arc::clone(log);
                     // `warm` reports any corruption itself, which triggers the repair.
                     drop(

@@ -178,6 +178,18 @@ async fn deletion_is_paced_unless_the_disk_is_nearly_full() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_deletion_has_its_own_deadline() {
+    let mut broker = Broker::new(1);
+    broker.expire_segments();
+    broker.run(4, 10, 0).await;
+    broker.expire_segments();
+    broker.run(2, 10, 0).await;
+    assert!((20..=41).contains(&broker.segment_files()));
+    broker.run(4, 10, 0).await;
+    assert_eq!(broker.segment_files(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn closing_a_log_does_not_wait_for_the_pacer() {
     let mut broker = Broker::new(1);
     broker.expire_segments();

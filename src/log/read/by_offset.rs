@@ -50,6 +50,15 @@ pub struct ColdRange {
     bytes: Option<(u64, u64)>,
 }
 
+impl ColdRange {
+    /// Returns about how many bytes of records [`Log::warm`] loads.
+    #[must_use]
+    pub fn load_bytes(&self) -> u64 {
+        self.bytes
+            .map_or(0, |(from, to)| self.segment.unverified_bytes(from, to))
+    }
+}
+
 /// The result of reading from one segment.
 enum SegmentRead {
     Spans {

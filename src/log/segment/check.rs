@@ -45,6 +45,15 @@ impl Segment {
         until.is_ok_and(|until| until == to)
     }
 
+    /// Returns the size of the unverified chunks that contain `from..to`.
+    pub(crate) fn unverified_bytes(&self, from: u64, to: u64) -> u64 {
+        let state = self.lock();
+        chunks(from, to)
+            .filter(|chunk| !state.checked.is_set(*chunk))
+            .map(|chunk| CHUNK_BYTES.min(state.end.pos.saturating_sub(chunk * CHUNK_BYTES)))
+            .sum()
+    }
+
     /// Returns a reader for the entry headers before position `end`.
     pub(crate) fn headers(&self, end: u64) -> EntryReader<'_> {
         EntryReader::headers(self.file.as_ref(), end).watched(self)

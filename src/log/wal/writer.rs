@@ -115,8 +115,11 @@ impl Wal {
             return Ok(false);
         }
         let mut head = writer.last.next(places.collect());
+        self.contents.lock().is_writing = true;
         if !self.ensure_space(writer, head.frame_bytes())? {
-            self.contents.lock().counts.fallbacks += plans.len() as u64;
+            let mut contents = self.contents.lock();
+            contents.is_writing = false;
+            contents.counts.fallbacks += plans.len() as u64;
             return Ok(false);
         }
 
@@ -146,7 +149,7 @@ impl Wal {
             contents.extents[file.number].overwrite_until(range.end);
         }
         contents.extents[file.number].add_frame(range, contents.now);
-        (contents.is_writing, contents.quiet_ticks) = (true, 0);
+        contents.quiet_ticks = 0;
         contents.counts.header_bytes += head.bytes() as u64;
         contents.counts.record_bytes += head.record_bytes() as u64;
         contents.counts.padding_bytes += head.padding_bytes() as u64;

@@ -192,3 +192,12 @@ async fn a_reader_at_the_end_of_the_log_does_not_touch_the_segment_file() {
     );
     assert_eq!(fetched, log.read_copy(Offset(5), 1, Offset(6)).unwrap());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_pauses_of_a_request_have_a_common_limit() {
+    let (mut patience, began) = (RepairWait::default(), Instant::now());
+    for _ in 0..50 {
+        patience.pause(Duration::from_millis(200)).await;
+    }
+    assert_eq!(began.elapsed(), PAUSES_MAX);
+}
