@@ -112,6 +112,8 @@ pub enum Flaw {
     DirectAppendsAfterVote,
     /// A wakeup that was held back is only delivered by the group's next event.
     HeldWakeupsNotSwept,
+    /// A routine event holds back the wakeup for an urgent event of the same poll.
+    UrgentWakeupHeld,
     /// A group that clients wait for is elected no earlier than the idle ones.
     ElectionRequestsIgnored,
     /// A leader assumes that a restarted follower still knows what is committed.

@@ -80,7 +80,6 @@ impl CommitWakeups {
     fn deliver(&self, notify: impl FnOnce(), can_wait: impl Fn() -> bool) {
         let can_wait = || can_wait() && self.tasks.watchers.load(SeqCst) == 0;
         if !can_wait() {
-            self.tasks.release();
             return self.tasks.hurry(notify);
         }
         self.tasks.hold(notify);

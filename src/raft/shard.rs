@@ -220,7 +220,7 @@ impl TaskGroup {
     #[inline]
     pub(crate) fn release(&self) {
         if self.has_held.load(SeqCst) {
-            self.release_held();
+            self.release_held(VecDeque::pop_front);
         }
     }
 
@@ -229,14 +229,15 @@ impl TaskGroup {
     pub(crate) fn hurry(&self, notify: impl FnOnce()) {
         notify();
         self.is_hurried.store(true, SeqCst);
-        self.release();
+        // The core has been held longest. If it runs last, one poll handles what the others send it.
+        self.release_held(VecDeque::pop_back);
     }
 
-    fn release_held(&self) {
+    fn release_held(&self, next: impl Fn(&mut VecDeque<Arc<Task>>) -> Option<Arc<Task>>) {
         while self.has_held.load(SeqCst) {
             let task = {
                 let mut held = self.held.lock();
-                let task = held.tasks.pop_front();
+                let task = next(&mut held.tasks);
                 held.is_old = false;
                 self.has_held.store(!held.tasks.is_empty(), SeqCst);
                 task
@@ -446,6 +447,7 @@ impl Driver {
         let holds = HOLDING.replace(0) != 0;
         slot.may_hold |= holds;
         let is_urgent = IS_URGENT.get() || task.group.is_hurried.load(SeqCst);
+        let is_urgent = is_urgent && !self.shard.flaws.has(Flaw::UrgentWakeupHeld);
         if !holds || is_urgent || task.group.watchers.load(SeqCst) > 0 {
             task.group.release();
         }

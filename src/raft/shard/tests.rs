@@ -176,31 +176,69 @@ async fn only_events_that_cannot_commit_an_entry_are_held() {
     assert_eq!(core.received().await, 7);
 }
 
+type Event = fn(&TaskGroup);
+
+/// Returns how many messages the core has received after each of two routine and two urgent polls.
+async fn received_after_polls(urgent: Event, flaws: Flaws) -> Vec<usize> {
+    let group = shard(flaws).task_group();
+    let core = Counter::start(&group).await;
+    let (events, mut received) = mpsc::unbounded_channel::<Event>();
+    let (own, to_core) = (Arc::clone(&group), core.sender.clone());
+    group.spawn(Box::pin(async move {
+        while let Some(event) = received.recv().await {
+            event(&own);
+            note_event(true);
+            to_core.send(()).unwrap();
+        }
+    }));
+
+    let (routine, mut counts): (Event, _) = (|_| (), Vec::new());
+    for event in [routine, routine, urgent, urgent] {
+        events.send(event).unwrap();
+        counts.push(core.received().await);
+    }
+    counts
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_wakeup_stays_held_across_polls_until_anything_is_urgent() {
-    type Event = fn(&TaskGroup);
     let urgent_events: [Event; 3] = [
         |_| note_event(false),
         |group| group.hurry(|| ()),
         |group| group.watchers.store(1, SeqCst),
     ];
     for urgent in urgent_events {
-        let group = shard(Flaws::NONE).task_group();
-        let core = Counter::start(&group).await;
-        let (events, mut received) = mpsc::unbounded_channel::<Event>();
-        let (own, to_core) = (Arc::clone(&group), core.sender.clone());
+        assert_eq!(
+            received_after_polls(urgent, Flaws::NONE).await,
+            [0, 0, 3, 4]
+        );
+    }
+    let planted = Flaws::plant(Flaw::UrgentWakeupHeld);
+    assert_eq!(
+        received_after_polls(urgent_events[0], planted).await,
+        [0; 4]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_core_runs_once_after_the_tasks_that_report_to_it() {
+    let shard = shard(Flaws::NONE);
+    let group = shard.task_group();
+    let core = Counter::start(&group).await;
+    let [flush, session] = [(); 2].map(|()| {
+        let ((events, mut received), to_core) = (mpsc::unbounded_channel(), core.sender.clone());
         group.spawn(Box::pin(async move {
             while let Some(event) = received.recv().await {
-                event(&own);
-                note_event(true);
-                to_core.send(()).unwrap();
+                to_core.send(event).unwrap();
             }
         }));
+        events
+    });
+    sleep(MOMENT).await;
 
-        let routine: Event = |_| ();
-        for (event, count) in [(routine, 0), (routine, 0), (urgent, 3), (urgent, 4)] {
-            events.send(event).unwrap();
-            assert_eq!(core.received().await, count);
-        }
-    }
+    let before = shard.polls();
+    group.hold(|| core.send());
+    group.hold(|| flush.send(()).unwrap());
+    CommitWakeups::new(group).responded(Some(1), false, || session.send(()).unwrap());
+    assert_eq!((core.received().await, shard.polls() - before), (3, 3));
 }
