@@ -440,8 +440,10 @@ impl Cache {
         if self.refuses(answers.len(), now) {
             return NO_SESSION;
         }
-        // Also needed while slots are free, so that closed sessions do not accumulate in `used`.
-        self.update_eviction_order();
+        // While slots are free, this only keeps closed sessions from accumulating in `used`.
+        if self.sessions.len() >= self.slots || self.used.lock().len() > 2 * self.sessions.len() {
+            self.update_eviction_order();
+        }
         if self.sessions.len() >= self.slots && !self.evict(answers.len(), now) {
             self.refused = Some((now, answers.len()));
             return NO_SESSION;
