@@ -404,8 +404,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::Int,
         default: "1073741824",
         valid: Validator::AtLeast(1_048_576),
-        doc: "The size at which the active segment is rolled. Retention always deletes whole \
-              segments.",
+        doc: "The size at which the active segment is rolled, less up to an eighth, so that \
+              partitions do not roll together. Retention always deletes whole segments.",
     },
     Definition {
         name: "segment.index.bytes",
