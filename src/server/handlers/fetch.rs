@@ -127,6 +127,7 @@ async fn execute_fetch(
         max_bytes,
         min_bytes,
         bytes: 0,
+        unfilled_bytes: 0,
         patience: RepairWait::default(),
         now,
         list: None,
@@ -276,6 +277,8 @@ struct PartitionRead {
     want: FetchPosition,
     place: PartitionLocation,
     bytes: usize,
+    /// The unused part of the partition's limit, if the read stopped before the end of the log.
+    unfilled_bytes: usize,
     /// The offset after the last batch that was read.
     next_offset: Offset,
     data: PartitionData,
@@ -307,6 +310,7 @@ impl PartitionRead {
             want,
             place,
             bytes: 0,
+            unfilled_bytes: 0,
             next_offset: Offset(0),
             data,
         }
@@ -457,6 +461,9 @@ struct Fetch {
     min_bytes: usize,
     /// The number of record bytes read across all partitions.
     bytes: usize,
+    /// The sum of [`PartitionRead::unfilled_bytes`]. Waiting would not fill them, so as in Kafka they
+    /// count toward `min_bytes`.
+    unfilled_bytes: usize,
     /// The time budget for waiting on repairs of corrupt ranges, shared by all partitions of the
     /// request.
     patience: RepairWait,
@@ -663,7 +670,7 @@ impl Fetch {
 
     /// Returns whether the response can be sent without waiting any longer.
     fn can_respond(&self) -> bool {
-        self.bytes >= self.min_bytes
+        self.bytes + self.unfilled_bytes >= self.min_bytes
             || self.is_throttled
             || self.has_failure
             || !self.has_known_partition
@@ -679,6 +686,7 @@ impl Fetch {
         };
         replica.mark_in_use(self.now);
         self.bytes -= std::mem::take(&mut part.bytes);
+        self.unfilled_bytes -= std::mem::take(&mut part.unfilled_bytes);
 
         let is_copied = self.call.session.listener.config.protocol.has_tls();
         if is_copied {
@@ -764,6 +772,10 @@ impl Fetch {
                 part.bytes = fetched.bytes;
                 part.next_offset = fetched.next_offset;
                 self.bytes += fetched.bytes;
+                if fetched.bytes > 0 && fetched.next_offset < visible_end {
+                    part.unfilled_bytes = limit.bytes.saturating_sub(fetched.bytes);
+                    self.unfilled_bytes += part.unfilled_bytes;
+                }
                 PartitionData {
                     partition_index: part.key.partition,
                     high_watermark: marks.high_watermark.0,

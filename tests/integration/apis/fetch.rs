@@ -167,6 +167,22 @@ fn a_long_poll_returns_when_min_bytes_or_max_wait_is_reached() {
 }
 
 #[test]
+fn a_fetch_does_not_wait_for_bytes_that_the_log_already_has() {
+    let server = Server::start();
+    let mut client = server.connect();
+    let id = client.create_topic("t", 1);
+    for _ in 0..2 {
+        client.produce("t", 0, 1, 600_000);
+    }
+    let fetch = FetchRequest {
+        max_wait_ms: i32::MAX,
+        min_bytes: 1 << 20,
+        ..request(17, "t", id, 0, 0)
+    };
+    assert!((600_000..1 << 20).contains(&bytes(only_partition(&client.ask(&fetch)))));
+}
+
+#[test]
 fn a_long_poll_ends_when_its_topic_is_deleted() {
     let server = Server::start();
     let (mut reader, mut other) = (server.connect(), server.connect());
