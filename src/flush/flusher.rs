@@ -177,6 +177,12 @@ impl Flusher {
         }
     }
 
+    /// Returns the time since the flusher was created.
+    #[must_use]
+    pub fn uptime(&self) -> Duration {
+        self.pacer.now()
+    }
+
     /// Announces a consumer's read of `bytes` from disk, and returns how long it should wait so as
     /// not to delay syncs.
     #[must_use]

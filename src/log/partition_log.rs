@@ -9,7 +9,7 @@
 //! `shared`, but not in the opposite order.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_base::ids::{LogId, Offset, PartitionId, RaftIndex, Term};
@@ -171,6 +171,8 @@ pub struct Log {
     pub(super) loaded: Mutex<VecDeque<Arc<Segment>>, order::Loaded>,
     /// The handler that is notified of corruption and may start a repair.
     pub(super) damage_handler: OnceLock<Box<dyn CorruptionHandler>>,
+    /// The period of the latest [`Log::expire_verifications`].
+    pub(super) read_period: AtomicU64,
 }
 
 pub(super) struct Writer {
@@ -241,6 +243,7 @@ impl Log {
             has_ended: AtomicBool::new(false),
             loaded: Mutex::default(),
             damage_handler: OnceLock::new(),
+            read_period: AtomicU64::new(0),
         }
     }
 

@@ -164,6 +164,7 @@ impl Replica {
         patience: &mut RepairWait,
     ) -> Result<FetchedBatches, ReadFailure> {
         let log = self.log();
+        log.expire_verifications(self.flusher.uptime());
         let (mut attempts, mut has_paused) = (0, false);
         let fetched = loop {
             match log.read_as(offset, limit.bytes, end, limit.is_copied) {

@@ -10,7 +10,7 @@ use super::error::CleanError;
 use crate::entry::{EntryFault, term_of};
 use crate::error::LogError;
 use crate::partition_log::Log;
-use crate::segment::entry_reader::EntryReader;
+use crate::segment::entry_reader::{EntryReader, ReadWatcher};
 
 /// How many steps ahead a scan prefetches, so that the disk works while records are processed.
 const PREFETCH_STEPS: u64 = 8;
@@ -51,7 +51,10 @@ impl Log {
         let len = max_bytes
             .saturating_mul(2)
             .min(end.pos.saturating_sub(ahead));
-        segment.file.prefetch(ahead, len);
+        if len > 0 {
+            segment.will_read(ahead, ahead + len);
+            segment.file.prefetch(ahead, len);
+        }
 
         let (mut at, mut reader) = (
             start,

@@ -7,15 +7,20 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::ids::Offset;
 
-use crate::entry::{RaftEntryKind, SegmentPoint, is_filler, is_served, kind_of};
+use crate::entry::{
+    EntryFault, RaftEntryKind, SegmentPoint, is_filler, is_served, kind_of, term_of,
+};
 use crate::error::{CorruptRange, ReadError};
 use crate::index::ByteRange;
 use crate::partition_log::Log;
 use crate::pooled;
+use crate::segment::checked_chunks::PERIOD;
 use crate::segment::entry_reader::EntryReader;
 use crate::segment::{CorruptSpan, ScanRange, Segment};
 
@@ -70,6 +75,13 @@ enum SegmentRead {
 }
 
 impl Log {
+    /// Makes [`Log::read`] distrust cached data that was verified long before `now`, a time on any
+    /// monotonic clock. Call this before each read.
+    pub fn expire_verifications(&self, now: Duration) {
+        self.read_period
+            .fetch_max(now.as_secs() / PERIOD.as_secs(), Relaxed);
+    }
+
     /// Reads complete batches, starting with the one that contains `offset`. Returns at least that
     /// batch, and more up to `max_bytes`, but none at or above `visible_end`. Skips Raft-internal
     /// entries. Does not block.
@@ -201,6 +213,14 @@ impl Log {
                 let bad = match known {
                     Some(bad) => bad,
                     None => match walker.entry(at)? {
+                        Ok((header, _))
+                            if self
+                                .term_in(&segment, at.index)
+                                .is_some_and(|term| term != term_of(&header)) =>
+                        {
+                            let fault = EntryFault::Epoch(header.leader_epoch);
+                            self.record_corruption(&segment, at, fault)?
+                        }
                         Ok((header, next)) => {
                             let size = header.size_bytes();
                             let full =
@@ -274,7 +294,8 @@ impl Log {
             .filter(|it| Arc::ptr_eq(it.0, segment))
             .map(|it| (it.1, it.2));
         let (seek, end) = {
-            let state = segment.lock();
+            let mut state = segment.lock();
+            state.checked.advance_to(self.read_period.load(Relaxed));
             let seek = match recent {
                 Some((at, _)) => Some(ScanRange {
                     from: at,

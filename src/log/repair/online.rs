@@ -29,7 +29,6 @@ use crate::entry::{
 };
 use crate::error::{CorruptRange, LogError};
 use crate::partition_log::{CorruptionHandler, Log};
-use crate::segment::entry_reader::EntryReader;
 use crate::segment::{CorruptSpan, Segment};
 
 /// The length of the header prefix that an entry's CRC does not cover: base offset, length, epoch,
@@ -614,7 +613,7 @@ impl Log {
         end: SegmentPoint,
     ) -> Result<(), OnlineRepairError> {
         let file = gap.segment.file.as_ref();
-        let mut walker = EntryReader::entries(file, end.pos);
+        let mut walker = gap.segment.entries(end.pos);
         let mut at = gap.bad.from;
         while at.index < end.index {
             match walker.entry(at)? {

@@ -275,6 +275,17 @@ fn data_that_the_kernel_reads_ahead_is_verified_before_it_is_served() {
 }
 
 #[test]
+fn a_copy_with_a_wrong_leader_epoch_is_not_served() {
+    let kit = Kit::new(1 << 20);
+    kit.append(1, batch(0, 1, 100));
+    kit.disk
+        .flip_bit(&path(&kit.files(".log")[0]), 15, 3)
+        .expect("there");
+    let read = kit.log.read_copy(Offset(0), 1, Offset(1));
+    assert!(matches!(read, Err(ReadError::Corrupt(_))));
+}
+
+#[test]
 fn multiple_corrupt_ranges_are_repaired_from_a_peer() {
     let mut forgotten = 0;
     for seed in 0..100 {

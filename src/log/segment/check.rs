@@ -21,28 +21,34 @@ impl ReadWatcher for Segment {
     fn will_read(&self, from: u64, to: u64) {
         let mut is_cached = true;
         for chunk in chunks(from, to) {
-            is_cached &= self.is_still_trusted(chunk, from, to);
+            is_cached &= self.is_still_cached(chunk, from, to).unwrap_or(false);
         }
         if !is_cached {
             // The kernel also loads what follows.
             let end = self.lock().end.pos.min(to + KERNEL_READ_AHEAD_MAX);
             for chunk in chunks(to, end).filter(|_| to < end) {
-                self.is_still_trusted(chunk, to, end);
+                drop(self.is_still_cached(chunk, to, end));
             }
         }
     }
 }
 
 impl Segment {
-    /// Checks the part of a chunk that lies in `from..to`, and marks the chunk as unverified unless
-    /// that part is cached.
-    fn is_still_trusted(&self, chunk: u64, from: u64, to: u64) -> bool {
-        let to = to.min((chunk + 1) * CHUNK_BYTES);
-        let until = self.trusted_until(from.max(chunk * CHUNK_BYTES), to);
-        if until.is_err() {
+    /// Returns whether a chunk was verified and its part of `from..to` is still cached. If not, the
+    /// chunk must be verified again when it is reloaded from disk.
+    fn is_still_cached(&self, chunk: u64, from: u64, to: u64) -> io::Result<bool> {
+        if !self.lock().checked.is_set(chunk) {
+            return Ok(false);
+        }
+        let (from, to) = (
+            from.max(chunk * CHUNK_BYTES),
+            to.min((chunk + 1) * CHUNK_BYTES),
+        );
+        let is_cached = self.file.resident(from, to - from);
+        if !matches!(is_cached, Ok(true)) {
             self.lock().checked.set(chunk, false);
         }
-        until.is_ok_and(|until| until == to)
+        is_cached
     }
 
     /// Returns the size of the unverified chunks that contain `from..to`.
@@ -173,22 +179,10 @@ impl Segment {
     /// Returns the position up to which `from..to` is verified and in the page cache, and can
     /// therefore be served without blocking.
     pub(crate) fn trusted_until(&self, from: u64, to: u64) -> io::Result<u64> {
-        let mut until = from;
         for chunk in chunks(from, to) {
-            let (first, last) = (
-                from.max(chunk * CHUNK_BYTES),
-                to.min((chunk + 1) * CHUNK_BYTES),
-            );
-            if !self.lock().checked.is_set(chunk) {
-                return Ok(until);
+            if !(self.is_still_cached(chunk, from, to)? && self.lock().checked.is_recent(chunk)) {
+                return Ok(from.max(chunk * CHUNK_BYTES));
             }
-            if !self.file.resident(first, last - first)? {
-                // The chunk was evicted, so it must be verified again when it is reloaded from
-                // disk.
-                self.lock().checked.set(chunk, false);
-                return Ok(until);
-            }
-            until = last;
         }
         Ok(to)
     }

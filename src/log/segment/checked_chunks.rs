@@ -1,27 +1,63 @@
 //! Tracks which 1 MiB chunks of a segment can be served without verification. A chunk qualifies if
-//! this process wrote or verified it and it has stayed in the page cache since.
+//! this process recently wrote or verified it and it has stayed in the page cache since.
+//!
+//! An eviction goes unnoticed if another program, or a write to a socket, reloads the pages first.
+//! A verification therefore expires at the end of the next period.
+
+use std::time::Duration;
 
 pub const CHUNK_BYTES: u64 = 1 << 20;
+pub const PERIOD: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CheckedChunks(Vec<u64>);
+pub(crate) struct CheckedChunks {
+    words: Vec<Word>,
+    period: u64,
+}
+
+/// One bit for each of 64 chunks.
+#[derive(Clone, Copy, Debug, Default)]
+struct Word {
+    checked: u64,
+    in_this_period: u64,
+    in_last_period: u64,
+}
 
 impl CheckedChunks {
     pub(crate) fn set(&mut self, chunk: u64, checked: bool) {
         let (word, bit) = Self::word_and_bit(chunk);
         if checked {
-            if self.0.len() <= word {
-                self.0.resize(word + 1, 0);
+            if self.words.len() <= word {
+                self.words.reserve_exact(word + 1 - self.words.len());
+                self.words.resize(word + 1, Word::default());
             }
-            self.0[word] |= bit;
-        } else if let Some(word) = self.0.get_mut(word) {
-            *word &= !bit;
+            self.words[word].checked |= bit;
+            self.words[word].in_this_period |= bit;
+        } else if let Some(word) = self.words.get_mut(word) {
+            word.checked &= !bit;
         }
     }
 
+    /// Returns whether the chunk was verified at any time, and no eviction has been seen since.
     pub fn is_set(&self, chunk: u64) -> bool {
         let (word, bit) = Self::word_and_bit(chunk);
-        self.0.get(word).is_some_and(|word| word & bit != 0)
+        self.words.get(word).is_some_and(|it| it.checked & bit != 0)
+    }
+
+    /// Like [`Self::is_set`], unless the verification has expired.
+    pub(crate) fn is_recent(&self, chunk: u64) -> bool {
+        let (word, bit) = Self::word_and_bit(chunk);
+        let word = self.words.get(word);
+        word.is_some_and(|it| it.checked & (it.in_this_period | it.in_last_period) & bit != 0)
+    }
+
+    pub(crate) fn advance_to(&mut self, period: u64) {
+        for _ in (self.period..period).take(2) {
+            for word in &mut self.words {
+                word.in_last_period = std::mem::take(&mut word.in_this_period);
+            }
+        }
+        self.period = self.period.max(period);
     }
 
     /// Records an append of `from..to`. Chunks that were empty before are marked as verified, and

@@ -201,3 +201,20 @@ async fn the_pauses_of_a_request_have_a_common_limit() {
     }
     assert_eq!(began.elapsed(), PAUSES_MAX);
 }
+
+#[tokio::test(start_paused = true)]
+async fn corruption_that_another_program_has_loaded_into_the_cache_is_found() {
+    let (life, disk, path) = cold().await;
+    let read = async || {
+        let (marks, patience) = (life.replica.watermarks(), &mut RepairWait::default());
+        life.replica.read(marks, Offset(4), ALL, patience).await
+    };
+    read().await.unwrap();
+    let file = disk.open(&path, ottla_log::disk::Open::ReadOnly).unwrap();
+    disk.flip_bit(&path, file.len().unwrap() - 1, 0).unwrap();
+    tokio::time::advance(Duration::from_secs(20)).await;
+    assert!(matches!(
+        read().await,
+        Err(ReadFailure::Log(ReadError::Corrupt(_)))
+    ));
+}
