@@ -1,6 +1,6 @@
 //! The queue of segments whose files the pacer deletes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla_base::ids::PartitionId;
@@ -15,6 +15,8 @@ use crate::pacer::{Kind, PacedWork, STEP_BYTES};
 const DELAY_MAX: Duration = Duration::from_secs(5);
 /// Deletion is not paced while less than this part of the filesystem is free.
 const LOW_SPACE_PART: u64 = 10;
+/// Other jobs wait for a step, because its lane has one thread.
+const SEGMENTS_PER_STEP_MAX: usize = 16;
 
 pub(crate) struct Deletions {
     disk: Arc<dyn Disk>,
@@ -28,6 +30,8 @@ struct Queue {
     /// Each removal with its deadline, oldest first.
     removals: VecDeque<(SegmentRemoval, Duration)>,
     segments: usize,
+    /// The number of removals in each directory, including the one in progress.
+    dirs: BTreeMap<String, usize>,
     /// Whether the last step found the disk nearly full.
     is_space_low: bool,
 }
@@ -44,11 +48,14 @@ impl Deletions {
     pub(crate) fn push(&self, removal: SegmentRemoval, now: Duration) {
         let mut queue = self.queue.lock();
         queue.segments += removal.remaining();
+        *queue.dirs.entry(removal.dir().to_owned()).or_default() += 1;
         queue.removals.push_back((removal, now + DELAY_MAX));
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.queue.lock().segments == 0
+    /// Returns whether one log, or any, has segments to delete.
+    pub(crate) fn has_pending(&self, log: Option<PartitionId>) -> bool {
+        let dirs = &self.queue.lock().dirs;
+        !dirs.is_empty() && log.is_none_or(|log| dirs.contains_key(&ottla_log::directory(log)))
     }
 
     /// Deletes up to `count` segments, of one log or of any. Blocks.
@@ -74,6 +81,10 @@ impl Deletions {
             queue.segments -= before - removal.remaining();
             if removal.remaining() > 0 {
                 queue.removals.push_front((removal, deadline));
+            } else if let Some(count @ 2..) = queue.dirs.get_mut(removal.dir()) {
+                *count -= 1;
+            } else {
+                queue.dirs.remove(removal.dir());
             }
         }
     }
@@ -98,10 +109,8 @@ impl PacedWork for Deletions {
         let space = self.disk.space();
         let is_space_low = space.is_ok_and(|it| it.free_bytes < it.total_bytes / LOW_SPACE_PART);
         self.queue.lock().is_space_low = is_space_low;
-        self.delete(
-            usize::try_from(bytes / STEP_BYTES).unwrap_or(usize::MAX),
-            None,
-        );
+        let count = usize::try_from(bytes / STEP_BYTES).unwrap_or(usize::MAX);
+        self.delete(count.min(SEGMENTS_PER_STEP_MAX), None);
         true
     }
 }

@@ -167,7 +167,7 @@ impl Flusher {
 
     /// Deletes the segments that are waiting for the pacer, of one log or of all.
     pub async fn finish_deletions(&self, log: Option<PartitionId>) {
-        if !self.deletions.is_empty() {
+        if self.deletions.has_pending(log) {
             let deletions = Arc::clone(&self.deletions);
             // If the disk has stopped, the next startup deletes the files.
             let _ = on_disk(&self.disk, Lane::Background, move || {

@@ -190,6 +190,26 @@ async fn each_deletion_has_its_own_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn overdue_deletions_delay_neither_another_log_nor_their_lane() {
+    let mut broker = Broker::new(1);
+    broker.expire_segments();
+    broker.disk.run_all();
+    tokio::time::advance(Duration::from_secs(6)).await;
+    broker.flusher.pacer.poll();
+
+    let other = broker
+        .flusher
+        .finish_deletions(Some(PartitionId::CONTROLLER));
+    tokio::time::timeout(Duration::ZERO, other).await.unwrap();
+    while broker.segment_files() == 41 {
+        assert!(broker.disk.run_next());
+    }
+    assert_eq!(broker.segment_files(), 25);
+    broker.disk.run_all();
+    assert_eq!(broker.segment_files(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn closing_a_log_does_not_wait_for_the_pacer() {
     let mut broker = Broker::new(1);
     broker.expire_segments();
