@@ -61,7 +61,8 @@ impl SegmentRemoval {
             self.disk.sync_dir(&self.dir)?;
         }
         for _ in 0..count.min(self.remaining()) {
-            if self.segments[0].remove(self.disk.as_ref()).is_err() {
+            if let Err(error) = self.segments[0].remove(self.disk.as_ref()) {
+                tracing::warn!(dir = self.dir, %error, "failed to delete a segment; will retry");
                 self.retry_later();
                 return Ok(());
             }
