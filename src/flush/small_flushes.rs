@@ -58,6 +58,7 @@ pub(super) struct SmallFlushes<L> {
     queue: Mutex<Queue<L>>,
     pacer: Arc<Pacer>,
     is_tidying: AtomicBool,
+    is_erasure_late: AtomicBool,
 }
 
 struct Queue<L> {
@@ -88,6 +89,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
             queue,
             pacer,
             is_tidying: false.into(),
+            is_erasure_late: false.into(),
         });
         for kind in [Kind::Writeback, Kind::Recycling, Kind::Erasure] {
             this.pacer.register(kind, Arc::downgrade(&this));
@@ -208,6 +210,13 @@ impl<L: DirtyLog> SmallFlushes<L> {
         metrics.padding_bytes.inc_by(counts.padding_bytes);
         metrics.zero_bytes.inc_by(counts.zero_bytes);
         metrics.fallbacks.inc_by(counts.fallbacks);
+
+        let is_late = self.wal.is_erasure_late();
+        if !self.is_erasure_late.swap(is_late, Ordering::Relaxed) && is_late {
+            tracing::warn!(
+                "the write-ahead log has records older than 60 s; the disk is too slow or too full to erase them"
+            );
+        }
 
         if self.wal.is_empty() || self.is_tidying.swap(true, Ordering::Relaxed) {
             return;

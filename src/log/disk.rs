@@ -193,6 +193,16 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// on a disk whose jobs take no time.
     fn pause(&self, _time: Duration) {}
 
+    /// Calls `work` with each number below `count`, on several threads if the disk has threads.
+    /// Returns one of the errors, if any. Blocks.
+    fn run_each(
+        &self,
+        count: usize,
+        work: &(dyn Fn(usize) -> io::Result<()> + Sync),
+    ) -> io::Result<()> {
+        (0..count).try_for_each(work)
+    }
+
     /// Returns when the file system created the data directory, in nanoseconds since the Unix
     /// epoch, if it records that. A copy of the files has another time.
     fn created(&self) -> Option<u64> {

@@ -222,6 +222,19 @@ async fn closing_a_log_does_not_wait_for_the_pacer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_missed_erasure_limit_is_reported_until_the_frames_are_gone() {
+    let mut broker = Broker::new(1);
+    broker.run(70, 2, 1).await;
+    let is_late = || broker.flusher.wal().unwrap().is_erasure_late();
+    assert!(!is_late());
+    tokio::time::advance(Duration::from_secs(60)).await;
+    broker.flusher.tidy_wal();
+    assert!(is_late());
+    broker.disk.run_all();
+    assert!(!is_late());
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_frames_of_an_earlier_process_are_erased_in_small_steps() {
     let disk = MemDisk::queued();
     let frames = vec![SECRET; usize::try_from(WAL_BYTES).unwrap()];

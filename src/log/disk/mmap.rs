@@ -276,4 +276,12 @@ impl Disk for MmapDisk {
     fn pause(&self, time: std::time::Duration) {
         lanes::pause(time);
     }
+
+    fn run_each(
+        &self,
+        count: usize,
+        work: &(dyn Fn(usize) -> io::Result<()> + Sync),
+    ) -> io::Result<()> {
+        self.lanes.run_each(count, work)
+    }
 }

@@ -20,8 +20,9 @@ const LATE_SWITCH_AGE: Duration = Duration::from_secs(30);
 const RECYCLE_TIME: Duration = Duration::from_secs(10);
 /// The age at which a frame no longer waits for another frame to overwrite it.
 const ZERO_AGE: Duration = Duration::from_secs(44);
-/// The age at which a frame must be gone. The rest of the 60 s erasure limit is for a slow disk.
+/// The age at which a frame must be gone. The rest of [`ERASURE_LIMIT`] is for a slow disk.
 const ERASED_AGE: Duration = Duration::from_secs(48);
+const ERASURE_LIMIT: Duration = Duration::from_secs(60);
 /// The time for erasing the frames of an earlier process, whose age is unknown.
 const INHERITED_TIME: Duration = Duration::from_secs(5);
 /// The least that syncing a segment costs.
@@ -193,6 +194,17 @@ impl Contents {
                 false => u64::MAX,
             },
             deadline: recycling.deadline,
+        })
+    }
+
+    pub(super) fn is_erasure_late(&self) -> bool {
+        self.extents.iter().any(|extents| {
+            let stale = extents
+                .stale()
+                .filter_map(|it| it.written_at.or(self.first_tick));
+            stale
+                .chain(extents.valid_since())
+                .any(|at| at + ERASURE_LIMIT < self.now)
         })
     }
 

@@ -42,6 +42,12 @@ impl Wal {
         !contents.has_unsynced_zeros && contents.extents.iter().all(Extents::is_empty)
     }
 
+    /// Returns whether a frame is older than the erasure limit.
+    #[must_use]
+    pub fn is_erasure_late(&self) -> bool {
+        self.contents.lock().is_erasure_late()
+    }
+
     fn zero(&self, mut budget: u64, select: Select) -> io::Result<()> {
         let _alone = self.erasing.lock();
         let mut is_written = [false; 2];

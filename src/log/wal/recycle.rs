@@ -13,6 +13,10 @@ use crate::backlog::Backlog;
 use crate::disk::Writeback;
 use crate::segment::Segment;
 
+/// The syncs of the pacer's smallest step. Steps grow when syncs are slow, and only overlapping
+/// them then meets the deadline.
+const SYNCS_PER_THREAD: usize = 16;
+
 /// The part of a segment that one step writes.
 struct Write {
     segment: Arc<Segment>,
@@ -105,6 +109,12 @@ impl Wal {
                 unless_removed(segment.file.write_back(range.clone(), phase))?;
             }
         }
+        let parts: Vec<_> = writes.chunks(SYNCS_PER_THREAD).collect();
+        self.disk
+            .run_each(parts.len(), &|part| self.sync_segments(parts[part]))
+    }
+
+    fn sync_segments(&self, writes: &[Write]) -> io::Result<()> {
         for Write { segment, .. } in writes.iter().filter(|it| it.is_last) {
             let end = segment.lock().end.pos;
             if self.flaws.has(Flaw::WritebackTakenForSync) || unless_removed(segment.file.sync())? {

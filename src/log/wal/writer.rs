@@ -25,7 +25,7 @@ const DISK_PART: u64 = 128;
 /// The write-ahead log of a data directory.
 #[derive(Debug)]
 pub struct Wal {
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     pub(super) file_bytes: u64,
     pub(super) flaws: Flaws,
     pub(super) files: [Arc<dyn DiskFile>; 2],

@@ -6,7 +6,8 @@
 //! where it stops the broker.
 
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle, Thread};
 use std::{fmt, io};
@@ -87,6 +88,25 @@ impl Lanes {
             Lane::Background => self.background.push(job),
             Lane::Write => self.write.push(job),
         }
+    }
+
+    /// Uses temporary threads, because a job that waited for its own pool could wait forever.
+    pub(super) fn run_each(
+        &self,
+        count: usize,
+        work: &(dyn Fn(usize) -> io::Result<()> + Sync),
+    ) -> io::Result<()> {
+        let next = AtomicUsize::new(0);
+        let take = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < count);
+        let run = || std::iter::from_fn(take).try_for_each(work);
+        thread::scope(|scope| {
+            let spawn = |_| thread::Builder::new().spawn_scoped(scope, run).ok();
+            let others: Vec<_> = (1..count.min(self.flush.limit)).map_while(spawn).collect();
+            run()?;
+            others
+                .into_iter()
+                .try_for_each(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })
     }
 
     pub(crate) fn push_bulk(&self, lane: BulkLane, job: Job) {

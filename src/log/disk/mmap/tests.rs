@@ -637,6 +637,22 @@ fn writeback_is_not_a_sync_but_its_failure_fails_the_next_one() {
 }
 
 #[test]
+fn parts_of_a_job_run_concurrently_and_any_error_fails_it() {
+    let (_dir, disk) = disk(MmapOptions::default());
+    let all = std::sync::Barrier::new(3);
+    for failing in 0..4 {
+        let outcome = disk.run_each(3, &|number| {
+            all.wait();
+            match number == failing {
+                true => Err(std::io::Error::other("a sync failed")),
+                false => Ok(()),
+            }
+        });
+        assert_eq!(outcome.is_err(), failing < 3);
+    }
+}
+
+#[test]
 fn stuck_bulk_work_delays_no_other_lane() {
     let (_dir, disk) = disk(MmapOptions::default());
     let release = Arc::new(std::sync::OnceLock::new());
