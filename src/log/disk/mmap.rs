@@ -32,8 +32,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use ottla_base::ids::Timestamp;
 use ottla_base::sync::Mutex;
@@ -72,7 +71,7 @@ impl MmapDisk {
             names: Mutex::default(),
             files: Cache::new(options.open_files),
             maps: Cache::new(options.maps),
-            sync_failed: AtomicBool::new(false),
+            sync_failure: OnceLock::new(),
             pending: pending::PendingCalls::default(),
         };
         Ok(Self {

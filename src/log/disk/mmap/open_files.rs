@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_base::sync::{Mutex, order};
 use rustix::fs::OFlags;
@@ -36,7 +36,8 @@ pub(super) struct Shared {
     pub(super) names: Mutex<PathIndex, order::DiskNames>,
     pub(super) files: Cache,
     pub(super) maps: Cache,
-    pub(super) sync_failed: AtomicBool,
+    /// The error of the first sync that failed.
+    pub(super) sync_failure: OnceLock<String>,
     pub(super) pending: super::pending::PendingCalls,
 }
 
@@ -202,7 +203,7 @@ impl Shared {
 
     fn unless_failed(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.check_none_failed()?;
-        sync().inspect_err(|_| self.sync_failed.store(true, Ordering::Release))?;
+        sync().inspect_err(|error| drop(self.sync_failure.set(error.to_string())))?;
         // Check again, because several threads may sync the same directory through different
         // descriptors. Once the kernel has reported an error to one descriptor, it does not report
         // it to descriptors opened later.
@@ -231,11 +232,11 @@ impl Shared {
     }
 
     fn check_none_failed(&self) -> io::Result<()> {
-        let has_failed = self.sync_failed.load(Ordering::Acquire);
-        if has_failed {
-            Err(io::Error::other("an earlier sync of this disk has failed"))
-        } else {
-            Ok(())
+        match self.sync_failure.get() {
+            Some(cause) => Err(io::Error::other(format!(
+                "an earlier sync of this disk has failed: {cause}"
+            ))),
+            None => Ok(()),
         }
     }
 }

@@ -633,7 +633,7 @@ fn writeback_is_not_a_sync_but_its_failure_fails_the_next_one() {
             .write_back_by(|_| Err(std::io::Error::from_raw_os_error(5)))
             .is_err()
     );
-    assert!(file.sync().is_err());
+    assert!(file.sync().unwrap_err().to_string().contains("os error 5"));
 }
 
 #[test]
