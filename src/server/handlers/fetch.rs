@@ -772,7 +772,7 @@ impl Fetch {
                 part.bytes = fetched.bytes;
                 part.next_offset = fetched.next_offset;
                 self.bytes += fetched.bytes;
-                if fetched.bytes > 0 && fetched.next_offset < visible_end {
+                if self.bytes > 0 && offset.max(fetched.next_offset) < visible_end {
                     part.unfilled_bytes = limit.bytes.saturating_sub(fetched.bytes);
                     self.unfilled_bytes += part.unfilled_bytes;
                 }

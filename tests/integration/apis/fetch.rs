@@ -170,16 +170,25 @@ fn a_long_poll_returns_when_min_bytes_or_max_wait_is_reached() {
 fn a_fetch_does_not_wait_for_bytes_that_the_log_already_has() {
     let server = Server::start();
     let mut client = server.connect();
-    let id = client.create_topic("t", 1);
-    for _ in 0..2 {
-        client.produce("t", 0, 1, 600_000);
+    let id = client.create_topic("t", 2);
+    for partition in [0, 0, 1] {
+        client.produce("t", partition, 1, 600_000);
     }
-    let fetch = FetchRequest {
+    let mut fetch = FetchRequest {
         max_wait_ms: i32::MAX,
         min_bytes: 1 << 20,
         ..request(17, "t", id, 0, 0)
     };
     assert!((600_000..1 << 20).contains(&bytes(only_partition(&client.ask(&fetch)))));
+
+    // A partition whose next batch exceeds its limit also counts with that limit.
+    fetch.min_bytes += 1000;
+    fetch.topics[0].partitions.push(FetchPartition {
+        partition: 1,
+        partition_max_bytes: 1000,
+        ..Default::default()
+    });
+    assert_eq!(bytes(&client.ask(&fetch).responses[0].partitions[1]), 0);
 }
 
 #[test]
