@@ -51,8 +51,8 @@ impl ReadLimit {
     }
 }
 
-/// The deadline for waiting on repairs, shared by all partitions in a request. The timer starts
-/// when the request first hits corruption.
+/// The limits on a request's waits for repairs and for paced reads, shared by all its partitions.
+/// The timer for repairs starts when the request first hits corruption.
 #[derive(Debug, Default)]
 pub struct RepairWait {
     deadline: Option<Instant>,
@@ -72,12 +72,14 @@ impl RepairWait {
         }
     }
 
-    async fn pause(&mut self, time: Duration) {
+    /// Returns whether it paused.
+    async fn pause(&mut self, time: Duration) -> bool {
         let time = time.min(PAUSES_MAX - self.paused);
         if !time.is_zero() {
             self.paused += time;
             tokio::time::sleep(time).await;
         }
+        !time.is_zero()
     }
 
     fn has_time_left(&mut self) -> bool {
@@ -178,24 +180,22 @@ impl Replica {
                     continue;
                 }
                 Ok(LogReadOutcome::Fetched(fetched)) => break fetched,
-                Ok(LogReadOutcome::NeedsDevice(cold)) if !has_paused => {
-                    let pause = self.flusher.pause_before_read(cold.load_bytes());
-                    patience.pause(pause).await;
-                    // Look again, because retention may have deleted the segment meanwhile.
-                    has_paused = true;
-                    continue;
-                }
-                Ok(LogReadOutcome::NeedsDevice(cold)) if attempts < WARM_ATTEMPTS => {
-                    has_paused = false;
+                Ok(LogReadOutcome::NeedsDevice(cold)) => {
+                    let pause = || self.flusher.pause_before_read(cold.load_bytes());
+                    has_paused = !has_paused && patience.pause(pause()).await;
+                    if has_paused {
+                        // Look again, because retention may have deleted the segment meanwhile.
+                        continue;
+                    }
+                    if attempts >= WARM_ATTEMPTS {
+                        break copy(log, offset, limit.bytes.min(COPY_BYTES_MAX), end).await??;
+                    }
                     let warming = Arc::clone(log);
                     // `warm` reports any corruption itself, which triggers the repair.
                     drop(
                         on_bulk_lane(&log.disk(), BulkLane::Fetch, move || warming.warm(cold))
                             .await??,
                     );
-                }
-                Ok(LogReadOutcome::NeedsDevice(_)) => {
-                    break copy(log, offset, limit.bytes.min(COPY_BYTES_MAX), end).await??;
                 }
                 Err(error) => return Err(error.into()),
             }
