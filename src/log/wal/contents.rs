@@ -27,6 +27,9 @@ const ERASURE_LIMIT: Duration = Duration::from_secs(60);
 const INHERITED_TIME: Duration = Duration::from_secs(5);
 /// The least that syncing a segment costs.
 pub(super) const SYNC_BYTES: u64 = 16 << 10;
+/// A file with records of this many partitions is recycled twice as fast. Each step commits the
+/// inodes of all segments that were appended to since the previous one, so pauses cost bytes.
+const MANY_PARTITIONS: usize = 256;
 
 /// The partitions that have records in a WAL file, each with its segments and the position after
 /// their last record.
@@ -175,7 +178,7 @@ impl Contents {
     }
 
     /// Returns the work that frees the inactive file, or both files if the WAL is idle. It keeps
-    /// ahead of the frames, so that it is done when the active file is half full.
+    /// ahead of the frames, so that it is done before the active file is half full.
     pub(super) fn recycle_backlog(&self, file_bytes: u64) -> Option<Backlog> {
         let filled = self.extents[self.active].valid_bytes();
         let Some(recycling) = self.recycling else {
@@ -185,12 +188,14 @@ impl Contents {
                 deadline: self.now + RECYCLE_TIME,
             });
         };
-        let half = file_bytes.saturating_sub(HEADERS_BYTES as u64) / 2;
+        let has_many = self.segments[self.inactive_number()].len() >= MANY_PARTITIONS;
+        let capacity = file_bytes.saturating_sub(HEADERS_BYTES as u64);
+        let (half, speed) = (capacity / 2, if has_many { 2 } else { 1 });
         let left_of = |bytes: u64| bytes.saturating_sub(recycling.done_bytes);
         Some(Backlog {
             bytes: left_of(recycling.estimated_bytes),
             overdue_bytes: match filled < half {
-                true => left_of(recycling.estimated_bytes * filled / half),
+                true => left_of(recycling.estimated_bytes * speed * filled / half),
                 false => u64::MAX,
             },
             deadline: recycling.deadline,
@@ -219,5 +224,36 @@ impl Contents {
                 None => self.first_tick? + INHERITED_TIME,
             },
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::ids::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn a_file_with_many_partitions_is_recycled_sooner() {
+        let overdue_at_a_quarter = |partitions| {
+            let mut contents = Contents {
+                recycling: Some(Recycling {
+                    estimated_bytes: 1000,
+                    done_bytes: 0,
+                    deadline: RECYCLE_TIME,
+                }),
+                ..Contents::default()
+            };
+            for partition in (0..partitions).map(PartitionIndex) {
+                let topic = TopicId([1; 16]);
+                contents.segments[1].insert(PartitionId { topic, partition }, Vec::new());
+            }
+            let start = HEADERS_BYTES as u64;
+            contents.extents[0].add_frame(start..start + (1 << 20), Duration::ZERO);
+            let backlog = contents.recycle_backlog(start + (4 << 20));
+            backlog.map(|it| it.overdue_bytes)
+        };
+        assert_eq!(overdue_at_a_quarter(100), Some(500));
+        assert_eq!(overdue_at_a_quarter(1000), Some(1000));
     }
 }
