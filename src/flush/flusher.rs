@@ -408,6 +408,11 @@ impl LogFlusher {
         done(Ok(()));
     }
 
+    /// Gives the log the time, so that it serves the next append without verifying it first.
+    pub fn before_append(&self) {
+        self.log.expire_verifications(self.flusher.uptime());
+    }
+
     /// Like [`LogFlusher::appended`], for entries that were registered before. Calls `done`
     /// immediately if they are durable and no other append is waiting.
     pub fn appended_again(self: &Arc<Self>, last: RaftIndex, must_sync: bool, done: FlushCallback) {

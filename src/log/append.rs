@@ -492,6 +492,9 @@ impl Log {
         {
             shared.dirty.push_back(Arc::clone(segment));
         }
+        state
+            .checked
+            .advance_to(self.read_period.load(Ordering::Relaxed));
         state.publish(entries, |entry, at, next| {
             shared.epochs.observe(entry.id, at.offset);
             shared.recent.push(segment, entry, at, next);

@@ -83,6 +83,7 @@ impl DirectAppends {
         };
         let last = last.log_id.index();
 
+        self.flusher.before_append();
         let append = {
             let mut state = self.state.lock();
             let end = self.log.state();

@@ -797,6 +797,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(());
         };
 
+        self.flusher.before_append();
         // Space is almost always reserved already. Creating a file or allocating more space can
         // take as long as a sync, so that runs on a disk thread.
         match self.log.try_append(&entries) {

@@ -76,7 +76,7 @@ enum SegmentRead {
 
 impl Log {
     /// Makes [`Log::read`] distrust cached data that was verified long before `now`, a time on any
-    /// monotonic clock. Call this before each read.
+    /// monotonic clock. Call this before each read and append.
     pub fn expire_verifications(&self, now: Duration) {
         self.read_period
             .fetch_max(now.as_secs() / PERIOD.as_secs(), Relaxed);

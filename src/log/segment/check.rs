@@ -180,8 +180,9 @@ impl Segment {
     /// therefore be served without blocking.
     pub(crate) fn trusted_until(&self, from: u64, to: u64) -> io::Result<u64> {
         for chunk in chunks(from, to) {
-            if !(self.is_still_cached(chunk, from, to)? && self.lock().checked.is_recent(chunk)) {
-                return Ok(from.max(chunk * CHUNK_BYTES));
+            let start = from.max(chunk * CHUNK_BYTES);
+            if !(self.is_still_cached(chunk, from, to)? && self.lock().checked.is_trusted(start)) {
+                return Ok(start);
             }
         }
         Ok(to)

@@ -13,6 +13,8 @@ pub const PERIOD: Duration = Duration::from_secs(10);
 pub(crate) struct CheckedChunks {
     words: Vec<Word>,
     period: u64,
+    /// Where the appends of this period and of the last one began.
+    appended_from: [Option<u64>; 2],
 }
 
 /// One bit for each of 64 chunks.
@@ -44,15 +46,19 @@ impl CheckedChunks {
         self.words.get(word).is_some_and(|it| it.checked & bit != 0)
     }
 
-    /// Like [`Self::is_set`], unless the verification has expired.
-    pub(crate) fn is_recent(&self, chunk: u64) -> bool {
-        let (word, bit) = Self::word_and_bit(chunk);
-        let word = self.words.get(word);
-        word.is_some_and(|it| it.checked & (it.in_this_period | it.in_last_period) & bit != 0)
+    /// Like [`Self::is_set`] for the rest of the chunk from `pos` on, unless that has expired.
+    pub(crate) fn is_trusted(&self, pos: u64) -> bool {
+        // A slowly growing chunk expires while consumers still read its end.
+        let is_new = self.appended_from.iter().flatten().any(|from| *from <= pos);
+        let (word, bit) = Self::word_and_bit(pos / CHUNK_BYTES);
+        self.words.get(word).is_some_and(|it| {
+            it.checked & bit != 0 && (is_new || (it.in_this_period | it.in_last_period) & bit != 0)
+        })
     }
 
     pub(crate) fn advance_to(&mut self, period: u64) {
         for _ in (self.period..period).take(2) {
+            self.appended_from = [None, self.appended_from[0]];
             for word in &mut self.words {
                 word.in_last_period = std::mem::take(&mut word.in_this_period);
             }
@@ -63,6 +69,7 @@ impl CheckedChunks {
     /// Records an append of `from..to`. Chunks that were empty before are marked as verified, and
     /// other chunks keep their status.
     pub(crate) fn appended(&mut self, from: u64, to: u64) {
+        self.appended_from[0] = Some(self.appended_from[0].map_or(from, |it| it.min(from)));
         for chunk in from.div_ceil(CHUNK_BYTES)..to.div_ceil(CHUNK_BYTES) {
             self.set(chunk, true);
         }

@@ -218,3 +218,20 @@ async fn corruption_that_another_program_has_loaded_into_the_cache_is_found() {
         Err(ReadFailure::Log(ReadError::Corrupt(_)))
     ));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_batch_in_an_expired_chunk_needs_no_verification() {
+    let life = open(MemDisk::inline(), config(&[]), PartitionState::default()).await;
+    let log = life.replica.log();
+    let is_served = |offset| {
+        log.expire_verifications(life.replica.flusher.uptime());
+        let read = log.read(Offset(offset), 1, Offset(offset + 1));
+        matches!(read.unwrap(), LogReadOutcome::Fetched(_))
+    };
+    for offset in 0..3 {
+        life.produce().await.unwrap();
+        assert!(is_served(offset), "{offset}");
+        tokio::time::advance(Duration::from_secs(20)).await;
+    }
+    assert!(!is_served(2));
+}
