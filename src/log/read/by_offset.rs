@@ -348,6 +348,10 @@ impl Log {
                 }
                 HeaderScanStep::Lost(next) => at = next,
                 HeaderScanStep::Cold => {
+                    // A queue reads single batches with the limit of a whole response.
+                    let last = segment.lock().seek_offset(visible_end);
+                    let last = last.filter(|_| visible_end < end.offset);
+                    let wanted = last.map_or(wanted, |it| wanted.min(it.from.pos + 1));
                     let to = wanted.max(walk.trusted + 1).min(end.pos).max(at.pos + 1);
                     return Ok(cold(Some((at.pos, to))));
                 }

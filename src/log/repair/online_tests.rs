@@ -275,6 +275,21 @@ fn data_that_the_kernel_reads_ahead_is_verified_before_it_is_served() {
 }
 
 #[test]
+fn a_cold_read_does_not_load_far_beyond_its_visible_end() {
+    let kit = Kit::new(1 << 30);
+    for seed in 0..60 {
+        kit.append(1, batch(seed, 1, 100_000));
+    }
+    kit.flush();
+    let path = path(&kit.files(".log")[0]);
+    kit.disk.set_cold(&path).expect("there");
+
+    kit.read(0, 50 << 20, 1).expect("served");
+    let later = kit.log.read(Offset(50), 1, Offset(60));
+    assert!(matches!(later, Ok(LogReadOutcome::NeedsDevice(_))));
+}
+
+#[test]
 fn a_copy_with_a_wrong_leader_epoch_is_not_served() {
     let kit = Kit::new(1 << 20);
     kit.append(1, batch(0, 1, 100));
