@@ -62,13 +62,14 @@ pub struct RepairWait {
 }
 
 impl RepairWait {
-    /// Also waits briefly for the object store, instead of returning no batches.
+    /// Also waits briefly for the object store, instead of returning no batches. Reads are not
+    /// paced, because a queue uses this for records whose locks are already running.
     #[must_use]
     pub const fn with_store() -> Self {
         Self {
             deadline: None,
             waits_for_store: true,
-            paused: Duration::ZERO,
+            paused: PAUSES_MAX,
         }
     }
 

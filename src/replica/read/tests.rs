@@ -200,6 +200,7 @@ async fn the_pauses_of_a_request_have_a_common_limit() {
         patience.pause(Duration::from_millis(200)).await;
     }
     assert_eq!(began.elapsed(), PAUSES_MAX);
+    assert!(!RepairWait::with_store().pause(PAUSES_MAX).await);
 }
 
 #[tokio::test(start_paused = true)]
