@@ -250,6 +250,14 @@ impl Log {
         Ok(fetched)
     }
 
+    /// Returns whether `offset` is in an earlier segment than `end`.
+    #[must_use]
+    pub fn is_in_earlier_segment(&self, offset: Offset, end: Offset) -> bool {
+        let shared = self.shared();
+        let next = shared.readable_from(offset).nth(1);
+        next.is_some_and(|it| it.name.first_offset <= end)
+    }
+
     pub(crate) fn segments_from(
         &self,
         offset: Offset,

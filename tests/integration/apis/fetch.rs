@@ -192,6 +192,23 @@ fn a_fetch_does_not_wait_for_bytes_that_the_log_already_has() {
 }
 
 #[test]
+fn a_fetch_from_an_older_segment_does_not_wait_for_min_bytes() {
+    let server = Server::start();
+    let mut client = server.connect();
+    let id = super::full_disk::create(&mut client, "t");
+    for _ in 0..3 {
+        client.produce("t", 0, 1, 600_000);
+    }
+    let mut fetch = FetchRequest {
+        max_wait_ms: i32::MAX,
+        min_bytes: 1 << 20,
+        ..request(17, "t", id, 0, 0)
+    };
+    fetch.topics[0].partitions[0].partition_max_bytes = 700_000;
+    assert!(bytes(only_partition(&client.ask(&fetch))) >= 600_000);
+}
+
+#[test]
 fn a_long_poll_ends_when_its_topic_is_deleted() {
     let server = Server::start();
     let (mut reader, mut other) = (server.connect(), server.connect());

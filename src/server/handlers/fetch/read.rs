@@ -115,6 +115,12 @@ impl Fetch {
                 if self.bytes > 0 && offset.max(fetched.next_offset) < visible_end {
                     part.unfilled_bytes = limit.bytes.saturating_sub(fetched.bytes);
                     self.unfilled_bytes += part.unfilled_bytes;
+                    // As in Kafka, a consumer that is a segment behind does not wait.
+                    if self.bytes < self.min_bytes
+                        && replica.log().is_in_earlier_segment(offset, visible_end)
+                    {
+                        self.min_bytes = 0;
+                    }
                 }
                 PartitionData {
                     partition_index: part.key.partition,
