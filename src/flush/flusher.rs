@@ -408,7 +408,7 @@ impl LogFlusher {
         done(Ok(()));
     }
 
-    /// Gives the log the time, so that it serves the next append without verifying it first.
+    /// Advances the log's verification period, so that the next append does not count as expired.
     pub fn before_append(&self) {
         self.log.expire_verifications(self.flusher.uptime());
     }

@@ -63,7 +63,7 @@ pub struct RepairWait {
 
 impl RepairWait {
     /// Also waits briefly for the object store, instead of returning no batches. Reads are not
-    /// paced, because a queue uses this for records whose locks are already running.
+    /// paced, because a queue uses this for records that it has already acquired.
     #[must_use]
     pub const fn with_store() -> Self {
         Self {

@@ -27,8 +27,8 @@ const ERASURE_LIMIT: Duration = Duration::from_secs(60);
 const INHERITED_TIME: Duration = Duration::from_secs(5);
 /// The least that syncing a segment costs.
 pub(super) const SYNC_BYTES: u64 = 16 << 10;
-/// A file with records of this many partitions is recycled twice as fast. Each step commits the
-/// inodes of all segments that were appended to since the previous one, so pauses cost bytes.
+/// A file with records of this many partitions is recycled twice as fast. Each step journals every
+/// inode that was modified since the previous step, so slower recycling writes more.
 const MANY_PARTITIONS: usize = 256;
 
 /// The partitions that have records in a WAL file, each with its segments and the position after
