@@ -1047,6 +1047,10 @@ pub struct QueueRequest {
     /// The version of the caller's cluster metadata, which the receiver must have applied.
     #[prost(uint64, tag = "4")]
     pub metadata_version: u64,
+    #[prost(string, tag = "5")]
+    pub member: ::prost::alloc::string::String,
+    #[prost(int32, tag = "6")]
+    pub reserved_by: i32,
 }
 /// Nested message and enum types in `QueueRequest`.
 pub mod queue_request {
@@ -1075,6 +1079,11 @@ pub mod queue_request {
         Open = 1,
         Reset = 2,
         Describe = 3,
+        /// Asks the receiver to give `member` no records while `reserved_by` reserves it for a record's
+        /// last delivery. Requires cluster version 13, like the next action.
+        ReserveMember = 4,
+        /// Asks whether the receiver still reserves `member`.
+        CheckReservation = 5,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -1087,6 +1096,8 @@ pub mod queue_request {
                 Self::Open => "ACTION_OPEN",
                 Self::Reset => "ACTION_RESET",
                 Self::Describe => "ACTION_DESCRIBE",
+                Self::ReserveMember => "ACTION_RESERVE_MEMBER",
+                Self::CheckReservation => "ACTION_CHECK_RESERVATION",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1096,6 +1107,8 @@ pub mod queue_request {
                 "ACTION_OPEN" => Some(Self::Open),
                 "ACTION_RESET" => Some(Self::Reset),
                 "ACTION_DESCRIBE" => Some(Self::Describe),
+                "ACTION_RESERVE_MEMBER" => Some(Self::ReserveMember),
+                "ACTION_CHECK_RESERVATION" => Some(Self::CheckReservation),
                 _ => None,
             }
         }
@@ -1106,6 +1119,9 @@ pub struct QueueReply {
     /// In the order of the request.
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<QueueStatus>,
+    /// Whether the member holds records (ACTION_RESERVE_MEMBER), or is still reserved.
+    #[prost(bool, tag = "2")]
+    pub is_member_busy: bool,
 }
 /// A share group's delivery state on one partition. An open or a reset sets only the error code.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1138,6 +1154,16 @@ pub struct QueueStatus {
     pub dead_letter_problem: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "13")]
     pub is_look_ahead_full: bool,
+    /// The number of finished records, indexed by the code of their outcome. Empty below cluster
+    /// version 13.
+    #[prost(int64, repeated, tag = "14")]
+    pub outcomes: ::prost::alloc::vec::Vec<i64>,
+    #[prost(int64, tag = "15")]
+    pub blocked: i64,
+    #[prost(bool, tag = "16")]
+    pub holds_retention: bool,
+    #[prost(string, optional, tag = "17")]
+    pub wait_reason: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendDeadLettersRequest {

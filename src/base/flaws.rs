@@ -192,6 +192,16 @@ pub enum Flaw {
     EvictionUnverified,
     /// The background verification ignores the sizes of objects.
     TruncationUnnoticed,
+    /// A record that a share group discards is counted as accepted.
+    QueueDiscardNotCounted,
+    /// A record's last delivery ignores what the member holds on other brokers.
+    QueueLastAttemptNotIsolated,
+    /// After a change of its read rules, a share group delivers nothing while a lock is held.
+    QueueRuleChangeStalls,
+    /// A receipt settles any delivery of its record that has the same delivery count.
+    QueueReceiptHolderIgnored,
+    /// A leadership transfer drops the locks.
+    QueueLocksNotTransferred,
 }
 
 /// The bug that is planted in a broker, if any.

@@ -534,9 +534,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 67 general keys, 36
+/// A cap on the number of keys, to keep the configuration manageable: 69 general keys, 36
 /// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 67 + 36 + 17;
+const KEYS_MAX: usize = 69 + 36 + 17;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -744,6 +744,13 @@ const KEYS: &[Key] = &[
     }),
     key("queues", "sessions", |c, v| {
         v.number(1, 1_000_000).map(|n| c.queues.sessions = n)
+    }),
+    key("queues", "waiting_records", |c, v| {
+        v.number(10_000, 1_000_000_000)
+            .map(|n| c.queues.waiting_records = n)
+    }),
+    key("queues", "drain_timeout_ms", |c, v| {
+        v.number(0, 50_000).map(|n| c.queues.drain_timeout_ms = n)
     }),
     key("transactions", "timeout_max_ms", |c, v| {
         v.number(1, i32::MAX)

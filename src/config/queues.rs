@@ -23,6 +23,10 @@ pub struct Queues {
     pub members: u32,
     /// The maximum number of share sessions on this broker. Each member has one.
     pub sessions: u32,
+    /// The maximum number of scheduled, backed-off or key-blocked records that this broker tracks.
+    pub waiting_records: u32,
+    /// How long a graceful stop or a leadership transfer waits for workers to finish their records.
+    pub drain_timeout_ms: u32,
 }
 
 impl Default for Queues {
@@ -38,6 +42,8 @@ impl Default for Queues {
             heartbeat_interval_max_ms: 15_000,
             members: 200,
             sessions: 2_000,
+            waiting_records: 5_000_000,
+            drain_timeout_ms: 30_000,
         }
     }
 }

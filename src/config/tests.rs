@@ -109,6 +109,8 @@ heartbeat_interval_min_ms = 500
 heartbeat_interval_max_ms = 20000
 members = 18
 sessions = 19
+waiting_records = 20000
+drain_timeout_ms = 2100
 [transactions]
 timeout_max_ms = 3600000
 verify_partitions = false

@@ -58,6 +58,8 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("queues.heartbeat_interval_max_ms", false, false),
     ("queues.members", false, false),
     ("queues.sessions", false, false),
+    ("queues.waiting_records", false, false),
+    ("queues.drain_timeout_ms", false, false),
     ("transactions.timeout_max_ms", false, false),
     ("compaction.memory_bytes", false, false),
     ("compaction.bytes_per_second", true, false),

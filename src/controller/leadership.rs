@@ -25,12 +25,43 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a transfer is retried while the target catches up.
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The result of [`hand_over_when_drained`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transfer {
+    /// This broker has stopped serving the group.
+    Started,
+    /// Share group members are finishing their records. The caller must try again.
+    Draining,
+    /// No suitable replica can take over.
+    NoSuccessor,
+}
+
+/// Like [`hand_over`], for a transfer that is not urgent.
+pub async fn hand_over_when_drained(node: &Node, group: &Group, to: Option<ReplicaId>) -> Transfer {
+    let Some(to) = successor(node, group, to) else {
+        return Transfer::NoSuccessor;
+    };
+    if node.transfer_hook().is_some_and(|it| !it.drain(group.id())) {
+        return Transfer::Draining;
+    }
+    transfer(node, group, to).await;
+    Transfer::Started
+}
+
 /// Starts a leadership transfer to `to`, or to any eligible voter if `to` is `None`. Returns
 /// whether a transfer was started, in which case this broker stops serving the group.
 pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> bool {
+    let Some(to) = successor(node, group, to) else {
+        return false;
+    };
+    transfer(node, group, to).await;
+    true
+}
+
+fn successor(node: &Node, group: &Group, to: Option<ReplicaId>) -> Option<ReplicaId> {
     let members = group.members();
     let [voters] = members.voters.as_slice() else {
-        return false;
+        return None;
     };
     let fits = |replica: &ReplicaId| {
         *replica != group.me()
@@ -44,17 +75,20 @@ pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> boo
     }
 
     let spread = usize::try_from(group.id().partition.0).unwrap_or(0);
-    let to = match to {
+    match to {
         Some(to) => able.contains(&to).then_some(to),
         None => able.get(spread % able.len().max(1)).copied(),
-    };
-    let Some(to) = to else { return false };
+    }
+}
 
+async fn transfer(node: &Node, group: &Group, to: ReplicaId) {
+    if let Some(hook) = node.transfer_hook() {
+        hook.seal(group.id()).await;
+    }
     // Withdraw the claim first, because the other brokers do not elect a leader while this broker
     // claims the group.
     node.withdraw(group.id());
     group.transfer(to).await;
-    true
 }
 
 /// Transfers leadership of the given partitions from this broker to their preferred replicas.
@@ -93,10 +127,21 @@ pub async fn elect_elsewhere(
     leader: BrokerId,
     partitions: &[PartitionId],
 ) -> Vec<ElectionOutcome> {
+    // The call may wait for share groups, so its timeout is too long to detect a failure.
+    let failed = async {
+        loop {
+            tokio::time::sleep(TRANSFER_TIMEOUT).await;
+            if !node.is_alive(leader) {
+                break;
+            }
+        }
+    };
     let asked = match node.peers().link(leader) {
-        Some(link) => calls::elect(&link, partitions)
-            .await
-            .map_err(|error| error.to_string()),
+        Some(link) => tokio::select! {
+            biased;
+            outcomes = calls::elect(&link, partitions) => outcomes.map_err(|it| it.to_string()),
+            () = failed => Err("the broker is unreachable".to_owned()),
+        },
         None => Err("the broker's address is unknown".to_owned()),
     };
     asked.unwrap_or_else(|error| {
@@ -111,8 +156,14 @@ pub async fn elect_elsewhere(
 
 async fn elect_one(node: &Node, replica: &Replica, preferred: ReplicaId) -> ElectionOutcome {
     let id = replica.id();
-    let deadline = Instant::now() + node.timing().extend(TRANSFER_TIMEOUT);
-    while !hand_over(node, replica.group(), Some(preferred)).await {
+    let timeout = node.timing().extend(TRANSFER_TIMEOUT);
+    let mut deadline = Instant::now() + timeout;
+    loop {
+        match hand_over_when_drained(node, replica.group(), Some(preferred)).await {
+            Transfer::Started => break,
+            Transfer::Draining => deadline = Instant::now() + timeout,
+            Transfer::NoSuccessor => {}
+        }
         if !node.can_lead(preferred.broker)
             || replica.term().is_none()
             || Instant::now() >= deadline
@@ -124,7 +175,7 @@ async fn elect_one(node: &Node, replica: &Replica, preferred: ReplicaId) -> Elec
         tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
     }
 
-    let deadline = Instant::now() + node.timing().extend(TRANSFER_TIMEOUT);
+    let deadline = Instant::now() + timeout;
     while Instant::now() < deadline {
         if node
             .leader(id)

@@ -201,6 +201,7 @@ async fn acknowledge(
         partition_index: receipts[0].partition,
         acknowledge_type: how as i8,
         deliveries: receipts.iter().map(batch).collect(),
+        ..Default::default()
     };
     let leaders = ottla_client::group_by_leader(topic, &[request.partition_index])?;
     let response = client

@@ -223,11 +223,11 @@ apis! {
     /// Counts the cluster's partitions and lists the unhealthy ones.
     OttlaDescribeHealth = 20005: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Returns the delivery state of a share group.
-    OttlaDescribeQueues = 20006: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    OttlaDescribeQueues = 20006: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Carries a request of the schema registry's REST API.
     OttlaSchemaRegistry = 20007: 0..=0, advertised None, flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Acknowledges records that a share session on another connection holds.
-    OttlaAcknowledge = 20008: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    OttlaAcknowledge = 20008: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Describes the object store's status, or restores the cluster or a topic from it.
     OttlaStorage = 20009: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Returns the size and traffic of topics, the busiest clients and the lag of groups.

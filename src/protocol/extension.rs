@@ -22,5 +22,14 @@ pub const EXPIRES_AT_HEADER: &str = "ottla-expires-at";
 /// The record header that names the only share group that receives a redriven dead letter.
 pub const REDRIVE_GROUP_HEADER: &str = "ottla-redrive-group";
 
+/// The record header with the ID of the only topic in which [`REDRIVE_GROUP_HEADER`] applies.
+pub const REDRIVE_TOPIC_HEADER: &str = "ottla-redrive-topic-id";
+
+/// The record header with the position of the dead letter that a record was redriven from.
+pub const REDRIVE_LETTER_HEADER: &str = "ottla-redrive-letter";
+
+/// The prefix of the headers that a redrive adds.
+pub const REDRIVE_HEADER_PREFIX: &str = "ottla-redrive-";
+
 /// The prefix of the headers that describe the origin of a dead letter (KIP-1191).
 pub const DEAD_LETTER_HEADER_PREFIX: &str = "__dlq.errors.";

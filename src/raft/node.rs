@@ -16,6 +16,7 @@ mod run;
 mod served;
 mod serving;
 mod state;
+mod transfers;
 mod votes;
 mod watchdog;
 
@@ -23,3 +24,4 @@ pub use followers::FollowerVersion;
 pub use leases::CachedLease;
 pub use serving::ServingHook;
 pub use state::Node;
+pub use transfers::TransferHook;

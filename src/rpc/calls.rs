@@ -33,8 +33,9 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the controller leader to commit a change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for a broker to complete the leadership transfers in an Elect request.
-const ELECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for a broker to complete the leadership transfers in an Elect request. It
+/// exceeds the highest `queues.drain_timeout_ms`.
+const ELECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for the controller leader to report its applied index.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_base::ids::{Offset, PartitionId, RaftIndex};
+use ottla_base::ids::{BrokerId, Offset, PartitionId, RaftIndex};
 use ottla_net::BoxFuture;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
@@ -19,6 +19,8 @@ use crate::call_failed::{CallFailed, call_with_timeout};
 pub const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for an action.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for a call about a reservation, which a fetch waits for.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of partitions in one request.
 pub const PARTITIONS_PER_CALL: usize = 4096;
 
@@ -54,6 +56,16 @@ pub trait QueueHandler: Send + Sync + 'static {
         partition: PartitionId,
         batch: Bytes,
     ) -> BoxFuture<'_, Result<(), ErrorCode>>;
+
+    /// Gives a member no records while broker `by` reserves it. Returns whether it holds any.
+    fn reserve_member(&self, _group: Text, _member: Text, _by: BrokerId) -> bool {
+        false
+    }
+
+    /// Returns whether this broker reserves a member for a record's last delivery.
+    fn reserves_member(&self, _group: Text, _member: Text) -> bool {
+        false
+    }
 }
 
 fn check_code(code: i32) -> Result<(), ErrorCode> {
@@ -91,10 +103,34 @@ pub async fn run(
         share_group: group.to_string(),
         partitions: partitions.iter().map(encode).collect(),
         metadata_version: version.0,
+        ..Default::default()
     });
     let reply = call_with_timeout(CALL_TIMEOUT, link.coordinators().queue(request)).await?;
     let decode = |status: QueueStatus| check_code(status.error_code).map(|()| status);
     Ok(reply.partitions.into_iter().map(decode).collect())
+}
+
+/// Calls [`QueueHandler::reserve_member`] on another broker if `by` is set, and otherwise
+/// [`QueueHandler::reserves_member`].
+///
+/// # Errors
+/// Fails if the broker does not respond.
+pub async fn reservation(
+    link: &Link,
+    group: &str,
+    member: &str,
+    by: Option<BrokerId>,
+) -> Result<bool, CallFailed> {
+    let action = by.map_or(Action::CheckReservation, |_| Action::ReserveMember);
+    let request = link.request(proto::QueueRequest {
+        action: action.into(),
+        share_group: group.to_owned(),
+        member: member.to_owned(),
+        reserved_by: by.map_or(0, |it| it.0),
+        ..Default::default()
+    });
+    let reply = call_with_timeout(RESERVATION_TIMEOUT, link.coordinators().queue(request)).await?;
+    Ok(reply.is_member_busy)
 }
 
 pub(super) async fn serve_run(
@@ -105,6 +141,19 @@ pub(super) async fn serve_run(
         Action::Open => QueueAction::Open,
         Action::Reset => QueueAction::Reset,
         Action::Describe => QueueAction::Describe,
+        action @ (Action::ReserveMember | Action::CheckReservation) => {
+            let (group, member) = (request.share_group.into(), request.member.into());
+            let is_member_busy = match action {
+                Action::ReserveMember => {
+                    handler.reserve_member(group, member, BrokerId(request.reserved_by))
+                }
+                _ => handler.reserves_member(group, member),
+            };
+            return Ok(proto::QueueReply {
+                is_member_busy,
+                ..Default::default()
+            });
+        }
         Action::Unspecified => return Err(Status::invalid_argument("unknown share group action")),
     };
     if request.partitions.len() > PARTITIONS_PER_CALL {
@@ -133,7 +182,10 @@ pub(super) async fn serve_run(
         .into_iter()
         .map(|it| it.unwrap_or_else(failed))
         .collect();
-    Ok(proto::QueueReply { partitions })
+    Ok(proto::QueueReply {
+        partitions,
+        ..Default::default()
+    })
 }
 
 /// Calls [`QueueHandler::append_dead_letters`] on another broker.

@@ -19,6 +19,12 @@ pub const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
 pub const CONSUMER_SESSION: &str = "consumer.session.timeout.ms";
 /// The name of the config that overrides the heartbeat interval of consumer protocol members.
 pub const CONSUMER_HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
+/// The name of the config that assigns every partition to every member of a share group.
+pub const ASSIGNMENT_MODE: &str = "share.assignment.mode";
+/// The name of the config that makes the record limit of every fetch exact.
+pub const STRICT_RECORD_LIMIT: &str = "share.record.limit.strict";
+/// The name of the config that declares a share group as one for which retention waits.
+pub const RETENTION_HOLD: &str = "share.retention.hold";
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 const SHARE_SESSION: &str = "share.session.timeout.ms";
@@ -129,6 +135,12 @@ pub struct GroupConfig {
     pub dead_letter_topic: Option<String>,
     /// `errors.deadletterqueue.copy.record.enable`.
     pub copies_records: bool,
+    /// Whether `share.assignment.mode` is `all`.
+    pub assigns_all_partitions: bool,
+    /// `share.record.limit.strict`.
+    pub has_strict_record_limit: bool,
+    /// `share.retention.hold`.
+    pub holds_retention: bool,
 }
 
 impl GroupConfig {
@@ -173,6 +185,9 @@ impl GroupConfig {
             },
             dead_letter_topic: Some(text(DEAD_LETTER_TOPIC).to_owned()).filter(|it| !it.is_empty()),
             copies_records: flag(DEAD_LETTER_COPY),
+            assigns_all_partitions: text(ASSIGNMENT_MODE) == "all",
+            has_strict_record_limit: flag(STRICT_RECORD_LIMIT),
+            holds_retention: flag(RETENTION_HOLD),
         }
     }
 

@@ -32,6 +32,8 @@ const RETENTION_MS: &str = "log.retention.ms";
 pub const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
 /// The name of the topic config that makes retention wait for share groups.
 pub const WAIT_FOR_QUEUES: &str = "ottla.retention.wait.for.queues";
+/// The name of the topic config that selects the share groups for which retention waits.
+pub const RETENTION_QUEUES: &str = "ottla.retention.queues";
 
 /// The maximum length of a config value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 32_767;
@@ -568,6 +570,8 @@ pub struct TopicConfig {
     pub accepts_dead_letters: bool,
     /// `ottla.retention.wait.for.queues`.
     pub waits_for_queues: bool,
+    /// Whether `ottla.retention.queues` is `declared`.
+    pub waits_only_for_declared_queues: bool,
     /// The tiered storage settings.
     pub tiering: Tiering,
     /// `ottla.backup.enable`, which matters only for a compacted topic.
@@ -634,6 +638,7 @@ impl TopicConfig {
             flush_ms: number("flush.ms"),
             accepts_dead_letters: text(DEAD_LETTER_ENABLE).eq_ignore_ascii_case("true"),
             waits_for_queues: text(WAIT_FOR_QUEUES).eq_ignore_ascii_case("true"),
+            waits_only_for_declared_queues: text(RETENTION_QUEUES) == "declared",
             tiering: Tiering {
                 is_enabled: is_tiered,
                 is_copy_disabled: is_on(tiering::COPY_DISABLE),

@@ -301,6 +301,23 @@ message! {
         oldest_age_ms: i64 [0..],
         /// The reason why delivery or dead letters are blocked, or null.
         problem: Option<Text> [0..] [null 0..],
+        /// The finished records since the group's start or last reset. Empty below cluster
+        /// version 13.
+        outcomes: Vec<QueueOutcomeCount> [1..] [ignorable],
+        /// The number of records that are known to wait for an earlier record of their key.
+        blocked: i64 [1..] [ignorable],
+        /// Whether the group keeps records that `retention.ms` would otherwise delete.
+        holds_retention: bool [1..] [ignorable],
+        /// Why an idle member would get none of the unfinished records, or null.
+        wait_reason: Option<Text> [1..] [null 1..] [ignorable],
+    }
+
+    /// The number of records that a share group has finished in one way.
+    part QueueOutcomeCount {
+        /// `accepted`, `dead_lettered`, `skipped`, or the cause for which they were discarded.
+        outcome: Text [1..],
+        /// The number of records.
+        records: i64 [1..],
     }
 }
 
@@ -331,17 +348,21 @@ message! {
     request OttlaAcknowledge OttlaAcknowledgeRequest -> OttlaAcknowledgeResponse {
         /// The group id.
         group_id: Text [0..],
-        /// The member id of the share session.
+        /// The member id of the share session, or the lock holder that its ShareFetch named.
         member_id: Text [0..],
         /// The topic id.
         topic_id: TopicId [0..],
         /// The partition index.
         partition_index: i32 [0..],
-        /// The acknowledge type, as in ShareAcknowledge.
+        /// The acknowledge type, as in ShareAcknowledge, or [`UNDO_ACKNOWLEDGE_TYPE`].
         acknowledge_type: i8 [0..],
-        /// The records, in offset order. They succeed or fail together. Without any, the request
-        /// only asks whether the session holds records.
+        /// The records, in offset order. In version 0, they succeed or fail together. Without any,
+        /// the request only asks whether the session holds records.
         deliveries: Vec<Delivery> [0..],
+        /// The delay of released records in milliseconds, or -1 for the group's back-off.
+        delay_ms: i64 [1..] [or -1],
+        /// Why the records are rejected, for their dead letters. Requires cluster version 13.
+        reason: Option<Text> [1..] [null 1..],
     }
 
     /// One delivery of a record.
@@ -362,7 +383,26 @@ message! {
         error_message: Option<Text> [0..] [null 0..],
         /// Whether the session holds records on this broker. Set only if the request had none.
         holds_records: bool [0..],
+        /// The [`delivery_outcome`] of each delivery. If any failed, the error code is
+        /// `INVALID_RECORD_STATE`. Empty if the whole request failed.
+        outcomes: Vec<i8> [1..] [ignorable],
     }
+}
+
+/// The acknowledge type that returns a record that no worker has seen. Its delivery is not counted.
+/// Requires version 1 of [`OttlaAcknowledgeRequest`].
+pub const UNDO_ACKNOWLEDGE_TYPE: i8 = 5;
+/// The maximum length of [`OttlaAcknowledgeRequest::reason`].
+pub const REJECT_REASON_BYTES_MAX: usize = 1_000;
+
+/// The values of [`OttlaAcknowledgeResponse::outcomes`].
+pub mod delivery_outcome {
+    /// The acknowledgement took effect.
+    pub const APPLIED: i8 = 0;
+    /// The delivery had already ended, and the record is never delivered again.
+    pub const FINISHED: i8 = 1;
+    /// The delivery had already ended, and the record may be delivered again.
+    pub const NOT_HELD: i8 = 2;
 }
 
 /// The values of [`OttlaStorageRequest::action`].

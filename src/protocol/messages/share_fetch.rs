@@ -35,6 +35,10 @@ message! {
         topics: Vec<FetchTopic> [0..],
         /// The partitions to remove from the session.
         forgotten_topics_data: Vec<ForgottenTopic> [0..],
+        /// Specific to Ottla: who holds the locks of this fetch. The holder works on one response
+        /// at a time, and acknowledges at the current leader. Unless it is the member itself, its
+        /// locks outlast the session. Brokers that support OttlaAcknowledge v1 honor this field.
+        lock_holder: Text [2..] [tag 10000] [ignorable],
     }
 
     /// The partitions to fetch from one topic.

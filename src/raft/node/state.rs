@@ -62,6 +62,7 @@ pub struct Node {
     pub(super) clients: OnceLock<Vec<Arc<ottla_net::Accepted>>>,
     pub(super) serving: Mutex<served::Serving, order::Serving>,
     pub(super) hook: OnceLock<ServingHook>,
+    pub(super) transfer_hook: OnceLock<Weak<dyn super::TransferHook>>,
     /// Triggers immediate heartbeats after a new claim or a lost peer connection.
     pub(super) news: Notify,
     /// Makes the node poll the failure detector before its next tick.
@@ -129,6 +130,7 @@ impl Node {
             has_peers: AtomicBool::new(false),
             serving,
             hook,
+            transfer_hook: OnceLock::new(),
             news,
             is_sparse: AtomicBool::new(false),
             is_degraded: AtomicBool::new(false),

@@ -63,7 +63,7 @@ pub static DEFINITIONS: &[Definition] = &[
         "",
         Validator::Any,
         "The topic that receives the records that a share group rejects, fails to process \
-              or lets expire. If empty, such records are skipped.",
+              or lets expire. If empty, such records are discarded.",
     ),
     define(
         "share.assignment.interval.ms",
@@ -72,6 +72,14 @@ pub static DEFINITIONS: &[Definition] = &[
         Validator::Between(0, 15_000),
         "The minimum time between two assignments of a share group. Accepted but ignored, \
               because assignments are computed at once.",
+    ),
+    define(
+        "share.assignment.mode",
+        ConfigType::String,
+        "balanced",
+        Validator::OneOf(&["balanced", "all"]),
+        "With `all`, every member is assigned every partition, so that no record waits for a \
+              busy member. `balanced` divides the partitions among the members, as in Kafka.",
     ),
     define(
         "share.auto.offset.reset",
@@ -118,6 +126,14 @@ pub static DEFINITIONS: &[Definition] = &[
         "The maximum number of records that members can hold at once on one partition.",
     ),
     define(
+        "share.record.limit.strict",
+        ConfigType::Boolean,
+        "false",
+        Validator::Any,
+        "Whether a fetch never acquires more records than it asks for. Otherwise the number is \
+              rounded up to the end of a batch, unless the client asks for the exact mode.",
+    ),
+    define(
         "share.record.lock.duration.ms",
         ConfigType::Int,
         "30000",
@@ -137,6 +153,13 @@ pub static DEFINITIONS: &[Definition] = &[
         "true",
         Validator::Any,
         "Whether members may renew their locks.",
+    ),
+    define(
+        "share.retention.hold",
+        ConfigType::Boolean,
+        "false",
+        Validator::Any,
+        "Whether retention waits for this group on topics with ottla.retention.queues=declared.",
     ),
     define(
         "share.retry.backoff.max.ms",

@@ -35,10 +35,13 @@ impl ClusterVersion {
     pub const RESTORE_POINTS: Self = Self(11);
     /// Adds the brokers' health and failure timeouts to heartbeats, and marks manual assignments.
     pub const BROKER_HEALTH: Self = Self(12);
+    /// Adds the outcomes of share groups' records, locks that move with the leadership, and the
+    /// configs that `ottla queue create` sets.
+    pub const QUEUE_OUTCOMES: Self = Self(13);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =
-        Self(Self::BROKER_HEALTH.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+        Self(Self::QUEUE_OUTCOMES.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         match from.u64("cluster version")?.try_into() {

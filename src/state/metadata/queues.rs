@@ -10,7 +10,8 @@ use super::error::{ControllerError, ErrorKind};
 use super::queue_registry::{GroupSettings, QueueChange, QueueRegistry, Subscription};
 use super::record::Record;
 use super::state::ClusterMetadata;
-use crate::topic_config::{DEAD_LETTER_ENABLE, Values, WAIT_FOR_QUEUES};
+use crate::group_config::{ASSIGNMENT_MODE, RETENTION_HOLD, STRICT_RECORD_LIMIT};
+use crate::topic_config::{DEAD_LETTER_ENABLE, RETENTION_QUEUES, Values, WAIT_FOR_QUEUES};
 
 /// The maximum length of the ID of a share group, or of any group that has configs. The ID is part
 /// of every log entry that acknowledges records.
@@ -43,8 +44,31 @@ impl ClusterMetadata {
         ))
     }
 
+    /// Checks that the cluster has [`ClusterVersion::QUEUE_OUTCOMES`], which `feature` needs.
+    ///
+    /// # Errors
+    /// Returns a message that names the fix.
+    pub fn check_queue_outcomes_enabled(&self, feature: &str) -> Result<(), String> {
+        if self.level >= ClusterVersion::QUEUE_OUTCOMES {
+            return Ok(());
+        }
+        Err(format!(
+            "{feature} needs cluster version {}, but this cluster has {}: run `ottla cluster \
+             upgrade`.",
+            ClusterVersion::QUEUE_OUTCOMES,
+            self.level
+        ))
+    }
+
+    fn check_newer_configs(&self, values: &Values, names: &[&str]) -> Result<(), ControllerError> {
+        let mut set = names.iter().filter(|name| values.contains_key(**name));
+        set.try_for_each(|name| self.check_queue_outcomes_enabled(name))
+            .map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))
+    }
+
     /// Rejects the topic configs that brokers of a lower cluster version do not know.
     pub(super) fn check_queue_topic_configs(&self, values: &Values) -> Result<(), ControllerError> {
+        self.check_newer_configs(values, &[RETENTION_QUEUES])?;
         if !values.contains_key(DEAD_LETTER_ENABLE) && !values.contains_key(WAIT_FOR_QUEUES) {
             return Ok(());
         }
@@ -55,12 +79,14 @@ impl ClusterMetadata {
     /// Returns the record that replaces a group's configs, which the caller has validated.
     ///
     /// # Errors
-    /// Returns [`ErrorKind::Limit`] if too many groups have configs.
+    /// Fails if too many groups have configs, or if a config needs a higher cluster version.
     pub fn decide_group_configs(
         &self,
         group: &Text,
         settings: GroupSettings,
     ) -> Result<Vec<Record>, ControllerError> {
+        let newer = [ASSIGNMENT_MODE, RETENTION_HOLD, STRICT_RECORD_LIMIT];
+        self.check_newer_configs(&settings.values, &newer)?;
         let present = self.queues.settings(group);
         if present.map_or(settings.values.is_empty(), |it| *it == settings) {
             return Ok(Vec::new());

@@ -53,6 +53,53 @@ fn a_repeated_command_counts_its_dead_letters_once() {
     assert_eq!(states.get(&"g".into()).map(|it| it.dead_letters), Some(2));
 }
 
+#[test]
+fn outcomes_are_counted_once_and_survive_a_snapshot_but_not_a_reset() {
+    let counts = |states: &QueueStates| states.get(&"g".into())?.outcomes.map(|it| it.0);
+    let mut states = opened();
+    states.trim(Offset(1));
+    assert_eq!(counts(&states), None, "older brokers cannot read counts");
+
+    let finish = QueueOperation::Finish(vec![(6..9, Outcome::Rejected), (2..4, Outcome::Accepted)]);
+    apply(&mut states, finish.clone());
+    apply(&mut states, finish);
+    states.trim(Offset(5));
+    assert_eq!(counts(&states), Some([2, 0, 0, 3, 0, 0, 0, 0, 3, 0]));
+    assert_eq!(
+        QueueStates::from_stored(states.to_stored()).as_ref(),
+        Ok(&states)
+    );
+
+    let (epoch, start) = (1, Offset(5));
+    apply(&mut states, QueueOperation::Open { epoch, start });
+    apply(&mut states, QueueOperation::ResetOutcomes);
+    assert_eq!(counts(&states), Some([0; 10]));
+}
+
+#[test]
+fn locks_and_reasons_last_until_their_records_change() {
+    let mut states = opened();
+    let lock = TransferredLock {
+        holder: 7,
+        deliveries: 1,
+        until: 9,
+    };
+    apply(
+        &mut states,
+        QueueOperation::TransferLocks([(0, lock), (1, lock)].into()),
+    );
+    apply(
+        &mut states,
+        QueueOperation::Explain([(2, "a".into()), (3, "b".into())].into()),
+    );
+    apply(&mut states, settle(1..3, RecordState::Finished));
+
+    let states = QueueStates::from_stored(states.to_stored()).expect("the snapshot decodes");
+    let state = states.get(&"g".into()).expect("the group is open");
+    assert_eq!(state.locks, [(0, lock)].into());
+    assert_eq!(state.reasons, [(3, "b".into())].into());
+}
+
 proptest! {
     #[test]
     fn runs_match_one_state_per_offset(

@@ -309,6 +309,16 @@ pub static DEFINITIONS: &[Definition] = &[
         "Whether each key must name a schema of its subject and decode under it.",
     ),
     Definition {
+        name: "ottla.retention.queues",
+        broker_name: None,
+        broker_default: false,
+        kind: ConfigType::String,
+        default: "all",
+        valid: Validator::OneOf(&["all", "declared"]),
+        doc: "The share groups that ottla.retention.wait.for.queues waits for. `declared` means \
+              those with share.retention.hold=true, so that a mistyped group name keeps nothing.",
+    },
+    Definition {
         name: "ottla.retention.wait.for.queues",
         broker_name: None,
         broker_default: false,

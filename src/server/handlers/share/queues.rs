@@ -79,6 +79,7 @@ async fn describe(call: &Call, group: &Text) -> Result<Vec<QueuePartition>, Queu
                 lost: status.lost,
                 oldest_age_ms: status.oldest_age_ms.unwrap_or(-1),
                 problem: status.dead_letter_problem.map(Text::from).or(full),
+                ..Default::default()
             });
         }
     }
