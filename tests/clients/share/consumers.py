@@ -1,6 +1,7 @@
 """Share consumers in each client's program, driven call by call with the line protocol of `actors.py`.
 
     join GROUP TOPIC MAX_RECORDS   Subscribes, with explicit acknowledgement.
+    join-prefetch ...              Java only: the same in the default acquire mode, which fetches from all brokers.
     poll                           Returns PARTITION:OFFSET:DELIVERY_COUNT:VALUE for each record, or nothing.
     acknowledge OUTCOME...         Commits accept, release or reject for each record of the last poll.
     renew                          Renews the locks of the records of the last poll.
@@ -63,10 +64,10 @@ class Delivery:
 class Consumer(Actor):
     """One member of a share group."""
 
-    def __init__(self, process: Actors, group: str, topic: str, max_records: int) -> None:
+    def __init__(self, process: Actors, group: str, topic: str, max_records: int, prefetch: bool = False) -> None:
         super().__init__(process)
         self.is_open = True
-        self.call("join", group, topic, max_records)
+        self.call("join-prefetch" if prefetch else "join", group, topic, max_records)
 
     def poll(self) -> list[Delivery]:
         fields = (word.split(":", 3) for word in self.call("poll"))

@@ -64,6 +64,7 @@ class Testbed:
         self.cluster = Cluster(home, port=port, queues_lock_duration_min_ms="1000")
         self.bootstrap = self.cluster.bootstrap
         stack.callback(self.cluster.remove)
+        self.cluster.fix_http_ports()
         self.cluster.start()
         # The clients must not starve the brokers, because a failover would drop the locks that scenarios hold.
         os.nice(10)
@@ -96,12 +97,15 @@ class Testbed:
     def create_topic(self, topic: str, partitions: int = 1, **configs: str) -> None:
         with Routes(self.bootstrap, PATIENCE_SECONDS) as routes:
             routes.create_topic(topic, partitions, **configs)
+        self.wait_for_preferred_leaders(topic, partitions)
+
+    def wait_for_preferred_leaders(self, topic: str, partitions: int) -> None:
         self.cluster.wait_led(topic, partitions)
 
         def misplaced() -> int:
             return sum(part.leader != part.replicas[0] for part in self.cluster.view(topic).parts.values())
 
-        # A later transfer to the preferred leader would drop the locks that the scenario holds.
+        # A later transfer to the preferred leader would interrupt the scenario.
         wait_for("partitions without their preferred leader", misplaced, 0)
 
     def producer(self, **config: object) -> Producer:
@@ -143,6 +147,11 @@ class Queue:
         target = {"errors.deadletterqueue.topic.name": self.dead_letter_topic} if dead_letters else {}
         self.configure(target | (configs or {}))
 
+    def create_with_command(self, partitions: int, *options: str) -> None:
+        """Creates the queue with the defaults of `ottla queue create`."""
+        self.ottla("queue", "create", self.group, "--topic", self.topic, "--partitions", partitions, *options)
+        self.testbed.wait_for_preferred_leaders(self.topic, partitions)
+
     def create_dead_letter_topic(self) -> None:
         self.testbed.create_topic(self.dead_letter_topic, errors_deadletterqueue_group_enable="true")
 
@@ -168,8 +177,10 @@ class Queue:
         for error in filter(None, errors):
             raise KafkaException(error)
 
-    def join(self, client: str, max_records: int = 100, process: Actors | None = None) -> Consumer:
-        consumer = Consumer(process or self.testbed.processes[client], self.group, self.topic, max_records)
+    def join(
+        self, client: str, max_records: int = 100, process: Actors | None = None, prefetch: bool = False
+    ) -> Consumer:
+        consumer = Consumer(process or self.testbed.processes[client], self.group, self.topic, max_records, prefetch)
         self.stack.callback(consumer.close)
         return consumer
 
@@ -181,6 +192,10 @@ class Queue:
         described = self.describe()
         fields = next(iter(described["partitions"]), {}) | described
         return {name: fields.get(name) for name in names}
+
+    def total(self, field: str) -> int:
+        """The sum of a field of `ottla queue describe` over all partitions."""
+        return sum(partition[field] for partition in self.describe()["partitions"])
 
     def shows(self, **wanted: object) -> bool:
         return self.fields(wanted) == wanted

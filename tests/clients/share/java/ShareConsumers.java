@@ -48,7 +48,8 @@ public final class ShareConsumers {
         try {
             List<String> result = List.of();
             switch (call) {
-                case "join" -> join(words.get(0), words.get(1), words.get(2));
+                case "join" -> join(words.get(0), words.get(1), words.get(2), "record_limit");
+                case "join-prefetch" -> join(words.get(0), words.get(1), words.get(2), "batch_optimized");
                 case "poll" -> result = poll();
                 case "acknowledge" -> acknowledge(words);
                 case "renew" -> renew();
@@ -62,9 +63,9 @@ public final class ShareConsumers {
         }
     }
 
-    private void join(String group, String topic, String maxRecords) {
+    private void join(String group, String topic, String maxRecords, String acquireMode) {
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "client.id", name, "metric.reporters", "",
-                "group.id", group, "share.acknowledgement.mode", "explicit", "share.acquire.mode", "record_limit",
+                "group.id", group, "share.acknowledgement.mode", "explicit", "share.acquire.mode", acquireMode,
                 "max.poll.records", maxRecords);
         consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(topic));
