@@ -20,7 +20,10 @@ const (
 	fetchBytes       = 1 << 20
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var (
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	tomorrow   = time.Now().Add(24 * time.Hour).UnixMilli()
+)
 
 // encodeBatch encodes records with random values. With keys, record n has key n modulo their number.
 func encodeBatch(o options, first int) []byte {
@@ -31,6 +34,11 @@ func encodeBatch(o options, first int) []byte {
 		record := kmsg.Record{OffsetDelta: int32(delta), Value: value}
 		if o.keys > 0 {
 			record.Key = []byte(strconv.Itoa((first + delta) % o.keys))
+		}
+		if o.scheduled {
+			// The multiplier is coprime to the range, so due times are distinct and not in offset order.
+			due := tomorrow + int64(first+delta)*2654435761%(24*time.Hour).Milliseconds()
+			record.Headers = []kmsg.Header{{Key: "ottla-deliver-at", Value: strconv.AppendInt(nil, due, 10)}}
 		}
 		// A length of 0 takes one byte.
 		record.Length = int32(len(record.AppendTo(nil)) - 1)

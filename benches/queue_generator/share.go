@@ -18,7 +18,7 @@ const (
 )
 
 var (
-	accept = []int8{1}
+	accept, release = []int8{1}, []int8{2}
 	// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR.
 	coordinatorErrors = []int16{14, 15, 16}
 )
@@ -32,8 +32,9 @@ type member struct {
 	topicID             [16]byte
 	coordinator, leader *connection
 	sessionEpoch        int32
-	// The ranges that the next request accepts.
-	held []acquiredRange
+	// The ranges that the next request acknowledges, and how.
+	held    []acquiredRange
+	outcome []int8
 }
 
 // join sends heartbeats at the interval that the coordinator asks for, until it has an assignment.
@@ -44,6 +45,7 @@ func join(o options) *member {
 	defer bootstrap.socket.Close()
 	leader, topicID := findLeader(bootstrap, o.topic)
 	m := &member{options: o, id: base64.RawURLEncoding.EncodeToString(id[:]), topicID: topicID, leader: dial(leader)}
+	m.outcome = accept
 
 	heartbeat := &kmsg.ShareGroupHeartbeatRequest{
 		Version: 1, GroupID: o.group, MemberID: m.id, SubscribedTopicNames: []string{o.topic},
@@ -77,13 +79,13 @@ func join(o options) *member {
 	return nil
 }
 
-// fetch accepts the records of the previous fetch and acquires more, in one request.
+// fetch acknowledges the records of the previous fetch and acquires more, in one request.
 func (m *member) fetch() []acquiredRange {
 	var partition kmsg.ShareFetchRequestTopicPartition
 	for _, held := range m.held {
 		partition.AcknowledgementBatches = append(partition.AcknowledgementBatches,
 			kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
-				FirstOffset: held.FirstOffset, LastOffset: held.LastOffset, AcknowledgeTypes: accept,
+				FirstOffset: held.FirstOffset, LastOffset: held.LastOffset, AcknowledgeTypes: m.outcome,
 			})
 	}
 	response := m.leader.call(&kmsg.ShareFetchRequest{
@@ -105,7 +107,7 @@ func (m *member) fetch() []acquiredRange {
 	return m.held
 }
 
-// leave accepts the held records, closes the session and leaves the group.
+// leave acknowledges the held records, closes the session and leaves the group.
 func (m *member) leave() {
 	if m.sessionEpoch > 0 {
 		request := &kmsg.ShareAcknowledgeRequest{Version: 2, GroupID: &m.group, MemberID: &m.id, ShareSessionEpoch: closeEpoch}
@@ -113,7 +115,7 @@ func (m *member) leave() {
 		for _, held := range m.held {
 			partition.AcknowledgementBatches = append(partition.AcknowledgementBatches,
 				kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
-					FirstOffset: held.FirstOffset, LastOffset: held.LastOffset, AcknowledgeTypes: accept,
+					FirstOffset: held.FirstOffset, LastOffset: held.LastOffset, AcknowledgeTypes: m.outcome,
 				})
 		}
 		if len(m.held) > 0 {
