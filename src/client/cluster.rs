@@ -1,5 +1,7 @@
 //! A client for a whole cluster, with one connection per broker.
 
+mod failover;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -225,6 +225,13 @@ impl ClientError {
         }
     }
 
+    /// Returns whether the request may succeed with new metadata, from which a broker that has just
+    /// gone offline is missing.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        self.is_retriable() || matches!(self, Self::Missing { .. })
+    }
+
     /// Returns whether the broker was unreachable or did not respond. In that case the request may
     /// or may not have been applied.
     #[must_use]

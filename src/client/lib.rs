@@ -6,6 +6,7 @@
 //!   request.
 
 pub mod aborted;
+mod acknowledgements;
 mod batches;
 mod cluster;
 mod configs;
@@ -26,6 +27,7 @@ mod shared;
 mod stream;
 mod transaction;
 
+pub use acknowledgements::AcknowledgeResult;
 pub use batches::{Batches, BatchesError};
 pub use cluster::{Client, RETRY_PAUSE};
 pub use configs::{SOURCE_TOPIC, TOPIC_RESOURCE};
