@@ -22,7 +22,7 @@ use crate::routes;
 /// The maximum size of a request body, after decompression.
 const BODY_BYTES_MAX: usize = 16 << 20;
 /// The memory for all request bodies and responses that are in use.
-const BUDGET_BYTES: usize = 256 << 20;
+pub(crate) const BUDGET_BYTES: usize = 256 << 20;
 
 pub(crate) struct Dispatcher {
     context: Arc<Context>,

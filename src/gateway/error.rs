@@ -130,13 +130,17 @@ fn code_for(code: ErrorCode) -> Option<u32> {
 
 impl From<ClientError> for ApiError {
     fn from(error: ClientError) -> Self {
+        Self::from(&error)
+    }
+}
+
+impl From<&ClientError> for ApiError {
+    fn from(error: &ClientError) -> Self {
         let code = error.code().and_then(code_for).unwrap_or(match error {
             ClientError::Denied { .. } => UNAUTHORIZED,
             ClientError::NoPartition { .. } => PARTITION_NOT_FOUND,
             ClientError::Version { .. } => CONFLICT,
-            // A broker that has just gone offline is missing from the metadata.
-            ClientError::Missing { .. } => UNAVAILABLE,
-            _ if error.is_retriable() => UNAVAILABLE,
+            _ if error.is_transient() => UNAVAILABLE,
             _ => KAFKA_ERROR,
         });
         Self::new(code, error.to_string())

@@ -212,7 +212,7 @@ impl Reader {
 
     /// Arranges for a broker's partitions to be fetched again with new metadata.
     fn retry(&mut self, broker: i32, error: ClientError, polled: &mut Polled) -> ApiResult<()> {
-        if !topics::is_transient(&error) {
+        if !error.is_transient() {
             return Err(error.into());
         }
         self.failed.insert(broker);

@@ -40,7 +40,7 @@ pub(crate) struct Request {
 /// A client for requests that need no state of their own.
 pub(crate) struct Session {
     pub(crate) client: Client,
-    /// Idle connections for fetches, by broker id. A fetch that waits needs its own connection.
+    /// Idle connections by broker id, for fetches and acknowledgements, which run concurrently.
     pub(crate) fetchers: BTreeMap<i32, Connection>,
 }
 

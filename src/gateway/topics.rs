@@ -46,17 +46,12 @@ pub(crate) async fn offsets(
                     .map(|(partition, it)| (partition, it.offset))
                     .collect());
             }
-            Err(error) if is_transient(&error) && Instant::now() < deadline => {
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
                 sleep(RETRY_PAUSE).await
             }
             Err(error) => return Err(error.into()),
         }
     }
-}
-
-/// Returns whether a request to a leader may succeed with new metadata.
-pub(crate) fn is_transient(error: &ClientError) -> bool {
-    error.is_retriable() || matches!(error, ClientError::Missing { .. })
 }
 
 /// Returns the names of the topics that the caller may describe, without the internal ones.

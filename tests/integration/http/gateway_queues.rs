@@ -1,12 +1,14 @@
 //! Workers that receive and settle a share group's records over HTTP.
 
-use std::net::TcpListener;
+use std::io::Read;
+use std::net::{Shutdown, TcpListener};
 
 use ottla_protocol::messages::OttlaDescribeQueuesRequest;
 
 use super::client::Http;
 use super::kit::Broker;
 use crate::security::kit::until;
+use crate::support::cli::output_text;
 use crate::support::client::Client;
 use crate::support::share;
 
@@ -88,6 +90,80 @@ fn a_receipt_accepts_releases_rejects_or_renews_its_record() {
 }
 
 #[test]
+fn each_receipt_names_one_delivery_and_has_its_own_result() {
+    let broker = Broker::start();
+    let (mut client, gateway) = (create_queue(&broker, 3), &broker.gateway);
+    let response = gateway
+        .send(&format!("{RECEIVE}?wait_ms=60000&limit=3"), "")
+        .assert(r#"{"records": ["*", "*", "*"]}"#);
+    let [done, released, held] =
+        [0, 1, 2].map(|it| response["records"][it]["receipt"].as_str().unwrap());
+    gateway.run(&format!(
+        r#"
+        POST /v1/queues/workers/acknowledge?receipt={done} -> {{"results": [{{"receipt": "{done}", "outcome": "ok"}}]}}
+        POST /v1/queues/workers/release?receipt={released} -> {{"count": 1}}
+    "#
+    ));
+
+    // The delivery count can repeat after a leader change, but the holder cannot.
+    let again = receive(gateway, 1, 2);
+    let stale = released.replace(":1:1:", ":1:2:");
+    gateway.run(&format!(
+        r#"
+        POST /v1/queues/workers/acknowledge {{"receipts": ["{held}", "{stale}", "{done}", "{held}"]}} -> error 409 {{"count": 1, "failed": ["{done}", "{stale}"], "results": [{{"outcome": "ok"}}, {{"outcome": "not_held"}}, {{"outcome": "finished"}}]}}
+        POST /v1/queues/workers/acknowledge?receipt=a{again}&receipt={again} -> error 40401 {{"results": [{{"outcome": "error", "error_code": 40401}}, {{"outcome": "ok"}}]}}
+    "#
+    ));
+    await_finished(&mut client);
+}
+
+#[test]
+fn a_release_can_name_a_delay_and_a_reject_a_reason() {
+    let broker = Broker::start();
+    let run = |line: &str| {
+        output_text(
+            broker.process.address(),
+            &Vec::from_iter(line.split(' ')),
+            b"",
+        )
+    };
+    let (mut client, gateway) = (broker.topic("jobs", 1, &[]), &broker.gateway);
+    run("queue create workers -t jobs --dead-letter dead --config share.retry.backoff.ms=0");
+    client.produce("jobs", 0, 3, 1);
+    let [first, second] = [0, 1].map(|offset| receive(gateway, offset, 1));
+    let long = "x".repeat(1_001);
+    gateway.run(&format!(
+        r#"
+        POST /v1/queues/workers/acknowledge {{"receipts": ["{first}"], "delay_ms": 1}} -> error 400
+        POST /v1/queues/workers/release {{"receipts": ["{first}"], "reason": "x"}} -> error 400
+        POST /v1/queues/workers/release {{"receipts": ["{first}"], "delay_ms": -1}} -> error 400
+        POST /v1/queues/workers/reject?receipt={first}&reason={long} -> error 400
+        POST /v1/queues/workers/release?receipt={first}&delay_ms=3600000 -> {{"count": 1}}
+        POST /v1/queues/workers/reject {{"receipts": ["{second}"], "reason": "no address"}} -> {{"count": 1}}
+    "#
+    ));
+
+    receive(gateway, 2, 1);
+    let headers = run("consume dead -n 1 --format %h");
+    assert!(headers.contains("no address"), "{headers}");
+}
+
+#[test]
+fn an_abandoned_long_poll_uses_up_no_delivery() {
+    let broker = Broker::start();
+    let (mut client, gateway) = (create_queue(&broker, 1), &broker.gateway);
+    receive(gateway, 0, 1);
+    let abandoned = gateway.begin(&format!("{RECEIVE}?wait_ms=60000"), "");
+    gateway.send(RECEIVE, "").assert(r#"{"records": []}"#);
+
+    // The gateway closes its side once it has dropped the request.
+    abandoned.socket().shutdown(Shutdown::Write).unwrap();
+    drop(abandoned.socket().read_to_end(&mut Vec::new()));
+    client.produce("jobs", 0, 1, 1);
+    receive(gateway, 1, 1);
+}
+
+#[test]
 fn any_brokers_ports_continue_what_another_brokers_began() {
     // Both ports are held until both are known, so that they differ.
     let addresses = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
@@ -101,7 +177,7 @@ fn any_brokers_ports_continue_what_another_brokers_began() {
     };
     let first = start("1", &addresses[0]);
     let mut client = create_queue(&first, 2);
-    let second = start("2", &addresses[1]);
+    let mut second = start("2", &addresses[1]);
 
     for (offset, (one, other)) in (0..).zip([(&first, &second), (&second, &first)]) {
         let receipt = receive(&one.gateway, offset, 1);
@@ -124,4 +200,12 @@ fn any_brokers_ports_continue_what_another_brokers_began() {
             .run(&format!("GET /schemas/ids/{id} -> error 40403"));
     }
     await_finished(&mut client);
+
+    // A lock outlasts the gateway that relayed its record.
+    client.produce("jobs", 0, 1, 1);
+    let receipt = receive(&second.gateway, 2, 1);
+    second.process.kill();
+    first.gateway.run(&format!(
+        r#"POST /v1/queues/workers/acknowledge?receipt={receipt} -> {{"count": 1}}"#
+    ));
 }

@@ -1,0 +1,172 @@
+//! Acquires a share group's records, and returns them with their receipts.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use axum::response::Response;
+use bytes::Bytes;
+use ottla_client::{Acknowledge, AcquiredRecord, ShareConsumer};
+use ottla_net::BoxFuture;
+use ottla_web::body::{BodyLimits, Reservation};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::receipt::{Receipt, new_holder};
+use crate::dispatcher::BUDGET_BYTES;
+use crate::error::{ApiError, ApiResult, KAFKA_ERROR, UNAVAILABLE};
+use crate::pool::{Lease, Pooled};
+use crate::render::{self, Decoder};
+use crate::request::{Request, check_group, check_topic, json_response};
+use crate::topics;
+
+const LIMIT_MAX: i64 = 500;
+
+/// On a broker without lock holders, closing a consumer releases its records. It then stays open
+/// for as long as it holds any.
+impl Pooled for ShareConsumer {
+    fn is_needed(&mut self) -> BoxFuture<'_, bool> {
+        Box::pin(self.holds_records())
+    }
+}
+
+pub(crate) async fn receive(request: &Request, group: &str, topic: &str) -> ApiResult<Response> {
+    request.accept_parameters(&["limit", "wait_ms", "decode"])?;
+    let limit = request.number("limit", 1..=LIMIT_MAX)?.unwrap_or(1);
+    let responder = Responder {
+        topic: topic.to_owned(),
+        decodes: request.flag("decode")?,
+        limits: Arc::clone(&request.limits),
+    };
+    let deadline = Instant::now() + request.wait()?;
+    let purpose = format!("{}:{}", check_topic(topic)?, check_group(group)?);
+    let open = |mut client| async move {
+        topics::metadata(&mut client, topic).await?;
+        let mut consumer = ShareConsumer::join(client, group, topic, new_holder()).await?;
+        consumer.detach().await?;
+        consumer.set_lock_holders(new_holder);
+        Ok(consumer)
+    };
+    let mut consumer: Lease<ShareConsumer> = request
+        .pool
+        .lease(request.caller.as_ref(), &purpose, open)
+        .await?;
+
+    // The fetch outlives a client that disconnects, so that its records can be returned.
+    let (respond, response) = oneshot::channel();
+    let (stopping, long_use) = (request.stopping.clone(), consumer.begin_long_use()?);
+    tokio::spawn(async move {
+        let is_wanted = || !respond.is_closed() && !*stopping.borrow();
+        let records = loop {
+            match consumer.poll_while(limit, &is_wanted).await {
+                Ok(none) if none.is_empty() && Instant::now() < deadline && is_wanted() => {}
+                Ok(records) => break records,
+                Err(error) => {
+                    if consumer.pin.is_some() {
+                        consumer.give_back();
+                    }
+                    return drop(respond.send(Err(error.into())));
+                }
+            }
+        };
+        let delivered = responder.deliver(&mut consumer, &records, respond).await;
+        if delivered.iter().any(|it| it.lock_holder().is_none()) {
+            consumer.pin = Some(long_use);
+        }
+        consumer.give_back();
+    });
+    let failed = |_| {
+        ApiError::new(
+            KAFKA_ERROR,
+            "The request failed unexpectedly. See the broker's log.",
+        )
+    };
+    Ok(json_response(response.await.map_err(failed)??))
+}
+
+/// Builds the response to one request.
+struct Responder {
+    topic: String,
+    decodes: bool,
+    limits: Arc<BodyLimits>,
+}
+
+impl Responder {
+    /// Sends the records before the first that cannot be rendered, and returns those that were
+    /// sent. The others go back to the queue, or their locks expire.
+    async fn deliver<'a>(
+        &self,
+        consumer: &mut Lease<ShareConsumer>,
+        records: &'a [AcquiredRecord],
+        respond: oneshot::Sender<ApiResult<Bytes>>,
+    ) -> &'a [AcquiredRecord] {
+        let lock_ms = consumer.lock_duration().as_millis();
+        let mut out = format!(r#"{{"lock_ms":{lock_ms},"records":["#);
+        let (mut reservation, mut count, began) = (Reservation::default(), 0, Instant::now());
+        for record in records {
+            let length = out.len();
+            out.extend((count > 0).then_some(','));
+            let rendered = self.render(consumer, record, began, &mut out).await;
+            match rendered.and_then(|()| Ok(self.limits.reserve(&mut reservation, out.len())?)) {
+                Ok(()) => count += 1,
+                Err(_) if count > 0 => {
+                    out.truncate(length);
+                    out.shrink_to_fit();
+                    break;
+                }
+                Err(error) => {
+                    // A record that would fail again uses up a delivery, or it would block the
+                    // queue forever.
+                    let is_permanent = error.code != UNAVAILABLE || out.len() > BUDGET_BYTES;
+                    let (failed, unseen) = records.split_at(is_permanent.into());
+                    drop(consumer.acknowledge(failed, Acknowledge::Release).await);
+                    drop(consumer.undo(unseen).await);
+                    drop(respond.send(Err(error)));
+                    return &[];
+                }
+            }
+        }
+
+        let is_sent = respond
+            .send(Ok(reservation.attach((out + "]}").into())))
+            .is_ok();
+        let (delivered, unseen) = records.split_at(if is_sent { count } else { 0 });
+        drop(consumer.undo(unseen).await);
+        delivered
+    }
+
+    async fn render(
+        &self,
+        consumer: &mut Lease<ShareConsumer>,
+        acquired: &AcquiredRecord,
+        began: Instant,
+        out: &mut String,
+    ) -> ApiResult<()> {
+        let (topic, partition, deliveries) =
+            (&*self.topic, acquired.partition, acquired.deliveries);
+        let receipt = Receipt {
+            topic,
+            partition,
+            holder: acquired.lock_holder().unwrap_or(consumer.member_id()),
+            offset: acquired.record.offset,
+            deliveries,
+        };
+        let _ = write!(out, r#"{{"receipt":"{receipt}","deliveries":{deliveries},"#);
+
+        let schemas = Arc::clone(&consumer.schemas);
+        let decoder = Decoder {
+            client: consumer.client(),
+            schemas: &schemas,
+            topic,
+            began,
+        };
+        render::members(
+            out,
+            partition,
+            &acquired.record,
+            self.decodes.then_some(decoder),
+        )
+        .await?;
+        out.push('}');
+        Ok(())
+    }
+}
