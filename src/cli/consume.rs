@@ -6,6 +6,7 @@ mod decoder;
 mod member;
 mod output;
 mod queue;
+mod queue_end;
 mod reader;
 mod selection;
 mod template;
@@ -61,10 +62,16 @@ async fn consume(args: &Args) -> Result<(), Failure> {
     } else if args.num == Some(0) {
         return Ok(());
     }
+    args.check_format()?;
 
     let decoder = Decoder::new(args, filter.is_set())?;
     let mut client = connect_client(args).await?;
     client.set_reads_committed(args.read_committed);
+    let out = Output::start().map_err(Failure::stdout)?;
+    if let (Some(group), Some(topic)) = (&args.queue, &only_topic) {
+        return queue::run(args, client, (group, topic), decoder, out).await;
+    }
+
     let mut topics = Topics::new(selection);
     topics.refresh(&mut client, args.start()).await?;
     if topics.names().is_empty() {
@@ -75,10 +82,6 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         eprintln!("ottla: {why}; waiting for one to be created");
     }
 
-    let out = Output::start().map_err(Failure::stdout)?;
-    if let (Some(group), Some(topic)) = (&args.queue, &only_topic) {
-        return queue::run(args, client, (group, topic), decoder, out).await;
-    }
     let mut reader = Reader::new(args, client, topics, decoder, filter, out);
     let Some(group) = &args.group else {
         return reader.run().await;

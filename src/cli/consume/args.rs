@@ -50,7 +50,7 @@ pub struct Args {
     pub(super) group: Option<String>,
     /// Consume as a member of this share group, and accept each record once it is printed. The
     /// group's configs select the isolation level, and where a new group starts (by default, at the
-    /// end). Prefer `--num 10` to `| head`, as with --group.
+    /// end). Records written to a pipe count as printed once they are read from it.
     #[arg(long, value_name = "GROUP", value_parser = value::group, conflicts_with_all = ["group", "offset", "read_committed"])]
     pub(super) queue: Option<String>,
     /// The position to start at. With --group, applies only to partitions without a committed
@@ -89,7 +89,7 @@ pub struct Args {
     #[arg(long)]
     pub(super) read_committed: bool,
     /// The output format for each record: a template, or `json`. The default is `%v\n`, or `%t\t%v\n`
-    /// with several topics or --regex.
+    /// with several topics or --regex. With --group or --queue, a template needs a % specifier.
     #[arg(short, long)]
     format: Option<Template>,
     /// Do not decode keys and values with their schemas.
@@ -123,6 +123,23 @@ impl Args {
         } else {
             self.offset
         }
+    }
+
+    /// Refuses a format that prints nothing of a record if a group would lose the records, and
+    /// otherwise warns about it.
+    pub(super) fn check_format(&self) -> Result<(), Failure> {
+        let why = "--format prints nothing of the records";
+        let fix = r"use `json`, or a template with specifiers such as '%k %v\n'";
+        match self.template().is_constant() {
+            true if self.group.is_some() || self.queue.is_some() => {
+                return Err(Failure::Usage(format!(
+                    "{why}, so the group would lose them: {fix}"
+                )));
+            }
+            true => eprintln!("ottla: {why}: {fix}"),
+            false => {}
+        }
+        Ok(())
     }
 
     /// Returns the output format. The default shows the topic if there can be several.

@@ -10,10 +10,13 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use ottla_base::sync::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::ioctl_fionread;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
 use super::topics::PartitionKey;
 
@@ -21,6 +24,8 @@ use super::topics::PartitionKey;
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// The largest write to a pipe that is atomic (`PIPE_BUF`).
 const PIPE_BYTES: usize = 4 << 10;
+/// How long a pipe is checked without sleeping. A timer is much slower than a waiting reader.
+const DRAIN_SPIN: Duration = Duration::from_micros(200);
 
 /// The number of bytes that the writer thread has written, and the error that stopped it, if any.
 #[derive(Debug, Default)]
@@ -121,6 +126,32 @@ impl Output {
             .failed
             .as_ref()
             .map_or(Ok(()), |error| Err(error.kind().into()))
+    }
+
+    pub(super) fn is_pipe(&self) -> bool {
+        self.file
+            .metadata()
+            .is_ok_and(|it| it.file_type().is_fifo())
+    }
+
+    /// Waits until all bytes have been read from the pipe. This method is cancel safe.
+    pub(super) async fn drained(&mut self) -> io::Result<()> {
+        self.written(0).await?;
+        let began = Instant::now();
+        // No event reports an empty pipe.
+        loop {
+            // This is checked first, because the reader may empty the pipe and then close it.
+            let is_closed = self.is_closed();
+            if ioctl_fionread(&self.file).unwrap_or(0) == 0 {
+                return Ok(());
+            } else if is_closed {
+                return Err(io::ErrorKind::BrokenPipe.into());
+            } else if began.elapsed() < DRAIN_SPIN {
+                std::thread::yield_now();
+            } else {
+                sleep(began.elapsed() / 4).await;
+            }
+        }
     }
 
     /// Stops all further writes, so that the offsets returned by [`Output::printed`] are final.

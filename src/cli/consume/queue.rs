@@ -1,102 +1,187 @@
-//! `ottla consume --queue`: prints a share group's records, and accepts them once they are written.
+//! `ottla consume --queue`: prints a share group's records, and accepts them once they are read.
+//!
+//! A reader such as `head` discards whatever else it finds in its pipe, so a record is written to a
+//! pipe only after the previous one has been read.
 
 use std::time::Duration;
 
 use ottla_client::{Acknowledge, AcquiredRecord, Client, ShareConsumer};
 use ottla_command::connect::Failure;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::args::Args;
 use super::decoder::Decoder;
 use super::output::Output;
-use super::template::RecordContext;
+use super::queue_end::EndCheck;
+use super::template::{RecordContext, Template};
 use crate::stop::StopSignals;
 
-const RECORDS_PER_FETCH: u64 = 500;
+const RECORDS_PER_FETCH: usize = 500;
 /// How often a consumer whose output is blocked checks for signals and heartbeats.
 const TICK: Duration = Duration::from_millis(100);
+/// A write to a pipe grows by one record for this many that were read, so long streams stay fast.
+const RECORDS_PER_WRITE_STEP: usize = 1_000;
+/// Fetches shrink while the reader of a pipe takes longer than this for their records.
+const SLOW_READER: Duration = Duration::from_secs(1);
+/// How long `--num` waits for a read, and `--exit-at-end` for the first one. The parent process may
+/// read the pipe only after the exit.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(
     args: &Args,
     client: Client,
     (group, topic): (&str, &str),
-    mut decoder: Decoder,
-    mut out: Output,
+    decoder: Decoder,
+    out: Output,
 ) -> Result<(), Failure> {
-    let (mut stop, member) = (StopSignals::new()?, uuid::Uuid::new_v4().to_string());
-    let mut consumer = ShareConsumer::join(client, group, topic, member).await?;
-    let outcome = consume(
+    let member = uuid::Uuid::new_v4().to_string();
+    let mut printer = QueuePrinter {
         args,
         topic,
-        &mut consumer,
-        &mut decoder,
-        &mut out,
-        &mut stop,
-    )
-    .await;
-    out.stop();
-    let left = consumer.leave().await;
+        template: args.template(),
+        stop: StopSignals::new()?,
+        consumer: ShareConsumer::join(client, group, topic, member).await?,
+        decoder,
+        waits_for_reader: out.is_pipe(),
+        out,
+        printed: 0,
+    };
+    let outcome = match printer.consume(group).await {
+        Err(Failure::Interrupted) => Ok(()),
+        outcome => outcome,
+    };
+    let left = printer.consumer.leave().await;
     outcome.and(left.map_err(Failure::from))
 }
 
-async fn consume(
-    args: &Args,
-    topic: &str,
-    consumer: &mut ShareConsumer,
-    decoder: &mut Decoder,
-    out: &mut Output,
-    stop: &mut StopSignals,
-) -> Result<(), Failure> {
-    let template = args.template();
-    let mut left = args.num.unwrap_or(u64::MAX);
-    while left > 0 && !stop.is_requested() && !out.is_closed() {
-        let wanted = left.min(RECORDS_PER_FETCH).try_into().unwrap_or(i32::MAX);
-        let mut records = consumer.poll(wanted).await?;
-        if records.is_empty() && args.exit_at_end {
-            break;
-        }
-        records.truncate(left.try_into().unwrap_or(usize::MAX));
-        left -= records.len() as u64;
+struct QueuePrinter<'a> {
+    args: &'a Args,
+    topic: &'a str,
+    template: Template,
+    stop: StopSignals,
+    consumer: ShareConsumer,
+    decoder: Decoder,
+    out: Output,
+    waits_for_reader: bool,
+    /// The number of records that have reached the reader.
+    printed: usize,
+}
 
-        for AcquiredRecord {
-            partition,
-            batch,
-            record,
-            ..
-        } in &records
-        {
-            let decoded = decoder
-                .decode(consumer.client(), (topic, *partition), record)
+impl QueuePrinter<'_> {
+    async fn consume(&mut self, group: &str) -> Result<(), Failure> {
+        let total = self
+            .args
+            .num
+            .and_then(|it| it.try_into().ok())
+            .unwrap_or(usize::MAX);
+        let (mut end, mut fetch_size) = (EndCheck::default(), 1);
+        while self.printed < total && !self.stop.is_requested() && !self.out.is_closed() {
+            if !self.waits_for_reader {
+                fetch_size = RECORDS_PER_FETCH;
+            }
+            let left = total - self.printed;
+            let records = self
+                .consumer
+                .poll(left.min(fetch_size).try_into().unwrap_or(i32::MAX))
                 .await?;
-            // ShareFetch does not report the partition's offsets.
-            let context = RecordContext {
-                topic,
-                partition: *partition,
-                batch,
-                record,
-                decoded: &decoded,
-                log_start: -1,
-                last_stable: -1,
-                high_watermark: -1,
+            if records.is_empty() {
+                if self.args.exit_at_end
+                    && end
+                        .is_at_end(&mut self.consumer, (group, self.topic))
+                        .await?
+                {
+                    break;
+                }
+                continue;
+            }
+            end = EndCheck::default();
+
+            let (before, began) = (self.printed, Instant::now());
+            let outcome = self.print(&records[..left.min(records.len())]).await;
+            let outcome = outcome.inspect_err(|_| self.out.stop());
+            fetch_size = match began.elapsed() < SLOW_READER {
+                true => RECORDS_PER_FETCH.min(records.len() * 2),
+                false => records.len().div_ceil(2),
             };
-            template
-                .print(out.buffer(), &context)
-                .map_err(Failure::stdout)?;
+            let (printed, unseen) = records.split_at(self.printed - before);
+            self.settle(printed, unseen).await;
+            outcome?;
         }
-        out.submit_buffer();
-        loop {
-            match timeout(TICK, out.written(0)).await {
-                Ok(written) => break written.map_err(Failure::stdout)?,
-                Err(_) if stop.is_requested() => return Ok(()),
-                Err(_) => consumer.keep_alive().await?,
-            }
-            if let Err(error) = consumer.renew_if_due(&records).await {
-                eprintln!("ottla: cannot renew the locks: {error}");
-            }
-        }
-        if let Err(error) = consumer.acknowledge(&records, Acknowledge::Accept).await {
+        Ok(())
+    }
+
+    async fn settle(&mut self, printed: &[AcquiredRecord], unseen: &[AcquiredRecord]) {
+        if let Err(error) = self
+            .consumer
+            .acknowledge(printed, Acknowledge::Accept)
+            .await
+        {
             eprintln!("ottla: the last records may be delivered again: {error}");
         }
+        if let Err(error) = self.consumer.undo(unseen).await {
+            eprintln!("ottla: the records that were not printed may use up a delivery: {error}");
+        }
     }
-    Ok(())
+
+    async fn print(&mut self, records: &[AcquiredRecord]) -> Result<(), Failure> {
+        let per_write = match self.waits_for_reader {
+            true => 1 + self.printed / RECORDS_PER_WRITE_STEP,
+            false => records.len(),
+        };
+        for chunk in records.chunks(per_write) {
+            for record in chunk {
+                self.format(record).await?;
+            }
+            self.flush(records).await?;
+            self.printed += chunk.len();
+        }
+        Ok(())
+    }
+
+    async fn format(&mut self, acquired: &AcquiredRecord) -> Result<(), Failure> {
+        let (topic, partition, record) = (self.topic, acquired.partition, &acquired.record);
+        let decoded = self
+            .decoder
+            .decode(self.consumer.client(), (topic, partition), record)
+            .await?;
+        // ShareFetch does not report the partition's offsets.
+        let context = RecordContext {
+            topic,
+            partition,
+            batch: &acquired.batch,
+            record,
+            decoded: &decoded,
+            log_start: -1,
+            last_stable: -1,
+            high_watermark: -1,
+        };
+        self.template
+            .print(self.out.buffer(), &context)
+            .map_err(Failure::stdout)
+    }
+
+    /// Waits until the buffer has reached the reader, and keeps the locks of `held` meanwhile.
+    async fn flush(&mut self, held: &[AcquiredRecord]) -> Result<(), Failure> {
+        let began = Instant::now();
+        let may_give_up = self.args.num.is_some() || (self.args.exit_at_end && self.printed == 0);
+        while !self.stop.is_requested() {
+            if let Err(error) = self.consumer.renew_if_due(held).await {
+                eprintln!("ottla: cannot renew the locks: {error}");
+            }
+            self.consumer.keep_alive().await?;
+
+            self.out.submit_buffer();
+            let flushed = match self.waits_for_reader {
+                true => timeout(TICK, self.out.drained()).await,
+                false => timeout(TICK, self.out.written(0)).await,
+            };
+            if let Ok(flushed) = flushed {
+                return flushed.map_err(Failure::stdout);
+            }
+            if may_give_up && began.elapsed() > READ_TIMEOUT {
+                self.waits_for_reader = false;
+            }
+        }
+        Err(Failure::Interrupted)
+    }
 }

@@ -130,6 +130,11 @@ fn encoding(rest: &mut std::str::Chars<'_>) -> Result<Encoding, String> {
 }
 
 impl Template {
+    /// Returns whether this is literal text without any specifier.
+    pub(super) fn is_constant(&self) -> bool {
+        matches!(self, Self::Pieces(all) if all.iter().all(|it| matches!(it, Piece::Text(_))))
+    }
+
     /// Returns whether the output would show the decoded form of a key or value.
     pub(super) fn shows_decoded(&self, part: Part) -> bool {
         match (self, part) {

@@ -60,7 +60,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    // Each failed start would use up one of a record's deliveries.
+    // On Kafka, each failed start would use up one of a record's deliveries.
     if !is_executable(&args.command[0]) {
         let name = &args.command[0];
         return Err(Failure::Usage(format!(
@@ -107,20 +107,34 @@ async fn work(
     stop: &mut StopSignals,
 ) -> Result<(), Failure> {
     let (mut left, mut is_stopping) = (args.num.unwrap_or(u64::MAX), false);
+    let mut was_skipping = false;
     // A fetch is not canceled, because the record that it acquires would count as delivered.
     while left > 0 && !is_stopping && !stop.is_requested() {
         let records = match consumer.poll(1).await {
-            Err(error) if error.is_retriable() => {
+            Err(error) if error.is_transient() => {
                 eprintln!("ottla: {error}; retrying");
                 continue;
             }
             polled => polled?,
         };
-        for record in records {
-            let child = start(args, &record).map_err(|error| {
-                Failure::Usage(format!("cannot run {:?}: {error}", args.command[0]))
-            })?;
-            let status = supervise(child, &record, consumer, stop, &mut is_stopping).await?;
+        if records.is_empty() {
+            let skipped = consumer.take_skipped();
+            if let Some(error) = skipped.as_ref().filter(|_| !was_skipping) {
+                eprintln!("ottla: {error}; continuing with the other partitions");
+            }
+            was_skipping = skipped.is_some();
+        }
+        for (index, record) in records.iter().enumerate() {
+            let child = match start(args, record) {
+                Ok(child) => child,
+                Err(error) => {
+                    // If this fails, leaving the group releases the records.
+                    drop(consumer.undo(&records[index..]).await);
+                    let name = &args.command[0];
+                    return Err(Failure::Usage(format!("cannot run {name:?}: {error}")));
+                }
+            };
+            let status = supervise(child, record, consumer, stop, &mut is_stopping).await?;
             let how = match status.code() {
                 Some(0) => Acknowledge::Accept,
                 Some(REJECT_EXIT_CODE) => Acknowledge::Reject,
@@ -133,7 +147,12 @@ async fn work(
                     record.deliveries
                 );
             }
-            if let Err(error) = consumer.acknowledge(slice::from_ref(&record), how).await {
+            let acknowledged = tokio::select! {
+                biased;
+                outcome = consumer.acknowledge(slice::from_ref(record), how) => outcome,
+                () = second_signal(stop, &mut is_stopping) => return Err(Failure::Interrupted),
+            };
+            if let Err(error) = acknowledged {
                 eprintln!(
                     "ottla: partition {partition} offset {offset} may be delivered again: {error}"
                 );
@@ -142,6 +161,16 @@ async fn work(
         }
     }
     Ok(())
+}
+
+/// Waits for a signal that arrives while the worker is already stopping.
+async fn second_signal(stop: &mut StopSignals, is_stopping: &mut bool) {
+    loop {
+        stop.requested().await;
+        if std::mem::replace(is_stopping, true) {
+            return;
+        }
+    }
 }
 
 fn start(args: &Args, acquired: &AcquiredRecord) -> io::Result<Child> {
@@ -192,11 +221,9 @@ async fn supervise(
                 let status = status.map_err(io::Error::other).and_then(|status| status);
                 return status.map_err(|source| Failure::Io { what: "waiting for the command", source });
             }
-            () = stop.requested() => {
-                if std::mem::replace(is_stopping, true) {
-                    // The command may have just ended.
-                    let _ = kill_process_group(pid, Signal::KILL);
-                }
+            () = second_signal(stop, is_stopping) => {
+                // The command may have just ended.
+                let _ = kill_process_group(pid, Signal::KILL);
             }
             () = sleep(TICK) => {}
         }
