@@ -3,11 +3,14 @@
 //!
 //! `producer` writes the records, `worker` consumes them, and `admin` configures the groups, trims
 //! the log and reads the dead letters. `history` holds what they observed, and `check` verifies it.
-//! `random` generates plans from the seed, and `bugs` has targeted ones.
+//! `random` generates plans from the seed, and `bugs` has targeted ones. `accounting` checks the
+//! counts of outcomes, and `guarantees` has scripted runs with stricter checks.
 
+mod accounting;
 mod admin;
 mod bugs;
 mod check;
+mod guarantees;
 mod history;
 mod producer;
 mod random;
@@ -126,6 +129,12 @@ struct Queue {
     history: RefCell<GroupHistory>,
 }
 
+impl Queue {
+    fn report(&self, violation: String) {
+        self.history.borrow_mut().violations.push(violation);
+    }
+}
+
 /// The state shared by all clients of a run.
 struct Run {
     context: Context,
@@ -138,6 +147,27 @@ struct Run {
     /// Whether the history is complete: all queues were drained and the dead letters were read.
     is_complete: Cell<bool>,
     snapshots: Cell<usize>,
+}
+
+impl Run {
+    fn new(context: Context, groups: &[GroupSettings]) -> Rc<Self> {
+        let queue = |(number, settings): (usize, &GroupSettings)| {
+            Rc::new(Queue {
+                name: format!("group-{number}"),
+                settings: *settings,
+                history: RefCell::default(),
+            })
+        };
+        Rc::new(Self {
+            context,
+            topic_id: Cell::default(),
+            queues: groups.iter().enumerate().map(queue).collect(),
+            written: RefCell::default(),
+            is_draining: Cell::new(false),
+            is_complete: Cell::new(false),
+            snapshots: Cell::new(0),
+        })
+    }
 }
 
 /// Returns the brokers' wall-clock time in milliseconds.
@@ -169,6 +199,8 @@ fn allow_short_timeouts(config: &mut Config) {
     config.queues.lock_duration_min_ms = 1_000;
     config.queues.session_timeout_min_ms = 1_000;
     config.queues.heartbeat_interval_min_ms = 100;
+    // Shorter than a lock, so that the locks of hanging workers move to the next leader.
+    config.queues.drain_timeout_ms = 500;
 }
 
 fn play(plan: &Plan) -> Outcome {
@@ -186,22 +218,7 @@ fn play(plan: &Plan) -> Outcome {
     // Each roll captures a checkpoint, so restarts recover the delivery state from one.
     let mut context = Context::new(&cluster, plan.seed, &[("segment.ms", "700")]);
     (context.clients.topic, context.clients.partitions) = (TOPIC, PARTITIONS);
-    let queue = |(number, settings): (usize, &GroupSettings)| {
-        Rc::new(Queue {
-            name: format!("group-{number}"),
-            settings: *settings,
-            history: RefCell::default(),
-        })
-    };
-    let run = Rc::new(Run {
-        context,
-        topic_id: Cell::default(),
-        queues: plan.groups.iter().enumerate().map(queue).collect(),
-        written: RefCell::default(),
-        is_draining: Cell::new(false),
-        is_complete: Cell::new(false),
-        snapshots: Cell::new(0),
-    });
+    let run = Run::new(context, &plan.groups);
     let clients = drive(Rc::clone(&run), plan.clone());
     let (ended, struck) = cluster.simulate(plan.seed, &plan.schedule, RUN_TIME_MAX, clients);
 
@@ -244,6 +261,7 @@ async fn drive(run: Rc<Run>, plan: Plan) {
         }
     }
     others.spawn_local(admin::watch_offsets(Rc::clone(&run), plan.trims));
+    others.spawn_local(accounting::watch(Rc::clone(&run)));
     others.spawn_local(count_snapshots(Rc::clone(&run)));
     for transactional_id in [None, Some("dispatcher")] {
         let producer = Producer::start(&run, transactional_id, plan.keys).await;
@@ -271,6 +289,9 @@ async fn drive(run: Rc<Run>, plan: Plan) {
     }
     others.shutdown().await;
     admin::read_dead_letters(&run).await;
+    for queue in &run.queues {
+        accounting::check_against_history(&run, queue).await;
+    }
     run.is_complete.set(true);
 }
 
@@ -291,7 +312,7 @@ async fn drain(run: &Run, queue: &Queue) -> bool {
         if starts != last_starts {
             (last_starts, last_progress) = (starts, Instant::now());
         } else if last_progress.elapsed() > STALL_TIME_MAX {
-            queue.history.borrow_mut().violations.push(format!(
+            queue.report(format!(
                 "queue-stuck: the start offsets stay at {starts:?}, and the records end at {ends:?}"
             ));
             return false;

@@ -14,6 +14,7 @@ use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{ReplicaId, Timestamp};
 use ottla_broker::{Broker, Env, Tuning};
 use ottla_config::{Config, Durability};
+use ottla_controller::leadership::{Transfer, hand_over_when_drained};
 use ottla_coordinator::CoordinatorFaultHook;
 use ottla_log::disk::mem_disk::MemDisk;
 use ottla_log::disk::{Disk, Job, Lane, Open};
@@ -66,6 +67,9 @@ pub enum FaultAt {
 pub enum BrokerAction {
     /// Transfers leadership of the broker's partitions to the broker with this index.
     Transfer(usize),
+    /// Transfers the broker's partitions as planned maintenance does. Unlike `Transfer`, this
+    /// preserves the locks of share groups. It counts as one partition.
+    DrainAndTransfer,
     /// Stops the Raft cores of the partitions that the broker leads.
     StopCores,
     /// Restores the cluster from its object store.
@@ -84,6 +88,7 @@ impl BrokerAction {
         loop {
             let outcome = match self {
                 Self::Transfer(to) => return Self::end_leaderships(running, Some(to)).await,
+                Self::DrainAndTransfer => return Self::drain_and_transfer(running).await,
                 Self::StopCores => return Self::end_leaderships(running, None).await,
                 Self::AllowOnly(topic) => return Self::allow_only(running, topic).await,
                 Self::RestoreCluster { take_over } => {
@@ -131,6 +136,20 @@ impl BrokerAction {
             .controller
             .change(|_| Ok::<_, Infallible>((records.to_vec(), ())));
         u64::from(Box::pin(change).await.is_ok())
+    }
+
+    async fn drain_and_transfer(running: &Context) -> u64 {
+        let replicas = running.replicas.open_where(|it| !it.coordinates());
+        let transfers = replicas.into_iter().map(|replica| async move {
+            while replica.term().is_some()
+                && hand_over_when_drained(&running.node, replica.group(), None).await
+                    != Transfer::Started
+            {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        });
+        futures::future::join_all(transfers).await;
+        1
     }
 
     /// Transfers each leadership to `successor`, or without one stops the leader's Raft core.

@@ -94,7 +94,7 @@ impl ClientContext {
         }
     }
 
-    pub(super) async fn metadata(&self, client: &mut Client) -> Result<MetadataResponse, Lost> {
+    pub async fn metadata(&self, client: &mut Client) -> Result<MetadataResponse, Lost> {
         let topics = vec![MetadataRequestTopic {
             name: Some(self.topic.into()),
             ..Default::default()

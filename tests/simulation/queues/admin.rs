@@ -6,7 +6,7 @@ use std::rc::Rc;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use ottla_protocol::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
-use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{
     DeleteRecordsRequest, DescribeShareGroupOffsetsRequest, FetchRequest,
@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::record::Record;
 use tokio::time::sleep;
 
-use super::history::header;
+use super::history::{Position, header};
 use super::{BACKOFF_MAX_MS, DEAD_LETTER_TOPIC, LOCK_MS, PARTITIONS, Queue, Run, TOPIC, ms, now};
 use crate::cluster::clients::{ClientContext, pause};
 use crate::cluster::schedule::BROKERS;
@@ -29,17 +29,10 @@ const GROUP_RESOURCE: i8 = 32;
 pub async fn set_up(run: &Run) {
     let (context, clients) = (&run.context, &run.context.clients);
     // Leadership is spread over the brokers only if all of them are reachable.
-    let reaches_all = |broker: &SimBroker| {
-        broker
-            .running()
-            .is_some_and(|it| it.node.alive().len() == BROKERS - 1)
-    };
-    while !clients.cluster.brokers.iter().all(reaches_all) {
-        pause().await;
-    }
+    await_brokers(run).await;
 
     clients.create_topic(&mut context.draw(u64::MAX)).await;
-    let mut connections = Connections::new(context);
+    let connections = Connections::new(context);
     loop {
         if let Some(id) = connections.topic_id(TOPIC).await {
             break run.topic_id.set(id);
@@ -48,20 +41,44 @@ pub async fn set_up(run: &Run) {
     }
 
     for queue in &run.queues {
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![AlterConfigsResource {
-                resource_type: GROUP_RESOURCE,
-                resource_name: queue.name.as_str().into(),
-                configs: group_configs(queue),
-            }],
-            validate_only: false,
-        };
-        let coordinator = Target::Group(queue.name.clone());
-        connections
-            .call(&coordinator, 1, &request, |it| it.responses[0].error_code)
-            .await
-            .expect("the group configs are valid");
+        alter_group(run, queue, group_configs(queue)).await;
     }
+}
+
+/// Waits until all brokers are running and reach each other.
+pub async fn await_brokers(run: &Run) {
+    let reaches_all = |broker: &SimBroker| {
+        broker
+            .running()
+            .is_some_and(|it| it.node.alive().len() == BROKERS - 1)
+    };
+    while !run.context.clients.cluster.brokers.iter().all(reaches_all) {
+        pause().await;
+    }
+}
+
+pub fn config(name: &str, value: &str) -> AlterableConfig {
+    AlterableConfig {
+        name: name.into(),
+        config_operation: 0,
+        value: Some(value.into()),
+    }
+}
+
+pub async fn alter_group(run: &Run, queue: &Queue, configs: Vec<AlterableConfig>) {
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: GROUP_RESOURCE,
+            resource_name: queue.name.as_str().into(),
+            configs,
+        }],
+        validate_only: false,
+    };
+    let coordinator = Target::Group(queue.name.clone());
+    Connections::new(&run.context)
+        .call(&coordinator, 1, &request, |it| it.responses[0].error_code)
+        .await
+        .expect("the group configs are valid");
 }
 
 pub async fn create_dead_letter_topic(run: &Run) {
@@ -105,16 +122,11 @@ fn group_configs(queue: &Queue) -> Vec<AlterableConfig> {
             DEAD_LETTER_TOPIC,
         ),
     ];
-    let set = |name: &str, value: &str| AlterableConfig {
-        name: name.into(),
-        config_operation: 0,
-        value: Some(value.into()),
-    };
-    let numbers = numbers.map(|(name, value)| set(name, &value.to_string()));
+    let numbers = numbers.map(|(name, value)| config(name, &value.to_string()));
     let options = options
         .into_iter()
         .filter(|(is_set, ..)| *is_set)
-        .map(|(_, name, value)| set(name, value));
+        .map(|(_, name, value)| config(name, value));
     numbers.into_iter().chain(options).collect()
 }
 
@@ -187,31 +199,40 @@ async fn delete_records(connections: &mut Connections, partition_index: i32, off
         .expect("a start offset is within the log");
 }
 
+/// Reads a partition from a position on, as an ordinary consumer.
+pub async fn fetch(
+    connections: &mut Connections,
+    topic: &'static str,
+    (partition, fetch_offset): Position,
+) -> PartitionData {
+    let request = FetchRequest {
+        topics: vec![FetchTopic {
+            topic: topic.into(),
+            partitions: vec![FetchPartition {
+                partition,
+                fetch_offset,
+                partition_max_bytes: 1 << 20,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let response = connections
+        .call(&Target::Leader(topic, partition), 11, &request, |it| {
+            it.responses[0].partitions[0].error_code
+        })
+        .await
+        .expect("the partition can be read");
+    response.responses[0].partitions[0].clone()
+}
+
 /// Reads the whole dead-letter topic into the groups' histories.
 pub async fn read_dead_letters(run: &Run) {
     let (mut connections, mut fetch_offset) = (Connections::new(&run.context), 0);
     loop {
-        let request = FetchRequest {
-            topics: vec![FetchTopic {
-                topic: DEAD_LETTER_TOPIC.into(),
-                partitions: vec![FetchPartition {
-                    fetch_offset,
-                    partition_max_bytes: 1 << 20,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let response = connections
-            .call(&Target::Leader(DEAD_LETTER_TOPIC, 0), 11, &request, |it| {
-                it.responses[0].partitions[0].error_code
-            })
-            .await
-            .expect("the dead letters can be read");
-
-        let data = &response.responses[0].partitions[0];
-        for (_, letter, _) in records(data) {
+        let data = fetch(&mut connections, DEAD_LETTER_TOPIC, (0, fetch_offset)).await;
+        for (_, letter, _) in records(&data) {
             fetch_offset = letter.offset + 1;
             file_dead_letter(run, letter).expect("a dead letter's headers name its source");
         }

@@ -8,7 +8,7 @@ use crate::cluster::schedule::{
 };
 
 /// Each bug must be caught within this many seeds.
-const SEEDS_MAX: u64 = 24;
+pub const SEEDS_MAX: u64 = 24;
 
 /// A group whose retries are still waiting when the leader changes.
 const WITH_BACKOFF: GroupSettings = GroupSettings {

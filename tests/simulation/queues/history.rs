@@ -110,6 +110,8 @@ pub struct GroupHistory {
     pub failed_fetches: Vec<FailedFetch>,
     /// For each partition, the increasing start offsets that were reported, with their times.
     pub start_offsets: BTreeMap<i32, Vec<(i64, i64)>>,
+    /// The offset to which each partition was last reset, if any.
+    pub reset_offsets: BTreeMap<i32, i64>,
     /// The dead letters, by the position of their source records.
     pub dead_letters: BTreeMap<Position, Vec<Record>>,
     pub renewals: usize,

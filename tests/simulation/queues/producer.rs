@@ -125,14 +125,19 @@ impl Producer {
         let records: Vec<_> = (0..count)
             .map(|offset| self.draw_record(offset.into(), padding))
             .collect();
+        self.write(partition, records).await
+    }
 
+    /// Writes records whose offsets count from 0 as one batch, and returns their positions.
+    pub async fn write(&mut self, partition: i32, records: Vec<WrittenRecord>) -> Vec<Position> {
+        let context = self.run.context.clone();
         let sequence = self.sequences.entry(partition).or_default();
         let producer = record::Producer {
             id: self.id,
             epoch: self.epoch,
             base_sequence: *sequence,
         };
-        *sequence += count;
+        *sequence += i32::try_from(records.len()).expect("few");
         let attributes = Attributes {
             transactional: self.transactional_id.is_some(),
             compression: match context.one_in(4) {

@@ -26,9 +26,9 @@ use crate::cluster::clients::pause;
 use crate::transactions::connections::{Connections, Target};
 use crate::transactions::readers::records;
 
-const REQUEST_TIMEOUT_MS: u64 = 1_500;
+pub const REQUEST_TIMEOUT_MS: u64 = 1_500;
 const HEARTBEAT_INTERVAL_MS: u64 = 500;
-const FETCH_WAIT_MS: i32 = 300;
+pub const FETCH_WAIT_MS: i32 = 300;
 /// The errors that guarantee that an acknowledgement had no effect.
 const REFUSALS: [ErrorCode; 3] = [
     ErrorCode::INVALID_RECORD_STATE,
@@ -54,7 +54,7 @@ pub async fn run(mut member: Member) {
 pub struct Member {
     run: Rc<Run>,
     queue: Rc<Queue>,
-    id: String,
+    pub id: String,
     epoch: Cell<i32>,
     assignment: RefCell<Vec<i32>>,
 }
@@ -72,7 +72,7 @@ impl Member {
         member
     }
 
-    async fn keep_heartbeating(&self) {
+    pub async fn keep_heartbeating(&self) {
         let mut connections = Connections::new(&self.run.context);
         loop {
             sleep(ms(HEARTBEAT_INTERVAL_MS)).await;
@@ -102,12 +102,10 @@ impl Member {
                 }
             }
             Err(ErrorCode::UNKNOWN_MEMBER_ID) if self.epoch.get() > 0 => self.epoch.set(0),
-            Err(code) => self.report(format!("queue-error: {request:?} failed with {code}")),
+            Err(code) => self
+                .queue
+                .report(format!("queue-error: {request:?} failed with {code}")),
         }
-    }
-
-    fn report(&self, violation: String) {
-        self.queue.history.borrow_mut().violations.push(violation);
     }
 
     /// Returns `true` once in `chance` calls, but never while the queues are being drained.
@@ -496,7 +494,7 @@ impl<'a> Session<'a> {
         if let Some(delivery) = refused
             && self.has_same_leader().await?
         {
-            self.member.report(format!(
+            self.member.queue.report(format!(
                 "lock-lost: the acknowledgement of {delivery:?} was refused in time"
             ));
         }
