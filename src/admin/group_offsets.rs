@@ -301,35 +301,7 @@ pub async fn commit_with_metadata(
     group: &str,
     offsets: &BTreeMap<Partition, (i64, String)>,
 ) -> Result<(), Failure> {
-    commit_with_retention(client, group, offsets, None).await
-}
-
-/// Commits an offset that does not expire, for a group that has no members.
-pub(crate) async fn commit_permanently(
-    client: &mut Client,
-    group: &str,
-    partition: Partition,
-    offset: i64,
-) -> Result<(), Failure> {
-    const CENTURY_MS: i64 = 100 * 365 * 24 * 3_600_000;
-    let offsets = [(partition, (offset, String::new()))].into();
-    commit_with_retention(client, group, &offsets, Some(CENTURY_MS)).await
-}
-
-async fn commit_with_retention(
-    client: &mut Client,
-    group: &str,
-    offsets: &BTreeMap<Partition, (i64, String)>,
-    retention_ms: Option<i64>,
-) -> Result<(), Failure> {
-    /// The last version of OffsetCommit that has a retention time.
-    const RETENTION_UNTIL: i16 = 4;
-
     let mut coordinator = client.coordinator(group).await?;
-    if retention_ms.is_some() {
-        let connection = client.broker(coordinator).await?;
-        connection.limit_version(ApiKey::OffsetCommit, RETENTION_UNTIL);
-    }
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     for ((topic, partition), (offset, metadata)) in offsets {
         topics
@@ -351,7 +323,7 @@ async fn commit_with_retention(
     let request = OffsetCommitRequest {
         group_id: group.into(),
         topics: topics.into_iter().map(topic).collect(),
-        retention_time_ms: retention_ms.unwrap_or(-1),
+        retention_time_ms: -1,
         ..Default::default()
     };
 

@@ -1,314 +1,233 @@
-//! Copies a share group's dead letters back to the partitions that they came from.
+//! Copies each of a share group's dead letters back exactly once (decision 37).
 //!
-//! The position in the dead-letter topic is committed after each step, as the offsets of a consumer
-//! group. A redrive that fails in between sends that step's records twice.
+//! A run commits a description of each batch before it produces the batch. The next run repeats an
+//! unfinished batch with the same producer ID and sequence, so the broker appends it once.
 
-use std::collections::BTreeMap;
+mod delivery;
+mod lock;
+mod plan;
+mod progress;
+mod requests;
+mod side_effects;
 
-use bytes::Bytes;
-use ottla_client::aborted::AbortedBatchFilter;
-use ottla_client::{Batches, Client, ClientError, OffsetSpec, fetch_request, group_by_leader};
+use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use ottla_client::{Client, OffsetSpec};
 use ottla_command::connect::Failure;
-use ottla_command::host::units::now_ms;
-use ottla_protocol::compression::Compression;
-use ottla_protocol::extension::{
-    DEAD_LETTER_HEADER_PREFIX, DELIVER_AT_HEADER, EXPIRES_AT_HEADER, REDRIVE_GROUP_HEADER,
-};
-use ottla_protocol::messages::ProduceRequest;
-use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::record::{BatchBuilder, Header, Record, read_records};
-use ottla_state::group_config::DEAD_LETTER_TOPIC;
-use tokio::time::Instant;
+use ottla_protocol::record::Record;
+use tokio::time::{Instant, sleep_until};
 
-use crate::group_offsets::{Partition, commit_permanently, committed};
-use crate::queues::{describe_queue, group_configs};
+use self::lock::Lock;
+pub use self::plan::Plan;
+use self::plan::{RoutedCopy, size_bytes};
+use self::progress::{Progress, WINDOW_OFFSETS};
+pub use self::side_effects::SideEffects;
+use crate::group_offsets::Partition;
 
-/// The number of bytes of dead letters that one step reads.
-const STEP_BYTES: i32 = 512 << 10;
-/// A batch accepts no more records once it has this size.
-const BATCH_BYTES: usize = 64 << 10;
-const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+/// A rate-limited run spreads each second's records over this many batches.
+const BATCHES_PER_SECOND: u32 = 10;
+
+/// Limits what a redrive sends.
+#[derive(Clone, Debug, Default)]
+pub struct Limits {
+    /// The time after which no further batch is started.
+    pub deadline: Option<Instant>,
+    /// The maximum number of records per second.
+    pub rate: Option<NonZeroU32>,
+    /// The letters to skip, by partition and offset in the dead-letter topic.
+    pub skip: Vec<(i32, i64)>,
+}
 
 /// The outcome of a redrive.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Redriven {
     /// The number of records that were sent back.
     pub sent: usize,
-    /// The number of the group's letters that have no contents, or whose partition it no longer reads.
+    /// The number of the group's letters that have no contents, whose topic it no longer reads, or
+    /// that [`Limits::skip`] names.
     pub skipped: usize,
     /// Whether letters remain because the deadline passed.
     pub has_more: bool,
-}
-
-struct Redrive<'a> {
-    client: &'a mut Client,
-    group: &'a str,
-    /// The topics that the group reads. Anyone who may write dead letters can name any topic in one,
-    /// so no other topic is written.
-    sources: BTreeMap<String, MetadataResponseTopic>,
-    outcome: Redriven,
+    /// Reasons why letters may have been repeated or left out.
+    pub warnings: Vec<String>,
 }
 
 /// Sends back the letters that exist now and that no earlier redrive has sent.
 ///
 /// # Errors
-/// Fails if the group does not exist or has no dead-letter topic, or if a request fails.
+/// See [`Plan::new`] and [`Plan::run`].
 pub async fn redrive(
     client: &mut Client,
     group: &str,
     deadline: Option<Instant>,
 ) -> Result<Redriven, Failure> {
-    let mut sources = BTreeMap::new();
-    for partition in describe_queue(client, group).await?.partitions {
-        if !sources.contains_key(&*partition.topic) {
-            sources.insert(
-                partition.topic.to_string(),
-                client.topic(&partition.topic, false).await?,
-            );
-        }
-    }
-    let name = group_configs(client, group)
-        .await?
-        .remove(DEAD_LETTER_TOPIC)
-        .map(|(name, _)| name);
-    let name = name.filter(|name| !name.is_empty()).ok_or_else(|| {
-        Failure::Usage(format!(
-            "the group has no dead-letter topic: its {DEAD_LETTER_TOPIC} is not set"
-        ))
-    })?;
-
-    client.set_reads_committed(true);
-    let topic = client.topic(&name, false).await?;
-    let indexes: Vec<i32> = topic
-        .partitions
-        .iter()
-        .map(|it| it.partition_index)
-        .collect();
-    let starts = client
-        .list_offsets(&topic, &indexes, OffsetSpec::Start)
-        .await?;
-    let ends = client
-        .list_offsets(&topic, &indexes, OffsetSpec::End)
-        .await?;
-    let progress_group = format!("ottla-redrive-{group}");
-    let progress = committed(client, &progress_group).await?;
-
-    let mut redrive = Redrive {
-        client,
-        group,
-        sources,
-        outcome: Redriven::default(),
+    let limits = Limits {
+        deadline,
+        ..Limits::default()
     };
-    for index in indexes {
-        let (partition, end) = ((name.clone(), index), ends[&index].offset);
-        let mut offset = starts[&index]
-            .offset
-            .max(progress.get(&partition).copied().unwrap_or(0));
-        if offset < end {
-            // A client that cannot commit would send the same records on every attempt.
-            commit_permanently(redrive.client, &progress_group, partition.clone(), offset).await?;
-        }
-        while offset < end {
-            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                return Ok(Redriven {
-                    has_more: true,
-                    ..redrive.outcome
-                });
-            }
-            let (letters, next) = redrive.read(&topic, index, offset, end).await?;
-            redrive.send(letters, offset).await?;
-            offset = next;
-            commit_permanently(redrive.client, &progress_group, partition.clone(), offset).await?;
-        }
-    }
-    Ok(redrive.outcome)
+    let plan = Plan::new(client, group, None).await?;
+    plan.run(client, &limits).await
 }
 
-impl Redrive<'_> {
-    /// Returns some records from `offset` on and below `end`, and the offset after them.
-    async fn read(
-        &mut self,
-        topic: &MetadataResponseTopic,
-        index: i32,
-        offset: i64,
-        end: i64,
-    ) -> Result<(Vec<Record>, i64), Failure> {
-        let what = format!("reading partition {index} of the dead-letter topic");
-        let invalid = |problem: String| Failure::Data {
-            what: what.clone(),
-            problem,
+impl Plan {
+    /// Sends the letters that exist now and that no earlier redrive has sent. Takes over from any
+    /// other redrive of the group.
+    ///
+    /// # Errors
+    /// Fails if a topic refuses a letter, if another redrive takes over, or if a request fails.
+    pub async fn run(self, client: &mut Client, limits: &Limits) -> Result<Redriven, Failure> {
+        client.set_reads_committed(true);
+        let lock = Lock::acquire(client, &self.group, &self.dead_letters.name).await?;
+        let mut run = Run {
+            client,
+            plan: self,
+            limits,
+            lock,
+            producer_id: None,
+            sequences: BTreeMap::new(),
+            next_batch_at: Instant::now(),
+            outcome: Redriven::default(),
         };
-        let mut request =
-            fetch_request(topic, [(index, offset)].into_iter(), STEP_BYTES, STEP_BYTES);
-        request.isolation_level = 1;
-        let response = self
-            .client
-            .call_broker(leader(topic, index)?, &request)
-            .await?;
-        ClientError::check(&what, response.error_code, None)?;
-        let data = response
-            .responses
-            .into_iter()
-            .flat_map(|it| it.partitions)
-            .next()
-            .unwrap_or_default();
-        ClientError::check(&what, data.error_code, None)?;
-
-        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
-        let (mut batches, mut letters) = (
-            Batches::new(data.records.unwrap_or_default().into_bytes(), offset),
-            Vec::new(),
-        );
-        for batch in &mut batches {
-            let (header, bytes) = batch.map_err(|error| invalid(error.to_string()))?;
-            if aborted.should_skip(&header) {
-                continue;
-            }
-            for record in read_records(&bytes, DECOMPRESSED_BYTES_MAX)
-                .map_err(|error| invalid(error.to_string()))?
-            {
-                letters.push(record.map_err(|error| invalid(error.to_string()))?);
-            }
-        }
-        if batches.next_offset() == offset {
-            return Err(invalid(format!("no records at offset {offset}; try again")));
-        }
-        letters.retain(|letter| (offset..end).contains(&letter.offset));
-
-        // The source topic may refuse a large letter. It gets a step of its own, so that another
-        // attempt does not send its neighbors again.
-        let large = letters.iter().position(|it| size_bytes(it) >= BATCH_BYTES);
-        let rest = letters.split_off(large.map_or(letters.len(), |index| index.max(1)));
-        let next = rest
-            .first()
-            .map_or(batches.next_offset().min(end), |it| it.offset);
-        Ok((letters, next))
+        let result = Box::pin(run.send_all()).await;
+        run.lock.release(run.client).await;
+        result.map(|()| run.outcome)
     }
+}
 
-    async fn send(&mut self, letters: Vec<Record>, from: i64) -> Result<(), Failure> {
-        let mut batches: BTreeMap<Partition, Vec<BatchBuilder>> = BTreeMap::new();
-        for letter in letters
-            .into_iter()
-            .filter(|it| origin(it, "group") == Some(self.group))
-        {
-            let Some((partition, record)) = self.restore(letter) else {
-                self.outcome.skipped += 1;
-                continue;
-            };
-            let bytes = size_bytes(&record);
-            let batches = batches.entry(partition).or_default();
-            // The batches are uncompressed, so that other groups recognize them cheaply.
-            let mut batch = batches
-                .pop_if(|it| it.size_bytes() + bytes < BATCH_BYTES)
-                .unwrap_or_else(|| BatchBuilder::new(Compression::None));
-            batch.push_record(&record);
-            batches.push(batch);
+struct Run<'a> {
+    client: &'a mut Client,
+    plan: Plan,
+    limits: &'a Limits,
+    lock: Lock,
+    producer_id: Option<i64>,
+    /// The next sequence number of `producer_id` in each target partition.
+    sequences: BTreeMap<Partition, i32>,
+    next_batch_at: Instant,
+    outcome: Redriven,
+}
+
+impl Run<'_> {
+    async fn send_all(&mut self) -> Result<(), Failure> {
+        let commits = self.lock.commits(self.client).await?;
+        // All ends are read first, so that a copy that fails again waits for the next redrive.
+        let mut ends = Vec::new();
+        for index in 0..self.plan.dead_letters.partition_count() {
+            let topic = &mut self.plan.dead_letters;
+            ends.push(topic.offset(self.client, index, OffsetSpec::End).await?);
         }
 
-        for ((name, index), batches) in batches {
-            for batch in batches {
-                let records = usize::try_from(batch.count()).unwrap_or(0);
-                self.produce(&name, index, batch.build(), from).await?;
-                self.outcome.sent += records;
+        for (index, end) in (0..).zip(ends) {
+            let commit = commits.get(&(self.plan.dead_letters.name.clone(), index));
+            let mut progress = self.starting_point(index, commit, end).await?;
+            self.recover(&mut progress).await?;
+            while progress.offset < end && !self.is_out_of_time() {
+                self.send_window(&mut progress, end).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns the record that a letter was made from, and its partition.
-    fn restore(&self, mut letter: Record) -> Option<(Partition, Record)> {
-        let (topic, index) = (
-            origin(&letter, "topic")?.to_owned(),
-            origin(&letter, "partition")?.parse().ok()?,
-        );
-        leader(self.sources.get(&topic)?, index).ok()?;
-
-        let is_obsolete = |name: &[u8]| {
-            name.starts_with(DEAD_LETTER_HEADER_PREFIX.as_bytes())
-                || [DELIVER_AT_HEADER, EXPIRES_AT_HEADER, REDRIVE_GROUP_HEADER]
-                    .map(str::as_bytes)
-                    .contains(&name)
-        };
-        letter.headers.retain(|header| !is_obsolete(&header.key));
-        if letter.key.is_none() && letter.value.is_none() && letter.headers.is_empty() {
-            return None;
-        }
-        letter.headers.push(Header {
-            key: REDRIVE_GROUP_HEADER.into(),
-            value: Some(self.group.to_owned().into()),
-        });
-        // With its old timestamp, the record could expire again at once.
-        letter.timestamp = now_ms();
-        Some(((topic, index), letter))
-    }
-
-    async fn produce(
+    async fn starting_point(
         &mut self,
-        name: &str,
         index: i32,
-        batch: Bytes,
-        from: i64,
-    ) -> Result<(), ClientError> {
-        let topic = &self.sources[name];
-        let partition_data = vec![PartitionProduceData {
-            index,
-            records: Some(batch.into()),
-        }];
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms: self
-                .client
-                .timeout()
-                .as_millis()
-                .try_into()
-                .unwrap_or(i32::MAX),
-            topic_data: vec![TopicProduceData {
-                name: name.into(),
-                topic_id: topic.topic_id,
-                partition_data,
-            }],
-            ..Default::default()
-        };
-        let response = self
-            .client
-            .call_broker(leader(topic, index)?, &request)
-            .await?;
-        let what =
-            format!("sending the dead letters from offset {from} back to {name} partition {index}");
-        let mut results = response
-            .responses
-            .iter()
-            .flat_map(|it| &it.partition_responses);
-        results.try_for_each(|it| {
-            ClientError::check(&what, it.error_code, it.error_message.as_deref())
-        })
+        commit: Option<&(i64, String)>,
+        end: i64,
+    ) -> Result<Progress, Failure> {
+        let topic = &mut self.plan.dead_letters;
+        let start = topic.offset(self.client, index, OffsetSpec::Start).await?;
+        let (name, id) = (&topic.name, topic.id());
+        let (offset, metadata) = commit.cloned().unwrap_or_default();
+        let reset = self.lock.reset_command();
+        let mut progress =
+            Progress::decode(&id, index, offset, &metadata).ok_or_else(|| Failure::Data {
+                what: format!("the redrive's progress in {name} partition {index}"),
+                problem: format!("unknown format; use a newer ottla, or set it with `{reset}`"),
+            })?;
+
+        if progress.topic_id != id {
+            self.outcome.warnings.push(format!(
+                "topic {name} was re-created, so partition {index} was redriven from its start"
+            ));
+            progress = Progress::new(&id, index, start);
+            self.lock.commit(self.client, &progress).await?;
+        } else if offset > end {
+            self.outcome.warnings.push(format!(
+                "{name} partition {index} ends at offset {end}, but letters below offset {offset} \
+                 count as redriven; to send them, use `{reset}`"
+            ));
+        }
+        progress.advance(start);
+        Ok(progress)
     }
-}
 
-/// Returns the size of a record's key, value and headers.
-fn size_bytes(record: &Record) -> usize {
-    let headers = record
-        .headers
-        .iter()
-        .flat_map(|it| it.value.iter().chain([&it.key]));
-    let parts = record.key.iter().chain(&record.value).chain(headers);
-    parts.map(Bytes::len).sum()
-}
+    fn is_out_of_time(&mut self) -> bool {
+        self.outcome.has_more = self.limits.deadline.is_some_and(|it| Instant::now() >= it);
+        self.outcome.has_more
+    }
 
-fn leader(topic: &MetadataResponseTopic, index: i32) -> Result<i32, ClientError> {
-    Ok(group_by_leader(topic, &[index])?
-        .into_keys()
-        .next()
-        .unwrap_or(-1))
-}
+    /// Sends the letters of one fetch, with as few batches for each target partition as possible.
+    async fn send_window(&mut self, progress: &mut Progress, end: i64) -> Result<(), Failure> {
+        let index = progress.partition;
+        let range = progress.offset..end.min(progress.offset + WINDOW_OFFSETS);
+        let topic = &mut self.plan.dead_letters;
+        let (letters, next) = topic.read_committed(self.client, index, range).await?;
 
-/// Returns one of the headers that the broker added to a letter. They follow the record's own.
-fn origin<'a>(letter: &'a Record, name: &str) -> Option<&'a str> {
-    let name = format!("{DEAD_LETTER_HEADER_PREFIX}{name}");
-    let header = letter
-        .headers
-        .iter()
-        .rfind(|it| it.key == name.as_bytes())?;
-    std::str::from_utf8(header.value.as_ref()?).ok()
+        let (mut copies, mut skipped) = (VecDeque::new(), Vec::new());
+        for letter in letters {
+            let offset = letter.offset;
+            if !self.plan.owns(&letter) || progress.sent.contains(&offset) {
+                continue;
+            }
+            match self.plan.route(index, letter) {
+                Some(copy) if !self.limits.skip.contains(&(index, offset)) => {
+                    copies.push_back(copy)
+                }
+                _ => skipped.push(offset),
+            }
+        }
+
+        loop {
+            copies.retain(|it| !progress.sent.contains(&it.record.offset));
+            progress.advance(copies.front().map_or(next, |it| it.record.offset));
+            self.lock.commit(self.client, progress).await?;
+            let Some(first) = copies.front().filter(|_| !self.is_out_of_time()) else {
+                break;
+            };
+            let batch = self.next_batch(&first.target, &copies);
+            self.throttle(batch.len()).await;
+            self.send(progress, &first.target, batch).await?;
+        }
+        self.outcome.skipped += skipped.partition_point(|it| *it < progress.offset);
+        Ok(())
+    }
+
+    /// Returns the first copy, and the following ones for its partition that fit into its batch.
+    fn next_batch(&self, target: &Partition, copies: &VecDeque<RoutedCopy>) -> Vec<Record> {
+        let rate = self.limits.rate.map_or(u32::MAX, NonZeroU32::get);
+        let records_max = rate.div_ceil(BATCHES_PER_SECOND) as usize;
+        let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+        for copy in copies {
+            let (bytes, is_wanted) = (size_bytes(&copy.record), copy.target == *target);
+            let used = if is_wanted { batch_bytes } else { 0 };
+            // No letter overtakes one that may be too large, so resetting the offset skips only that.
+            let fits = used + bytes <= self.plan.targets[&copy.target.0].batch_bytes;
+            if !batch.is_empty() && (!fits || batch.len() == records_max) {
+                break;
+            }
+            if is_wanted {
+                batch.push(copy.record.clone());
+                batch_bytes += bytes;
+            }
+        }
+        batch
+    }
+
+    async fn throttle(&mut self, records: usize) {
+        let Some(rate) = self.limits.rate else { return };
+        let start = self.next_batch_at.max(Instant::now());
+        self.next_batch_at = start + Duration::from_secs(records as u64) / rate.get();
+        sleep_until(start).await;
+    }
 }

@@ -52,7 +52,10 @@ def dead_letters_and_redrive(queue: Queue) -> None:
     queue.send(["last"])
     expect("after two redrives", consumer.receive(2), [Delivery(0, 2, 1, "bad"), Delivery(0, 3, 1, "last")])
     copy = queue.testbed.read(queue.topic)[2]
-    expect("the copy", (copy.key(), headers_of(copy)), (b"k", {"trace": "abc", "ottla-redrive-group": queue.group}))
+    headers = headers_of(copy)
+    expect("it names its topic", bool(headers.pop("ottla-redrive-topic-id")), True)
+    expect("it names its letter", str(headers.pop("ottla-redrive-letter")).endswith(":0:0"), True)
+    expect("the copy", (copy.key(), headers), (b"k", {"trace": "abc", "ottla-redrive-group": queue.group}))
     expect("it has a new timestamp", copy.timestamp()[1] >= timestamp + HOUR_MS, True)
     expect("the offsets of another group", [it.offset for it in other.join(CONFLUENT).receive(3)], [0, 1, 3])
 
