@@ -32,7 +32,8 @@ const MUTATIONS_BURST: Duration = Duration::from_secs(11);
 /// The token buckets of the quotas that apply to a client.
 pub type Quotas = Arc<[(Quota, Bucket)]>;
 
-/// The session of one client connection.
+/// The session of one client connection. It must not outlive the connection, because share groups
+/// detect a crashed member by its dropped session.
 #[derive(Debug)]
 pub struct Session {
     /// The listener that accepted the connection.

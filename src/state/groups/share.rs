@@ -2,10 +2,16 @@
 //!
 //! Partition leaders do not enforce assignments, so members need no reconciliation: a member gets
 //! its whole assignment whenever its epoch differs from the group's.
+//!
+//! A member whose connection has closed has probably crashed. It stays a member until its session
+//! ends, but the connected members divide all partitions among themselves.
 
 mod assignor;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
 
 use bytes::Bytes;
 use ottla_base::ids::{Timestamp, TopicId};
@@ -29,6 +35,9 @@ pub const SHARE: &str = "share";
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
+
+/// A reference to a value that is dropped when a client's connection closes.
+pub type ConnectionWatch = Weak<dyn Send + Sync>;
 
 message! {
     /// The persisted state of a share group.
@@ -112,6 +121,16 @@ struct Member {
     /// The epoch that the member was last given.
     epoch: i32,
     deadline: Moment,
+    /// The connection of the latest heartbeat, if this coordinator received it.
+    connection: Option<ConnectionWatch>,
+}
+
+impl Member {
+    fn is_disconnected(&self) -> bool {
+        self.connection
+            .as_ref()
+            .is_some_and(|it| it.strong_count() == 0)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -131,6 +150,10 @@ pub(super) struct Group {
     topics: BTreeMap<Text, SubscribedTopic>,
     /// The metadata version at which `topics` were looked up.
     topics_version: Option<u64>,
+    /// Whether this epoch assigns every partition to every member.
+    assigns_all: bool,
+    /// The members that this epoch treats as crashed.
+    disconnected: BTreeSet<Text>,
     bytes: usize,
 }
 
@@ -150,6 +173,8 @@ impl Group {
             deadlines: BTreeSet::new(),
             topics: BTreeMap::new(),
             topics_version: None,
+            assigns_all: false,
+            disconnected: BTreeSet::new(),
             bytes: 0,
         }
     }
@@ -263,7 +288,8 @@ impl Group {
             self.remove(&id);
             self.insert(stored, deadline);
         }
-        if self.refresh_topics(topics) || is_changed {
+        self.set_connection(&id, None);
+        if self.refresh(topics) || is_changed {
             self.bump_epoch(out);
         }
 
@@ -295,6 +321,12 @@ impl Group {
         Ok((response, existing.map(|info| info.id).collect()))
     }
 
+    pub(super) fn set_connection(&mut self, id: &Text, connection: Option<ConnectionWatch>) {
+        if let Some(member) = self.members.get_mut(id) {
+            member.connection = connection;
+        }
+    }
+
     fn check_member(
         &self,
         heartbeat: &ShareHeartbeat,
@@ -324,6 +356,21 @@ impl Group {
         Ok(())
     }
 
+    /// Updates the inputs of the assignment that are not stored. Returns whether one has changed.
+    /// Polling them loses no time, because only a heartbeat's response can carry an assignment.
+    fn refresh(&mut self, topics: &dyn Topics) -> bool {
+        let assigns_all = topics.group_config(&self.id).assigns_all_partitions;
+        let disconnected: BTreeSet<Text> = self
+            .members
+            .iter()
+            .filter(|(_, member)| !assigns_all && member.is_disconnected())
+            .map(|(id, _)| id.clone())
+            .collect();
+        let is_changed = assigns_all != self.assigns_all || disconnected != self.disconnected;
+        (self.assigns_all, self.disconnected) = (assigns_all, disconnected);
+        self.refresh_topics(topics) || is_changed
+    }
+
     /// Looks up the subscribed topics if they may have changed. Returns whether one has.
     fn refresh_topics(&mut self, topics: &dyn Topics) -> bool {
         let version = topics.version();
@@ -344,15 +391,19 @@ impl Group {
     ) -> impl Iterator<Item = (&'a Text, TopicId, Vec<i32>)> {
         member.topics.iter().filter_map(|name| {
             let SubscribedTopic { members, info } = &self.topics[name];
-            let (info, rank) = (
-                (*info)?,
-                members.iter().position(|it| *it == member.member_id)?,
-            );
-            Some((
-                name,
-                info.id,
-                assignor::assign(info.partitions, members.len(), rank),
-            ))
+            let info = (*info)?;
+            if self.assigns_all {
+                return Some((name, info.id, (0..info.partitions).collect()));
+            }
+
+            // A disconnected member may still be fetching, so it keeps its usual partitions.
+            let counts_all = self.disconnected.contains(&member.member_id);
+            let peers = members
+                .iter()
+                .filter(|id| counts_all || !self.disconnected.contains(*id));
+            let rank = peers.clone().position(|id| *id == member.member_id)?;
+            let partitions = assignor::assign(info.partitions, peers.count(), rank);
+            Some((name, info.id, partitions))
         })
     }
 
@@ -372,6 +423,7 @@ impl Group {
                 stored,
                 epoch,
                 deadline,
+                connection: None,
             },
         );
     }
@@ -380,6 +432,7 @@ impl Group {
         let Some(member) = self.members.remove(id) else {
             return;
         };
+        self.disconnected.remove(id);
         self.bytes -= member.stored.bytes();
         self.deadlines.remove(&(member.deadline, id.clone()));
         for name in &member.stored.topics {
@@ -396,7 +449,7 @@ impl Group {
         topics: &dyn Topics,
         out: &mut Effects,
     ) -> describe::DescribedGroup {
-        if self.refresh_topics(topics) {
+        if self.refresh(topics) {
             self.bump_epoch(out);
         }
         let describe_member = |Member { stored, epoch, .. }: &Member| {

@@ -11,7 +11,7 @@ use super::group::Group;
 use super::response::Effects;
 use super::setup::Topics;
 use super::shard::GroupShard;
-use super::share::{self, ShareHeartbeat, group_error};
+use super::share::{self, ConnectionWatch, ShareHeartbeat, group_error};
 use crate::shard::Now;
 
 impl GroupShard {
@@ -34,6 +34,14 @@ impl GroupShard {
         self.with_share_group(id, |group, topics| {
             group.heartbeat(now, heartbeat, members_max, topics, out)
         })?
+    }
+
+    /// Records the connection of a member's accepted heartbeat. If it closes before the next
+    /// heartbeat, the member's partitions are also assigned to the other members.
+    pub fn watch_share_member(&mut self, id: &Text, member: &Text, connection: ConnectionWatch) {
+        if let Some(Group::Share(group)) = self.groups.get_mut(id) {
+            group.set_connection(member, Some(connection));
+        }
     }
 
     /// Describes a group for ShareGroupDescribe.

@@ -8,6 +8,7 @@ use ottla_base::sync::Mutex;
 use ottla_protocol::value::Text;
 
 use super::setup::{AclIdentity, TopicInfo, Topics};
+use crate::group_config::GroupConfig;
 
 /// A set of topics that a test can modify.
 #[derive(Debug, Default)]
@@ -26,6 +27,7 @@ struct State {
     listed: usize,
     /// The (principal, topic) pairs for which the topic is hidden from the principal.
     hidden: Vec<(&'static str, &'static str)>,
+    group_config: Option<Arc<GroupConfig>>,
 }
 
 /// Derives a topic ID from the topic name and `made`, the number of times that the topic has been
@@ -70,6 +72,10 @@ impl TestTopics {
         state.hidden = hidden.to_vec();
         state.changed.push(String::new());
         state.forgotten = state.changed.len();
+    }
+
+    pub(super) fn configure_groups(&self, config: GroupConfig) {
+        self.state.lock().group_config = Some(Arc::new(config));
     }
 
     /// Discards the history of topic changes.
@@ -118,6 +124,11 @@ impl Topics for TestTopics {
             .hidden
             .iter()
             .any(|(principal, topic)| from.principal == *principal && *topic == name)
+    }
+
+    fn group_config(&self, _group: &Text) -> Arc<GroupConfig> {
+        let config = self.state.lock().group_config.clone();
+        config.unwrap_or_else(GroupConfig::shared_default)
     }
 
     fn names_since(&self, version: u64) -> Option<Vec<Text>> {

@@ -1,6 +1,7 @@
 //! ShareGroupHeartbeat.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ottla_base::ids::TopicId;
 use ottla_protocol::error_code::ErrorCode;
@@ -81,9 +82,14 @@ async fn heartbeat(
         has_topics: request.subscribed_topic_names.is_some(),
     };
     let (group, id) = (&request.group_id, request.group_id.detached());
+    let member = heartbeat.member.member_id.clone();
+    let connection = Arc::downgrade(&call.session);
     let (response, topics) = on_coordinator(call, group, move |turn| {
-        turn.shard
-            .share_heartbeat(turn.now, &id, heartbeat, turn.out)
+        let accepted = turn
+            .shard
+            .share_heartbeat(turn.now, &id, heartbeat, turn.out)?;
+        turn.shard.watch_share_member(&id, &member, connection);
+        Ok(accepted)
     })
     .await?;
 
