@@ -30,6 +30,7 @@ from .wire import (
 )
 
 SHARE_GROUP_HEARTBEAT, SHARE_FETCH, SHARE_ACKNOWLEDGE, DESCRIBE_SHARE_GROUP_OFFSETS = 76, 78, 79, 90
+OTTLA_ACKNOWLEDGE = 20008
 RESOURCE_GROUP = 32
 ACCEPT, RELEASE, REJECT, RENEW = 1, 2, 3, 4
 REQUEST_TIMED_OUT, UNKNOWN_MEMBER_ID, UNSUPPORTED_VERSION, FENCED_MEMBER_EPOCH = 7, 25, 35, 110
@@ -271,6 +272,15 @@ class Session:
         response = self.request(SHARE_ACKNOWLEDGE, "ShareAcknowledge", body)
         _topics, _id, _partitions = response.uvarint(), response.bytes(16), response.uvarint()
         return response.take("ih")[1]
+
+    def reject(self, held: Acquired, reason: str) -> None:
+        """Reject a record with a reason for its dead letter."""
+        head = compact(self.member.group) + compact(self.member.id) + self.topic
+        deliveries = array([struct.pack(">qh", held.record.offset, held.delivery_count) + NO_TAGS])
+        body = head + struct.pack(">ib", held.partition, REJECT) + deliveries + struct.pack(">q", -1) + compact(reason)
+        response = self.wire.request(OTTLA_ACKNOWLEDGE, 1, body + NO_TAGS, tagged=True)
+        response.number("i")
+        check_error("OttlaAcknowledge", response)
 
 
 def acquire_through(routes: Routes, member: Member, last: int) -> tuple[Session, list[Acquired]]:

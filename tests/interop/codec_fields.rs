@@ -13,6 +13,7 @@ const NEWER_FIELDS: &[(&str, &str)] = &[
     ("ShareAcknowledgeRequest", "is_renew_ack"),
     ("ShareAcknowledgeResponse", "acquisition_lock_timeout_ms"),
     ("ShareFetchRequest", "is_renew_ack"),
+    ("ShareFetchRequest", "lock_holder"),
     ("ShareFetchRequest", "share_acquire_mode"),
     ("TxnOffsetCommit", "topic_id"),
     ("WriteTxnMarkersRequest", "transaction_version"),

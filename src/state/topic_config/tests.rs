@@ -298,7 +298,7 @@ const NO_BROKER: BrokerValues<'static> = BrokerValues {
 
 /// Returns every config definition together with a valid, non-default value.
 fn every_config() -> impl Iterator<Item = (&'static Definition, &'static str)> {
-    const SOME: [&str; 12] = [
+    const SOME: [&str; 13] = [
         "3",
         "5",
         "2000000",
@@ -309,6 +309,7 @@ fn every_config() -> impl Iterator<Item = (&'static Definition, &'static str)> {
         "gzip",
         "LogAppendTime",
         "page-cache",
+        "declared",
         "0:1",
         "RecordNameStrategy",
     ];

@@ -43,7 +43,7 @@ fn describe(
 }
 
 /// A config's value and source.
-fn config(client: &mut Client, resource_type: i8, name: &str, config: &str) -> (String, i8) {
+pub fn config(client: &mut Client, resource_type: i8, name: &str, config: &str) -> (String, i8) {
     let configs = describe(client, resource_type, name).unwrap();
     let found = configs
         .into_iter()
@@ -59,6 +59,15 @@ pub fn alter(
     name: &str,
     changes: &[(&str, i8, Option<&str>)],
 ) -> ErrorCode {
+    alter_response(client, resource_type, name, changes).error_code
+}
+
+pub fn alter_response(
+    client: &mut Client,
+    resource_type: i8,
+    name: &str,
+    changes: &[(&str, i8, Option<&str>)],
+) -> incremental::AlterConfigsResourceResponse {
     let change =
         |(name, config_operation, value): &(&str, i8, Option<&str>)| incremental::AlterableConfig {
             name: (*name).into(),
@@ -76,8 +85,8 @@ pub fn alter(
             resources,
             validate_only: false,
         })
-        .responses[0]
-        .error_code
+        .responses
+        .remove(0)
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::support::client::produce;
 use crate::support::server::copy;
 use crate::support::share;
 
-const RELEASED: [&str; 9] = [
+const RELEASED: [&str; 10] = [
     "data-5cbd310",
     "data-level-5",
     "data-level-6",
@@ -31,30 +31,35 @@ const RELEASED: [&str; 9] = [
     "data-level-10",
     "data-level-11",
     "data-level-12",
+    "data-level-13",
 ];
 /// The directories that were written with `--queue`.
-const WITH_QUEUES: [&str; 6] = [
+const WITH_QUEUES: [&str; 7] = [
     "data-level-7",
     "data-level-8",
     "data-level-9",
     "data-level-10",
     "data-level-11",
     "data-level-12",
+    "data-level-13",
 ];
 /// The directories that were written with `--schemas`, whose brokers were killed.
-const KILLED: [&str; 5] = [
+const KILLED: [&str; 6] = [
     "data-level-8",
     "data-level-9",
     "data-level-10",
     "data-level-11",
     "data-level-12",
+    "data-level-13",
 ];
 /// The directories that were written with `--storage`. Their other topics need no store.
 const WITH_STORAGE: [&str; 3] = ["data-level-9", "data-level-10", "data-level-11"];
 /// The directories that were written with `--deletions`.
 const WITH_DELETIONS: [&str; 1] = ["data-level-11"];
 /// The directories that were written with `--balancer`.
-const WITH_BALANCER: [&str; 1] = ["data-level-12"];
+const WITH_BALANCER: [&str; 2] = ["data-level-12", "data-level-13"];
+/// The directories that were written with `--outcomes`.
+pub const WITH_OUTCOMES: [&str; 1] = ["data-level-13"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
@@ -67,7 +72,7 @@ const DAY_MS: i64 = 86_400_000;
 const DELAY_MS: i64 = 300 * DAY_MS;
 
 /// The batches of a topic's first partition from an offset on.
-fn batches(client: &mut Client, topic: &str, from: i64) -> Vec<Bytes> {
+pub fn batches(client: &mut Client, topic: &str, from: i64) -> Vec<Bytes> {
     let (mut next, mut found) = (from, Vec::new());
     loop {
         let request = FetchRequest {
@@ -153,6 +158,9 @@ fn check(client: &mut Client, released: &str) {
     }
     if WITH_DELETIONS.contains(&released) {
         wanted.extend(["checkpoint-trimmed", "log-trimmed"]);
+    }
+    if WITH_OUTCOMES.contains(&released) {
+        wanted.extend(["checkpoint-tasks", "log-tasks", "receipts"]);
     }
     if WITH_BALANCER.contains(&released) {
         wanted.extend([
@@ -333,13 +341,13 @@ fn send(client: &mut Client, batch: &Bytes) -> Result<i64, ErrorCode> {
     }
 }
 
-fn golden(name: &str) -> PathBuf {
+pub fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/golden")
         .join(name)
 }
 
-fn open(directory: &Path) -> Server {
+pub fn open(directory: &Path) -> Server {
     let adjust = |config: &mut Config| config.groups.offsets_retention_minutes = u32::MAX;
     Server::builder().copy_of(directory).config(adjust).start()
 }

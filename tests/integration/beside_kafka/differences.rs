@@ -619,7 +619,7 @@ pub const DIFFERENCES: &[Difference] = &[
     differs("durability-config", "*[ottla.durability]*", "absent", "*"),
     differs(
         "durability-config",
-        "*[ottla.retention.wait.for.queues]*",
+        "*[ottla.retention.*queues]*",
         "absent",
         "*",
     ),

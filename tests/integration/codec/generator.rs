@@ -115,7 +115,8 @@ impl Source for Generator {
         &mut self,
         mut read: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
-        for tag in 0..8 {
+        // Ottla's own tags start at 10,000.
+        for tag in (0..8).chain([10_000]) {
             if self.below(2) == 0 {
                 read(self, tag)?;
             }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_base::clock::SystemClock;
+use ottla_base::clock::{Clock, SystemClock};
 use ottla_base::flaws::Flaws;
 use ottla_broker::{Broker, BrokerError, Env};
 use ottla_config::{Config, HostPort, HttpListen};
@@ -46,11 +46,14 @@ impl Server {
         config.broker.data_dir = data.path().join("data");
         config.kafka.listen = HostPort::new("127.0.0.1", 0);
         config.admin.listen = None;
+        // Many tests end while a worker still holds records.
+        config.queues.drain_timeout_ms = 100;
         let fatal = Arc::new(|fatal: Fatal| panic!("{}", fatal.reason));
         Builder {
             config,
             data,
             disk: None,
+            clock: Arc::new(SystemClock),
             boot_id: "boot".to_owned(),
             fatal,
             tamper: None,
@@ -129,6 +132,7 @@ pub struct Builder {
     config: Config,
     data: TempDir,
     disk: Option<MemDisk>,
+    clock: Arc<dyn Clock>,
     boot_id: String,
     fatal: FatalHook,
     tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
@@ -149,6 +153,11 @@ impl Builder {
     /// Starts on a copy of a data directory.
     pub fn copy_of(self, data: &Path) -> Self {
         copy(data, &self.config.broker.data_dir);
+        self
+    }
+
+    pub fn clock(mut self, clock: impl Clock) -> Self {
+        self.clock = Arc::new(clock);
         self
     }
 
@@ -186,7 +195,7 @@ impl Builder {
         let env = Env {
             disk,
             network: Arc::new(TokioNetwork),
-            clock: Arc::new(SystemClock),
+            clock: self.clock,
             seed: 7,
             boot_id: self.boot_id,
             fatal: Arc::new(move |reason| {
