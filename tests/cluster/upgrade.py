@@ -19,6 +19,7 @@ from harness.table import expect
 from harness.wire import EARLIEST, LATEST
 
 from . import level, registry, throttle, tiering
+from .queue_load import QueueLoad
 from .records import REPLICAS, TOPIC, Rounds, Settings, clock
 
 READ, READ_PARTITIONS = "read", 4
@@ -67,6 +68,7 @@ class Upgrade(Rounds):
         self.kept: list[Kept] = []
         self.wrong: list[str] = []
         self.groups: list[Groups] = []
+        self.queue: QueueLoad | None = None
         self.number = 0
         self.jobs = 0
         """The number of records that a share group has accepted."""
@@ -87,6 +89,8 @@ class Upgrade(Rounds):
         self.groups = [Groups(bootstrap, READ, READ_PARTITIONS, GROUPS, MEMBERS, protocol) for protocol in PROTOCOLS]
         for groups in self.groups:
             groups.start()
+        if self.level >= level.QUEUES_FROM:
+            self.queue = QueueLoad(bootstrap)
 
     @property
     def replacements(self) -> int:
@@ -118,6 +122,8 @@ class Upgrade(Rounds):
             what = self.refuse_rollback(broker, killed=victim % 2 == 0)
         for groups, acked in zip(self.groups, promised, strict=True):
             self.wrong += groups.judge(acked)
+        if self.queue:
+            self.queue.await_progress()
         return what
 
     def replace(self, broker: Ottla) -> str:
@@ -271,6 +277,8 @@ class Upgrade(Rounds):
         for groups in self.groups:
             self.wrong += groups.finish() + groups.judge(groups.promised())
             groups.close()
+        if self.queue:
+            self.wrong += self.queue.finish()
         passed = super().finish()
         for broker in self.cluster.brokers.values():
             broker.kill()
