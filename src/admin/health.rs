@@ -142,6 +142,8 @@ pub struct Health {
     /// The status of the object store, if there is one and it was fetched. It does not affect
     /// [`Health::is_healthy`], which rolling restarts wait for.
     pub storage: Option<StorageStatus>,
+    /// The warnings about queues, if they were fetched.
+    pub(crate) queue_warnings: Vec<String>,
     /// Whether the queried broker is out of contact with the controller leader.
     pub is_stale: bool,
     /// The poor links that no broker's own problem explains, each with the lower id first.
@@ -271,6 +273,7 @@ impl Health {
             two_replicas: summary.two_replicas,
             levels: None,
             storage: None,
+            queue_warnings: Vec::new(),
             is_stale: cluster.controller_id < 0,
             poor_links: BTreeSet::new(),
             racks: summary.racks,
@@ -330,6 +333,7 @@ impl Health {
             warnings.push(text.to_owned());
         }
         warnings.extend(self.racks.into_iter().flat_map(RackSpread::warnings));
+        warnings.extend_from_slice(&self.queue_warnings);
         warnings
     }
 

@@ -1,9 +1,16 @@
 //! Describes, configures and resets share groups.
 
-use std::collections::BTreeMap;
+pub mod accounting;
+pub mod create;
+pub mod dead_letters;
+pub mod risks;
+pub mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
+use ottla_command::value::{shell_quote, shown};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_protocol::messages::alter_share_group_offsets::{
@@ -11,13 +18,22 @@ use ottla_protocol::messages::alter_share_group_offsets::{
 };
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::share_group_describe::Member;
 use ottla_protocol::messages::{
     AlterShareGroupOffsetsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
     OttlaDescribeQueuesRequest, ShareGroupDescribeRequest,
 };
+use ottla_state::group_config::ASSIGNMENT_MODE;
 use serde_json::{Value, json};
 
 use crate::group_offsets::Partition;
+
+/// The group config that selects where a group starts in a topic that it has not read before.
+pub const OFFSET_RESET: &str = "share.auto.offset.reset";
+/// The group config with the delay before a record's first retry.
+pub const BACKOFF: &str = "share.retry.backoff.ms";
+/// The [`BACKOFF`] of a new queue.
+const DEFAULT_BACKOFF_MS: &str = "1000";
 
 /// The resource type of groups in Kafka's config APIs.
 const GROUP_RESOURCE: i8 = 32;
@@ -35,13 +51,78 @@ pub struct Queue {
     pub members: usize,
     /// The delivery state of each partition.
     pub partitions: Vec<QueuePartition>,
+    /// The members with their subscriptions and assignments.
+    assignments: Vec<Member>,
+}
+
+impl Queue {
+    /// Adds a wait reason to the partitions whose ready records some members cannot get. Their
+    /// leaders do not know the assignments. `configs` is the result of [`group_configs`].
+    pub fn explain_assignments(&mut self, configs: &BTreeMap<String, (String, bool)>) {
+        if configs
+            .get(ASSIGNMENT_MODE)
+            .is_none_or(|(mode, _)| mode == "all")
+        {
+            return;
+        }
+        let reason = format!(
+            "it is not assigned to every member, so its jobs can wait while members are idle; run \
+             `ottla queue config {} --set {ASSIGNMENT_MODE}=all`",
+            quoted(&self.group)
+        );
+        for partition in &mut self.partitions {
+            let (topic, index) = (&partition.topic, &partition.partition_index);
+            let is_excluded = |member: &Member| {
+                let mut assigned = member.assignment.topic_partitions.iter();
+                member.subscribed_topic_names.contains(topic)
+                    && !assigned.any(|it| it.topic_name == *topic && it.partitions.contains(index))
+            };
+            let has_ready = Totals::of([&*partition]).waiting > partition.blocked;
+            if has_ready && self.assignments.iter().any(is_excluded) {
+                partition
+                    .wait_reason
+                    .get_or_insert_with(|| reason.as_str().into());
+            }
+        }
+    }
+
+    /// Returns why idle members get no records, with one message for each topic and reason.
+    pub fn wait_reasons(&self) -> Vec<String> {
+        let mut indexes: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for it in &self.partitions {
+            if let Some(reason) = &it.wait_reason {
+                indexes
+                    .entry((&it.topic, reason))
+                    .or_default()
+                    .push(it.partition_index.to_string());
+            }
+        }
+        let message = |((topic, reason), indexes): (_, Vec<String>)| {
+            format!("{topic} partition {}: {reason}", indexes.join(", "))
+        };
+        indexes.into_iter().map(message).collect()
+    }
+}
+
+/// Returns a name as an argument of a suggested command.
+pub fn quoted(name: &str) -> String {
+    shell_quote(&shown(name))
+}
+
+/// Returns the topics of these partitions.
+pub fn topics_of(partitions: &[QueuePartition]) -> BTreeSet<&str> {
+    partitions.iter().map(|it| &*it.topic).collect()
 }
 
 /// The figures of one partition, or their sum over several.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Totals {
+    /// All unfinished records.
+    pub pending: i64,
     /// The unfinished records that are neither in flight, delayed nor dead.
     pub waiting: i64,
+    /// The waiting records that are known to wait for an earlier record of their key.
+    pub blocked: i64,
     /// The records that members hold.
     pub in_flight: i64,
     /// The records that wait for a retry or for their scheduled time.
@@ -58,6 +139,8 @@ impl Totals {
         let mut totals = Self::default();
         for it in partitions {
             totals.waiting += (it.lag - it.in_flight - it.delayed - it.pending_dead_letters).max(0);
+            totals.pending += it.lag.max(0);
+            totals.blocked += it.blocked;
             totals.in_flight += it.in_flight;
             totals.delayed += it.delayed;
             totals.dead_letters += it.dead_letters;
@@ -71,7 +154,8 @@ impl Totals {
     /// Returns the figures as a JSON object.
     pub fn json(self) -> Value {
         json!({"waiting": self.waiting, "in_flight": self.in_flight, "delayed": self.delayed,
-               "dead_letters": self.dead_letters, "oldest_age_ms": self.oldest_age_ms})
+               "dead_letters": self.dead_letters, "oldest_age_ms": self.oldest_age_ms,
+               "pending": self.pending, "blocked": self.blocked})
     }
 }
 
@@ -123,6 +207,7 @@ pub async fn describe_queue(client: &mut Client, group: &str) -> Result<Queue, F
         state: described.group_state.to_string(),
         members: described.members.len(),
         partitions: response.partitions,
+        assignments: described.members,
     })
 }
 

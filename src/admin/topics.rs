@@ -86,6 +86,26 @@ pub async fn create_topic_if_missing(
     partitions: Option<i32>,
     configs: &[(&str, &str)],
 ) -> Result<bool, ClientError> {
+    send_create_topic(client, topic, partitions, configs, false).await
+}
+
+/// Like [`create_topic_if_missing`], but changes nothing.
+pub(crate) async fn validate_topic(
+    client: &mut Client,
+    topic: &str,
+    partitions: Option<i32>,
+    configs: &[(&str, &str)],
+) -> Result<bool, ClientError> {
+    send_create_topic(client, topic, partitions, configs, true).await
+}
+
+async fn send_create_topic(
+    client: &mut Client,
+    topic: &str,
+    partitions: Option<i32>,
+    configs: &[(&str, &str)],
+    validate_only: bool,
+) -> Result<bool, ClientError> {
     let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
         name: name.into(),
         value: Some(value.into()),
@@ -99,7 +119,7 @@ pub async fn create_topic_if_missing(
             configs: configs.iter().map(config).collect(),
         }],
         timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
-        validate_only: false,
+        validate_only,
     };
     for result in client.call_controller(&request).await?.topics {
         if result.error_code == ErrorCode::TOPIC_ALREADY_EXISTS {

@@ -15,6 +15,7 @@ mod limits;
 mod network;
 mod output;
 mod peers;
+mod queues;
 mod secrets;
 mod settings;
 mod storage;

@@ -2,7 +2,6 @@
 
 mod config;
 mod create;
-mod dead_letters;
 mod describe;
 mod redrive;
 mod reset;

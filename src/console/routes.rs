@@ -6,7 +6,8 @@ use ottla_client::Client;
 use crate::page_request::{PageRequest, PageResult};
 use crate::pages::{
     acls, backups, configs, group, groups, message, messages, overview, partitions, produce,
-    queues, quotas, reset, slow, subject, subjects, topic, topics, transactions, users,
+    queue_create, queues, quotas, reset, slow, subject, subjects, topic, topics, transactions,
+    users,
 };
 use ottla_web::guard::Access;
 use ottla_web::guard::Access::{Full, Look};
@@ -74,6 +75,7 @@ static CHANGES: &[Route] = &[
     route!("/produce", produce::send),
     route!("/group/reset", reset::apply),
     route!("/group/delete", group::delete),
+    route!("/queues/create", queue_create::create),
     route!("/queue/redrive", queues::redrive),
     route!("/partitions/move", partitions::reassign),
     route!("/subject/register", subjects::register),

@@ -26,6 +26,8 @@ def values_that_hurt(machine: Machine) -> None:
     node = machine.node()
     machine.started(node, broker_durability="page-cache")
     machine.doctor(node).names("set in the broker's environment alone", "durability", "warning", "page-cache", "fsync")
+    machine.must("queue", "create", "jobs", "--no-backoff", "--brokers", node.address)
+    machine.doctor(node).names("a queue without a back-off", "queues", "warning", "no back-off", "share.retry.backoff.ms=1000")
 
 
 def mistakes(machine: Machine) -> None:

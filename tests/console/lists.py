@@ -114,8 +114,16 @@ def queues_are_sorted_and_redriven(visitor: Visitor, dev: Dev) -> None:
     visitor.inspect("queue")
     visitor.press("Redrive", within=visitor.unfold("Redrive dead letters"))
     expect("the notice", visitor.notice(), "Sent back 1 dead letter.")
-    for queue in ("jobs-a", "jobs-b"):
+    visitor.sees("There is no back-off")
+    expect("the outcomes", visitor.rows("Outcomes")[1:4], [["accepted", "0"], ["dead-lettered", "1"], ["discarded", "0"]])
+
+    visitor.open("/queues")
+    visitor.press("Create", {"Name": "jobs-c", "Topic": QUEUE_TOPIC}, visitor.unfold("Create queue"))
+    expect("the notice", visitor.notice(), "Queue jobs-c was created.")
+    visitor.sees("Dead letters go to jobs-c.dead")
+    for queue in ("jobs-a", "jobs-b", "jobs-c"):
         dev.ottla("group", "delete", queue)
+    dev.ottla("topic", "delete", "jobs-c.dead")
 
 
 def a_schema_is_registered_and_deleted(visitor: Visitor, dev: Dev) -> None:

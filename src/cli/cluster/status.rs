@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_admin::cluster_status::{add_storage, fetch_detailed_health};
 use ottla_admin::health::{Health, Partition, Reassignment};
+use ottla_admin::queues::survey::add_queue_warnings;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use ottla_command::value;
@@ -95,6 +96,7 @@ async fn poll_health(kept: &mut Option<Client>, args: &Args) -> Result<Health, F
 async fn fetch(client: &mut Client, limit: usize) -> Result<Health, Failure> {
     let mut health = fetch_detailed_health(client, limit).await?;
     add_storage(client, &mut health).await;
+    add_queue_warnings(client, &mut health).await;
     health.internal = count_internal(client).await;
     Ok(health)
 }

@@ -7,7 +7,8 @@ use ottla_client::Client;
 
 use super::finding::{Check, Finding};
 use super::{
-    clock, cluster, directory, disk, exposure, limits, network, peers, secrets, settings, storage,
+    clock, cluster, directory, disk, exposure, limits, network, peers, queues, secrets, settings,
+    storage,
 };
 use crate::host::{LocalBroker, NoContact};
 
@@ -51,6 +52,9 @@ pub(crate) async fn examine(
     }
     if let Ok(client) = client {
         found.extend(Box::pin(storage::check_keep_deleted(client)).await);
+    }
+    if !skip.contains(&Check::Queues) {
+        found.extend(Box::pin(queues::examine(client.as_mut().ok(), &cluster)).await);
     }
 
     found.retain(|finding| !skip.contains(&finding.check));

@@ -1,5 +1,6 @@
 //! `ottla queue config`.
 
+use ottla_admin::queues::dead_letters::find_problem;
 use ottla_admin::queues::{alter_group_configs, group_configs};
 use ottla_command::connect::{Connect, Failure, Format, config, print_json, print_table};
 use ottla_command::value;
@@ -7,7 +8,6 @@ use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use serde_json::{Map, json};
 
-use super::dead_letters::warn_if_unsuitable;
 use crate::topic::alter::{DELETE, SET};
 
 /// Show or change a group's configs.
@@ -53,8 +53,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         alter_group_configs(&mut client, &args.group, changes).await?;
         if let Some((_, topic)) = args.set.iter().rfind(|(name, _)| name == DEAD_LETTER_TOPIC)
             && !topic.is_empty()
+            && let Some(problem) = find_problem(&mut client, &args.group, topic).await
         {
-            warn_if_unsuitable(&mut client, &args.group, topic).await;
+            eprintln!("ottla: warning: {problem}. Until then, dead letters cannot be written.");
         }
         return Ok(());
     }

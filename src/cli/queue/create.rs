@@ -1,37 +1,29 @@
 //! `ottla queue create`.
 
-use std::collections::BTreeMap;
-use std::slice;
-
-use ottla_admin::offset_reset::{Target, target_offsets};
-use ottla_admin::queues::{
-    alter_group_configs, describe_queue, reset_queue, validate_group_configs,
-};
-use ottla_admin::topics::{create_topic_if_missing, latest_topic_configs};
-use ottla_client::Client;
+use ottla_admin::queues::create::{CreatedQueue, NewQueue, create_queue};
+use ottla_admin::queues::risks::{Risk, find_risks};
+use ottla_admin::queues::{BACKOFF, quoted};
+use ottla_base::printable::shown;
 use ottla_command::connect::{Connect, Failure, Format, config, print_json, print_text};
-use ottla_command::position::Position;
 use ottla_command::value;
-use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
-use serde_json::json;
+use ottla_state::topic_config::Values;
+use serde_json::{Map, json};
 
-use super::dead_letters;
-use super::start::{OFFSET_RESET, reset_command};
-use crate::topic::alter::SET;
+use super::start::reset_command;
 
 /// Create a queue: a share group, its topic and its dead-letter topic.
 ///
-/// The queue also delivers the records that were produced before its first worker started. The
-/// command is safe to repeat: it applies the specified group configs, and changes neither existing
-/// topics nor the position of a group that already reads the topic.
+/// A new queue starts at the earliest record, retries failed jobs with a back-off, and then keeps
+/// them as dead letters. Retention of a new topic waits for the queue. The command prints the
+/// configs that it sets, and warns about any that can lose jobs.
+///
+/// The command is safe to repeat: it applies the specified group configs, adds no defaults to an
+/// existing queue, and changes neither existing topics nor the queue's position.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Examples:\n  ottla queue create jobs --dead-letter jobs-dlq\n  ottla queue \
+#[command(after_help = "Examples:\n  ottla queue create jobs\n  ottla queue \
                   create shipping --topic orders --max-deliveries 3 --config \
-                  share.retry.backoff.ms=1s"
-)]
+                  share.retry.backoff.ms=10s")]
 pub struct Args {
     /// The name of the queue, which workers use as their share group.
     #[arg(value_name = "NAME", value_parser = value::group)]
@@ -39,17 +31,26 @@ pub struct Args {
     /// The topic to read, which is created if necessary (default: the name of the queue).
     #[arg(short, long, value_parser = value::topic)]
     topic: Option<String>,
-    /// The topic for rejected, exhausted and expired records, which is created if necessary.
-    /// Without one, such records are skipped.
+    /// The topic for rejected, exhausted and expired records, which is created if necessary
+    /// (default for a new queue: NAME.dead).
     #[arg(long, value_name = "TOPIC", value_parser = value::topic)]
     dead_letter: Option<String>,
+    /// Discard rejected, exhausted and expired records.
+    #[arg(long, conflicts_with = "dead_letter")]
+    no_dead_letter: bool,
+    /// Retry failed records at once (default for a new queue: after 1s, doubling each time).
+    #[arg(long)]
+    no_backoff: bool,
+    /// Do not make retention wait for a new queue's unfinished records.
+    #[arg(long)]
+    no_retention_hold: bool,
     /// The maximum number of deliveries of a record (share.delivery.count.limit).
     #[arg(long, value_name = "COUNT", value_parser = value::number(1, i16::MAX))]
     max_deliveries: Option<i16>,
     /// The number of partitions if the topic is created (default: the broker's setting).
     #[arg(short, long, value_parser = value::number(1, i32::MAX))]
     partitions: Option<i32>,
-    /// Another group config to set; may be repeated.
+    /// Another group config to set, which overrides its default; may be repeated.
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = config)]
     config: Vec<(String, String)>,
     /// The output format.
@@ -71,131 +72,87 @@ impl Args {
     }
 
     /// Returns the group configs to set. The dedicated flags take precedence over `--config`.
-    fn group_configs(&self) -> BTreeMap<&str, String> {
-        let mut configs = BTreeMap::from([(OFFSET_RESET, "earliest".to_owned())]);
-        for (name, value) in &self.config {
-            configs.insert(name, value.clone());
-        }
-        if let Some(topic) = &self.dead_letter {
-            configs.insert(DEAD_LETTER_TOPIC, topic.clone());
-        }
-        if let Some(limit) = self.max_deliveries {
-            configs.insert("share.delivery.count.limit", limit.to_string());
+    fn group_configs(&self) -> Values {
+        let flags = [
+            (DEAD_LETTER_TOPIC, self.dead_letter.clone()),
+            (DEAD_LETTER_TOPIC, self.no_dead_letter.then(String::new)),
+            (BACKOFF, self.no_backoff.then(|| "0".to_owned())),
+            (
+                "share.delivery.count.limit",
+                self.max_deliveries.map(|it| it.to_string()),
+            ),
+        ];
+        let mut configs = Values::from_iter(self.config.clone());
+        for (name, value) in flags {
+            configs.extend(value.map(|value| (name.to_owned(), value)));
         }
         configs
     }
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let (group, topic, configs) = (&args.group, args.source_topic()?, args.group_configs());
-    let dead_letter = configs.get(DEAD_LETTER_TOPIC).filter(|it| !it.is_empty());
-    if dead_letter == Some(&topic) {
-        return Err(Failure::Usage(format!(
-            "the dead-letter topic must differ from the queue's topic {topic}"
-        )));
-    }
-    let change = |(name, value): (&&str, &String)| AlterableConfig {
-        name: (*name).into(),
-        config_operation: SET,
-        value: Some(value.as_str().into()),
+    let new = NewQueue {
+        group: args.group.clone(),
+        topic: args.source_topic()?,
+        partitions: args.partitions,
+        configs: args.group_configs(),
+        holds_retention: !args.no_retention_hold,
     };
-    let changes: Vec<_> = configs.iter().map(change).collect();
-
     let mut client = args.connect.client().await?;
-    // A mistyped config must not leave topics behind.
-    validate_group_configs(&mut client, group, changes.clone()).await?;
-    let created = create_topics(&mut client, &topic, args.partitions, dead_letter).await?;
-    alter_group_configs(&mut client, group, changes).await?;
+    let created = Box::pin(create_queue(&mut client, &new)).await?;
+    let risks = find_risks(&mut client, &new.group, &[&*new.topic].into())
+        .await
+        .found;
 
-    let existed = match describe_queue(&mut client, group).await {
-        Err(Failure::NoGroup(_)) => false,
-        queue => queue?.partitions.iter().any(|it| *it.topic == *topic),
-    };
-    if !existed && configs[OFFSET_RESET] == "earliest" {
-        start_at_earliest(&mut client, group, &topic).await?;
-    }
-
-    if args.format == Format::Json {
-        return print_json(&json!({"group": group, "topic": topic, "created": !existed,
-                                  "created_topics": created}));
-    }
-    let name = value::shown(group);
-    let mut lines: Vec<_> = created
+    for warning in created
+        .warnings
         .iter()
-        .map(|it| format!("Created topic {it}."))
-        .collect();
-    lines.push(match existed {
+        .cloned()
+        .chain(risks.iter().map(Risk::to_string))
+    {
+        eprintln!("ottla: warning: {}", shown(&warning));
+    }
+    if args.format != Format::Json {
+        return print_text(&report(&new, &created));
+    }
+    let names: Vec<_> = created.topics.iter().map(|(name, _)| name).collect();
+    let mut topic_configs = Map::new();
+    for (name, configs) in &created.topics {
+        topic_configs.insert(name.clone(), configs.iter().cloned().collect());
+    }
+    print_json(&json!({
+        "group": new.group, "topic": new.topic, "created": !created.existed,
+        "created_topics": names, "topic_configs": topic_configs, "configs": created.configs,
+        "warnings": created.warnings, "risks": risks.iter().map(Risk::json).collect::<Vec<_>>(),
+    }))
+}
+
+fn report(new: &NewQueue, created: &CreatedQueue) -> String {
+    let (name, topic) = (value::shown(&new.group), &new.topic);
+    let mut lines = Vec::new();
+    for (topic, configs) in &created.topics {
+        lines.push(format!("Created topic {topic}."));
+        lines.extend(
+            configs
+                .iter()
+                .map(|(name, value)| format!("  {name}={value}")),
+        );
+    }
+    lines.push(match created.existed {
         false => format!("Created queue {name} on topic {topic}."),
         true => format!(
             "Queue {name} already reads topic {topic} and keeps its position. To deliver all \
              records again, run `{}`.",
-            reset_command(group, &topic)
+            reset_command(&new.group, topic)
         ),
     });
+    for (name, value) in &created.configs {
+        lines.push(format!("  {name}={value}"));
+    }
     lines.push(format!(
         "\nAdd a job and start a worker:\n  echo hello | ottla produce {topic}\n  ottla queue \
          work {} --topic {topic} -- cat\n",
-        value::shell_quote(&name)
+        quoted(&new.group)
     ));
-    print_text(&lines.join("\n"))
-}
-
-/// Creates the topics that are missing, and returns their names.
-async fn create_topics(
-    client: &mut Client,
-    topic: &str,
-    partitions: Option<i32>,
-    dead_letter: Option<&String>,
-) -> Result<Vec<String>, Failure> {
-    let source = latest_topic_configs(client, topic).await?;
-    let mut missing = Vec::new();
-    if source.is_none() {
-        missing.push((topic, partitions, &[][..]));
-    }
-    if let Some(name) = dead_letter {
-        match latest_topic_configs(client, name).await? {
-            None => missing.push((name, None, &dead_letters::CONFIGS[..])),
-            // The topic may hold other data, so changing its configs is left to the user.
-            Some(configs) => {
-                let sources = [source.unwrap_or_default()];
-                if let Some(problem) = dead_letters::problem(name, &configs, &sources) {
-                    return Err(Failure::Rejected(problem));
-                }
-            }
-        }
-    }
-
-    let mut created = Vec::new();
-    for (name, partitions, configs) in missing {
-        if create_topic_if_missing(client, name, partitions, configs).await? {
-            created.push(name.to_owned());
-        }
-    }
-    Ok(created)
-}
-
-/// Sets the group's start offsets, so that the queue and its backlog are visible before a worker
-/// joins.
-async fn start_at_earliest(
-    client: &mut Client,
-    group: &str,
-    topic: &String,
-) -> Result<(), Failure> {
-    let (topics, start) = (slice::from_ref(topic), Target::To(Position::Start));
-    let reset = async {
-        let offsets = target_offsets(client, topics, start, &BTreeMap::new()).await?;
-        Ok::<_, Failure>(reset_queue(client, group, &offsets).await?)
-    };
-    // The group has workers on other topics, or a broker does not know the new topic yet. The
-    // group's config selects the same offsets later.
-    let harmless = [
-        ErrorCode::NON_EMPTY_GROUP,
-        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-    ];
-    match reset.await {
-        Err(Failure::Client(error)) if error.code().is_some_and(|it| harmless.contains(&it)) => {
-            Ok(())
-        }
-        outcome => outcome,
-    }
+    lines.join("\n")
 }

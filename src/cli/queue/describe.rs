@@ -1,7 +1,12 @@
 //! `ottla queue list` and `ottla queue describe`.
 
+use std::slice;
+
 use ottla_admin::groups::all_groups;
-use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem};
+use ottla_admin::queues::accounting::{Accounting, NOT_COUNTED};
+use ottla_admin::queues::risks::{Risk, Risks, find_risks};
+use ottla_admin::queues::survey::retention_warning;
+use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem, topics_of};
 use ottla_base::printable::shown;
 use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use ottla_command::value;
@@ -20,7 +25,7 @@ pub struct ListArgs {
     connect: Connect,
 }
 
-/// Show a queue's configs, and its backlog in each partition.
+/// Show a queue's configs, its backlog, the outcomes of its jobs, and how it could lose any.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla queue describe shipping")]
 pub struct Args {
@@ -48,11 +53,23 @@ fn cells(totals: Totals) -> [String; 5] {
     [waiting, in_flight, delayed, dead, age]
 }
 
+fn discarded_cell(partitions: &[QueuePartition]) -> String {
+    Accounting::of(partitions).map_or_else(|| "-".to_owned(), |it| it.discarded().to_string())
+}
+
+fn figures_json(partitions: &[QueuePartition]) -> Value {
+    let mut figures = Totals::of(partitions).json();
+    Accounting::add_to_json(Accounting::of(partitions).as_ref(), &mut figures);
+    figures["holds_retention"] = json!(partitions.iter().any(|it| it.holds_retention));
+    figures
+}
+
 fn summary_json(queue: &Queue) -> Value {
-    let mut summary = Totals::of(&queue.partitions).json();
+    let mut summary = figures_json(&queue.partitions);
     summary["group"] = json!(queue.group);
     summary["state"] = json!(queue.state);
     summary["members"] = json!(queue.members);
+    summary["wait_reasons"] = json!(queue.wait_reasons());
     summary
 }
 
@@ -68,6 +85,8 @@ fn print_summaries(queues: &[Queue]) -> Result<(), Failure> {
             delayed,
             dead,
             age,
+            Totals::of(&queue.partitions).blocked.to_string(),
+            discarded_cell(&queue.partitions),
         ]
     };
     let columns = [
@@ -79,6 +98,8 @@ fn print_summaries(queues: &[Queue]) -> Result<(), Failure> {
         "DELAYED",
         "DEAD-LETTERS",
         "OLDEST",
+        "BLOCKED",
+        "DISCARDED",
     ];
     print_table(columns, &queues.iter().map(row).collect::<Vec<_>>())
 }
@@ -94,6 +115,13 @@ fn print_problems(queue: &Queue) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Prints to standard error, so that scripts that read the tables see no other lines.
+fn warn_of_retention(queue: &Queue) {
+    if let Some(warning) = retention_warning(&queue.group, &queue.partitions) {
+        eprintln!("ottla: warning: {warning}");
+    }
 }
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
@@ -117,12 +145,13 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
         );
     }
     print_summaries(&queues)?;
+    queues.iter().for_each(warn_of_retention);
     queues.iter().try_for_each(print_problems)
 }
 
 fn partition_json(it: &QueuePartition) -> Value {
     let known = |offset: i64| (offset >= 0).then_some(offset);
-    let mut value = Totals::of([it]).json();
+    let mut value = figures_json(slice::from_ref(it));
     value["topic"] = json!(*it.topic);
     value["partition"] = json!(it.partition_index);
     value["start_offset"] = json!(known(it.start_offset));
@@ -131,12 +160,13 @@ fn partition_json(it: &QueuePartition) -> Value {
     value["pending_dead_letters"] = json!(it.pending_dead_letters);
     value["lost"] = json!(it.lost);
     value["problem"] = json!(problem(it));
+    value["wait_reason"] = json!(it.wait_reason.as_deref());
     value
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    let queue = describe_queue(&mut client, &args.group).await?;
+    let mut queue = describe_queue(&mut client, &args.group).await?;
     let configs = match group_configs(&mut client, &args.group)
         .await
         .map_err(Failure::from)
@@ -144,6 +174,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         Err(failure) if failure.is_unauthorized() => Default::default(),
         configs => configs?,
     };
+    queue.explain_assignments(&configs);
+    let risks = find_risks(&mut client, &args.group, &topics_of(&queue.partitions)).await;
     let set = configs.into_iter().filter(|(_, (_, is_set))| *is_set);
     let configs: Vec<[String; 2]> = set.map(|(name, (value, _))| [name, value]).collect();
 
@@ -155,14 +187,58 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             .collect();
         value["configs"] = configs.into();
         value["partitions"] = queue.partitions.iter().map(partition_json).collect();
+        value["risks"] = risks.found.iter().map(Risk::json).collect();
+        value["risks_unchecked"] = json!(risks.unchecked);
         return print_json(&value);
     }
 
-    print_summaries(std::slice::from_ref(&queue))?;
+    print_summaries(slice::from_ref(&queue))?;
     if !configs.is_empty() {
         print_text("\n")?;
         print_table(["CONFIG", "VALUE"], &configs)?;
     }
+    print_partitions(&queue)?;
+    print_problems(&queue)?;
+    print_accounting(&queue)?;
+    print_advice(&queue, &risks)
+}
+
+fn print_accounting(queue: &Queue) -> Result<(), Failure> {
+    let Some(accounting) = Accounting::of(&queue.partitions) else {
+        return print_text(&format!("\nNote: {NOT_COUNTED}\n"));
+    };
+    let rows = accounting
+        .rows(Totals::of(&queue.partitions).pending)
+        .into_iter();
+    let rows: Vec<_> = rows
+        .map(|(label, records)| [label, records.to_string()])
+        .collect();
+    print_text("\n")?;
+    print_table(["OUTCOME", "RECORDS"], &rows)
+}
+
+fn print_advice(queue: &Queue, risks: &Risks) -> Result<(), Failure> {
+    let retention = retention_warning(&queue.group, &queue.partitions);
+    let mut text = String::new();
+    for (label, messages) in [
+        ("Waiting", queue.wait_reasons()),
+        ("Warning", Vec::from_iter(retention)),
+        ("Warning", risks.found.iter().map(Risk::to_string).collect()),
+        ("Not checked", Vec::from_iter(risks.unchecked.clone())),
+    ] {
+        text.extend(
+            messages
+                .iter()
+                .map(|it| format!("{label}: {}\n", shown(it))),
+        );
+    }
+    if text.is_empty() {
+        return Ok(());
+    }
+    print_text(&format!("\n{text}"))
+}
+
+fn print_partitions(queue: &Queue) -> Result<(), Failure> {
     let row = |it: &QueuePartition| {
         let known = |offset: i64| {
             if offset < 0 {
@@ -188,6 +264,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             dead,
             lost,
             age,
+            it.blocked.to_string(),
+            discarded_cell(slice::from_ref(it)),
         ]
     };
     let columns = [
@@ -201,11 +279,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         "DEAD-LETTERS",
         "LOST",
         "OLDEST",
+        "BLOCKED",
+        "DISCARDED",
     ];
     print_text("\n")?;
     print_table(
         columns,
         &queue.partitions.iter().map(row).collect::<Vec<_>>(),
-    )?;
-    print_problems(&queue)
+    )
 }

@@ -1,13 +1,11 @@
 //! Explains where a share group starts in a topic.
 
+pub(super) use ottla_admin::queues::OFFSET_RESET;
 use ottla_admin::queues::{describe_queue, group_configs};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
 use ottla_command::position::Position;
 use ottla_command::value::{shell_quote, shown};
-
-/// The group config that selects where a group starts in a topic that it has not read before.
-pub(super) const OFFSET_RESET: &str = "share.auto.offset.reset";
 
 /// Returns the command that delivers all records of a topic.
 pub(super) fn reset_command(group: &str, topic: &str) -> String {

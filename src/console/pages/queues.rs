@@ -1,8 +1,11 @@
 //! The pages that list the share groups and show one of them.
 
-use maud::html;
+use maud::{Markup, html};
 use ottla_admin::configs::humanize;
-use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem};
+use ottla_admin::queues::accounting::{Accounting, NOT_COUNTED};
+use ottla_admin::queues::risks::{Risks, find_risks};
+use ottla_admin::queues::survey::retention_warning;
+use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem, topics_of};
 use ottla_admin::redrive::redrive as redrive_letters;
 use ottla_client::Client;
 use ottla_command::connect::Failure;
@@ -12,9 +15,10 @@ use ottla_state::groups::share::SHARE;
 use tokio::time::{Duration, Instant};
 
 use super::group::check_creates_nothing;
+use super::queue_create::create_dialog;
 use crate::dialog::dialog;
 use crate::lag::ClusterQuery;
-use crate::page_request::{PageRequest, PageResult, done, link, page, page_with_actions};
+use crate::page_request::{PageRequest, PageResult, done, link, page_with_actions};
 use crate::show;
 use crate::show::{
     count, count_if_known, counted, group_state, queue_link, rounded, span, stat, topic_link,
@@ -48,19 +52,28 @@ struct Row {
     name: String,
     members: Option<usize>,
     totals: Option<Totals>,
-    lag: Option<i64>,
+    discarded: Option<i64>,
+    holds_retention: bool,
+}
+
+fn name_cell(row: &Row) -> Markup {
+    html! {
+        (queue_link(&row.name))
+        @if row.holds_retention { small { span.badge.warn { "holds back retention" } } }
+    }
 }
 
 #[rustfmt::skip]
 fn columns<'a>() -> Vec<Column<'a, Row>> {
     vec![
-        Column::text("name", "Queue", |it: &Row| &it.name).with_cell(|it| queue_link(&it.name)),
+        Column::text("name", "Queue", |it: &Row| &it.name).with_cell(name_cell),
         Column::number("members", "Members", |it: &Row| Some(it.members? as f64), rounded),
         Column::number("waiting", "Waiting", |it: &Row| Some(it.totals?.waiting as f64), rounded),
         Column::number("in-flight", "In flight", |it: &Row| Some(it.totals?.in_flight as f64), rounded),
         Column::number("delayed", "Delayed", |it: &Row| Some(it.totals?.delayed as f64), rounded),
         Column::number("dead-letters", "Dead letters", |it: &Row| Some(it.totals?.dead_letters as f64), rounded),
-        Column::number("lag", "Lag", |it: &Row| Some(it.lag? as f64), rounded),
+        Column::number("lag", "Lag", |it: &Row| Some(it.totals?.pending as f64), rounded),
+        Column::number("discarded", "Discarded", |it: &Row| Some(it.discarded? as f64), rounded),
         Column::number("oldest", "Oldest", |it: &Row| Some(it.totals?.oldest_age_ms? as f64), rounded)
             .with_cell(|it| html! { (oldest(it.totals.unwrap_or_default())) }),
     ]
@@ -79,7 +92,8 @@ async fn describe_all(client: &mut Client, rows: &mut [Row], warnings: &mut Vec<
                 warnings.extend(problems(&queue).take(1));
                 row.members = Some(queue.members);
                 row.totals = Some(Totals::of(&queue.partitions));
-                row.lag = Some(queue.partitions.iter().map(|it| it.lag.max(0)).sum());
+                row.discarded = Accounting::of(&queue.partitions).map(|it| it.discarded());
+                row.holds_retention = queue.partitions.iter().any(|it| it.holds_retention);
             }
             // The queue was deleted meanwhile.
             Err(Failure::NoGroup(_)) => {}
@@ -113,11 +127,11 @@ pub(crate) async fn list(visit: &PageRequest, client: &mut Client) -> PageResult
         (visit.search_form("Name contains", &html! {}))
         div #queues data-live {
             (show::gaps(&warnings))
-            (table.render(&all[range], "No queues found. A share consumer creates one."))
+            (table.render(&all[range], "No queues found. Create one here, or start a share consumer."))
             (pager)
         }
     };
-    page("Queues", body)
+    page_with_actions("Queues", create_dialog(visit), body)
 }
 
 fn partition_columns<'a>() -> Vec<Column<'a, QueuePartition>> {
@@ -133,6 +147,7 @@ fn partition_columns<'a>() -> Vec<Column<'a, QueuePartition>> {
         figure("Waiting", |it| count(Totals::of([it]).waiting)),
         figure("In flight", |it| count(it.in_flight)),
         figure("Delayed", |it| count(it.delayed)),
+        figure("Blocked", |it| count(it.blocked)),
         figure("Dead letters", |it| count(it.dead_letters)),
         figure("Oldest", |it| oldest(Totals::of([it]))),
         figure("Lost", |it| count(it.lost)),
@@ -141,12 +156,35 @@ fn partition_columns<'a>() -> Vec<Column<'a, QueuePartition>> {
     ]
 }
 
+fn advice(queue: &Queue, risks: &Risks) -> Markup {
+    html! {
+        @if let Some(warning) = retention_warning(&queue.group, &queue.partitions) {
+            p.warning { (show::with_code(&show::sentence(&warning))) }
+        }
+        @for risk in &risks.found { p.warning { (show::sentence(&risk.message)) " Run " (show::command(&risk.fix)) "." } }
+        @if let Some(why) = &risks.unchecked { p.quiet { "Not all configs were checked: " (why) } }
+        @for reason in queue.wait_reasons().iter().take(10) { p.quiet { "Waiting in " (show::with_code(reason)) "." } }
+    }
+}
+
+fn outcomes(queue: &Queue, pending: i64) -> Markup {
+    let Some(accounting) = Accounting::of(&queue.partitions) else {
+        return html! { p.quiet { (show::with_code(&show::sentence(NOT_COUNTED))) } };
+    };
+    let rows = html! {
+        @for (label, records) in accounting.rows(pending) { tr { td { (label) } td.num { (count(records)) } } }
+    };
+    show::table("Outcomes", &["Outcome", "#Records"], &rows, "")
+}
+
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.field("group");
     check_creates_nothing(client, name).await?;
-    let queue = describe_queue(client, name).await?;
+    let mut queue = describe_queue(client, name).await?;
     // The page is useful without the permission to describe configs.
     let configs = group_configs(client, name).await.unwrap_or_default();
+    queue.explain_assignments(&configs);
+    let risks = find_risks(client, name, &topics_of(&queue.partitions)).await;
     let dead_letter_topic = configs
         .get(DEAD_LETTER_TOPIC)
         .map(|it| &it.0)
@@ -180,6 +218,9 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
                 (stat("Dead letters", count(totals.dead_letters)))
                 (stat("Oldest", oldest(totals)))
             }
+            (advice(&queue, &risks))
+            h2 { "Outcomes" }
+            (outcomes(&queue, totals.pending))
             h2 { "Partitions" }
             (Table::fixed("Partitions", partition_columns()).render(shown, "The queue reads no topic."))
             (pager)

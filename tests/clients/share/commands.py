@@ -132,7 +132,8 @@ def figures_and_console(queue: Queue) -> None:
 
     (row,) = listed(queue)
     expect("the oldest record's age", AGE_MS <= row.pop("oldest_age_ms") < 2 * AGE_MS, True)
-    expect("the JSON list", row, {"group": queue.group, **figures})
+    wanted = figures | {"pending": 16, "accepted": 1, "dead_lettered": 2, "discarded": 0, "holds_retention": False}
+    expect("the JSON list", {name: row[name] for name in wanted}, wanted)
     texts = [str(value) for value in figures.values()]
     table = [line.split() for line in queue.ottla("queue", "list").splitlines()]
     expect("the list", [line[1:7] for line in table if line[:1] == [queue.group]], [texts])

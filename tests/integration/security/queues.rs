@@ -10,16 +10,17 @@ use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_protocol::messages::{
     AlterConfigsRequest, OttlaAcknowledgeRequest, OttlaDescribeQueuesRequest, alter_configs,
 };
-use ottla_state::access::Operation::{AlterConfigs, Describe, Read, Write};
+use ottla_state::access::Operation::{All, AlterConfigs, Describe, Read, Write};
 use ottla_state::access::Permission;
 use ottla_state::access::ResourceType::{Group, Topic};
 use serde_json::{Value, json};
 
-use crate::security::kit::{admin, until, user};
+use crate::security::kit::{admin, password, until, user};
 use crate::security::requests::{
     FETCH, OK, TOPIC, acl, add_user, allow, create_acls, fetch, set_config,
 };
 use crate::security::site::{SASL, Site};
+use crate::support::cli::command;
 use crate::support::client::Client;
 use crate::support::share::{self, GROUP, REJECT};
 
@@ -109,6 +110,29 @@ fn describe_queue() -> OttlaDescribeQueuesRequest {
     OttlaDescribeQueuesRequest {
         group_id: WORKERS.into(),
     }
+}
+
+#[test]
+fn create_warns_and_succeeds_if_acls_deny_the_default_dead_letter_topic() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut admin = admin(broker.address());
+    add_user(&mut admin, "ann");
+    allow(&mut admin, "ann", All, Group, SOURCE);
+    allow(&mut admin, "ann", All, Topic, SOURCE);
+
+    let mut create = command(
+        broker.address(),
+        &["queue", "create", SOURCE, "--user", "ann"],
+    );
+    create.args(["--security-protocol", "SASL_PLAINTEXT"]);
+    let output = create
+        .env("OTTLA_PASSWORD", password("ann"))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let warnings = String::from_utf8(output.stderr).unwrap();
+    assert!(warnings.contains("jobs.dead cannot be used"), "{warnings}");
 }
 
 #[test]
@@ -300,6 +324,7 @@ fn acknowledging_for_another_connection_needs_read_on_the_group_and_the_topic() 
             offset: 0,
             delivery_count: 1,
         }],
+        ..Default::default()
     };
     let (request, unknown) = (accept("m"), accept("other"));
     assert_eq!(

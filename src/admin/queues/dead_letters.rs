@@ -1,13 +1,13 @@
 //! Checks whether a topic can receive a queue's dead letters. The broker accepts any topic name in
 //! the group's configs, and applies these rules only when it writes a dead letter.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ottla_admin::queues::describe_queue;
-use ottla_admin::topics::latest_topic_configs;
 use ottla_client::Client;
-use ottla_command::value::{shell_quote, shown};
 use ottla_state::topic_config::DEAD_LETTER_ENABLE;
+
+use super::{describe_queue, quoted, topics_of};
+use crate::topics::latest_topic_configs;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DURABILITY: &str = "ottla.durability";
@@ -19,7 +19,15 @@ pub(super) const CONFIGS: [(&str, &str); 3] = [
     (DURABILITY, "fsync"),
 ];
 
+/// The configs that keep dead letters. A letter has the timestamp of its job, so any time limit
+/// could delete it at once.
+pub(super) const RETENTION: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
+
 type Configs = BTreeMap<String, String>;
+
+pub(super) fn default_topic(queue: &str) -> String {
+    format!("{queue}.dead")
+}
 
 fn uses_page_cache(configs: &Configs) -> bool {
     configs.get(DURABILITY).is_some_and(|it| it == "page-cache")
@@ -56,26 +64,20 @@ pub(super) fn problem(topic: &str, configs: &Configs, sources: &[Configs]) -> Op
     })
 }
 
-/// Warns if the group's dead letters cannot be written to `topic`. Checks that the user has no
+/// Returns why the group's dead letters cannot be written to `topic`. Checks that the user has no
 /// permission for are skipped.
-pub(super) async fn warn_if_unsuitable(client: &mut Client, group: &str, topic: &str) {
-    if let Some(problem) = find_problem(client, group, topic).await {
-        eprintln!("ottla: warning: {problem}. Until then, dead letters cannot be written.");
-    }
-}
-
-async fn find_problem(client: &mut Client, group: &str, topic: &str) -> Option<String> {
+pub async fn find_problem(client: &mut Client, group: &str, topic: &str) -> Option<String> {
     let Some(configs) = latest_topic_configs(client, topic).await.ok()? else {
-        let topic = shell_quote(&shown(topic));
+        let topic = quoted(topic);
         return Some(format!(
             "the dead-letter topic {topic} does not exist; run `ottla topic create {topic} \
-             --config {DEAD_LETTER_ENABLE}=true`"
+             --config {DEAD_LETTER_ENABLE}=true --config retention.ms=-1`"
         ));
     };
 
     let queue = describe_queue(client, group).await;
     let partitions = queue.map(|it| it.partitions).unwrap_or_default();
-    let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
+    let names = topics_of(&partitions);
     if names.contains(topic) {
         return Some(format!(
             "the dead-letter topic {topic} is a topic that the group reads; choose another one"

@@ -1,0 +1,68 @@
+//! The form that creates a queue.
+
+use maud::{Markup, html};
+use ottla_admin::configs::parse_value;
+use ottla_admin::queues::BACKOFF;
+use ottla_admin::queues::create::{NewQueue, create_queue};
+use ottla_client::Client;
+use ottla_command::connect::Failure;
+use ottla_command::value;
+use ottla_state::group_config::DEAD_LETTER_TOPIC;
+use ottla_state::topic_config::Values;
+
+use crate::dialog::dialog;
+use crate::page_request::{PageRequest, PageResult, done, link};
+use crate::show::{checkbox, input, sentence};
+
+pub(super) fn create_dialog(visit: &PageRequest) -> Markup {
+    let controls = html! {
+        p { "By default, retention of a new topic waits for the queue, and failed jobs are retried and then kept in the topic " code { "NAME.dead" } "." }
+        (input("Name", "group", "", ""))
+        (input("Topic", "topic", "", "the name of the queue"))
+        div.field-row {
+            (input("Partitions", "partitions", "", "default"))
+            (input("Back-off", "backoff", "", "1s"))
+        }
+        (checkbox("Discard failed jobs", "no_dead_letter", false))
+        (checkbox("Let retention delete unfinished jobs", "no_retention_hold", false))
+        button.primary { "Create" }
+    };
+    dialog(
+        "Create queue",
+        "primary",
+        visit.form("/queues/create", &[], &controls),
+    )
+}
+
+fn requested_queue(visit: &PageRequest) -> Result<NewQueue, Failure> {
+    let group = visit.read("group", value::group)?;
+    let topic = visit.read("topic", |it| {
+        value::topic(if it.is_empty() { &group } else { it })
+    })?;
+    let mut configs = Values::new();
+    if !visit.field("backoff").trim().is_empty() {
+        let backoff = visit.read("backoff", |it| parse_value(BACKOFF, it))?;
+        configs.insert(BACKOFF.to_owned(), backoff);
+    }
+    if visit.has("no_dead_letter") {
+        configs.insert(DEAD_LETTER_TOPIC.to_owned(), String::new());
+    }
+    Ok(NewQueue {
+        group,
+        topic,
+        partitions: visit.number("partitions")?,
+        configs,
+        holds_retention: !visit.has("no_retention_hold"),
+    })
+}
+
+pub(crate) async fn create(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let new = requested_queue(visit)?;
+    let created = create_queue(client, &new).await?;
+    let mut notices = vec![match created.existed {
+        true => format!("Queue {} already reads topic {}.", new.group, new.topic),
+        false => format!("Queue {} was created.", new.group),
+    }];
+    notices.extend(created.warnings.iter().map(|it| sentence(it)));
+    done(notices.join(" "), link("/queue", &[("group", &new.group)]))
+}
