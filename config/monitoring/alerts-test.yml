@@ -425,6 +425,39 @@ tests:
         eval_time: 155m
         exp_samples: []
 
+  - name: "OttlaQueueRecordsDiscarded: fires for an hour after a discard, but not for a failover or deleted records"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_queue_discarded_records{job="ottla", instance="a", group="failing", topic="t", cause="rejected"}', values: 0x79 5x80}
+      - {series: 'ottla_queue_discarded_records{job="ottla", instance="a", group="trimmed", topic="t", cause="deleted"}', values: 0x79 5x80}
+      - {series: 'ottla_queue_discarded_records{job="ottla", instance="a", group="moved", topic="t", cause="rejected"}', values: 7x79}
+      - {series: 'ottla_queue_discarded_records{job="ottla", instance="b", group="moved", topic="t", cause="rejected"}', values: _x80 7x80}
+    promql_expr_test:
+      - expr: &firing group by (job, group) (ALERTS{alertname="OttlaQueueRecordsDiscarded", alertstate="firing"})
+        eval_time: 83m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 91m
+        exp_samples:
+          - {labels: '{job="ottla", group="failing"}', value: 1}
+      - expr: *firing
+        eval_time: 141m
+        exp_samples: []
+
+  - name: "OttlaQueueHoldsRetention: fires for an abandoned group, but not for one that catches up"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_queue_holds_retention{job="ottla", instance="a", group="abandoned", topic="t"}', values: 1x70}
+      - {series: 'ottla_queue_holds_retention{job="ottla", instance="a", group="busy", topic="t"}', values: 1x50 0x20}
+    promql_expr_test:
+      - expr: &firing group by (job, group) (ALERTS{alertname="OttlaQueueHoldsRetention", alertstate="firing"})
+        eval_time: 59m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 61m
+        exp_samples:
+          - {labels: '{job="ottla", group="abandoned"}', value: 1}
+
   - name: "OttlaQueueLookAheadFull: fires if the look-ahead stays full, but not for a burst"
     interval: 1m
     input_series:

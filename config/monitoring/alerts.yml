@@ -283,13 +283,36 @@ groups:
           description: Retention or a DeleteRecords request removed records that the group had not finished.
           action: Add workers, lengthen the topic's retention, or set `ottla.retention.wait.for.queues`. If the group is no longer used, remove it with `ottla group delete`.
 
+      - alert: OttlaQueueRecordsDiscarded
+        # A running total, as in the previous alert, which covers the deleted records.
+        expr: |
+          sum by (job, group, topic, cause) (ottla_queue_discarded_records{cause!="deleted"}) - (
+            sum by (job, group, topic, cause) (ottla_queue_discarded_records offset 1h)
+            or sum by (job, group, topic, cause) (ottla_queue_discarded_records) * 0
+          ) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} of {{ $labels.job }} has discarded {{ $value | humanize }} records of {{ $labels.topic }} within an hour ({{ $labels.cause }})"
+          description: Records failed or expired in a group without a dead-letter topic, or compaction removed them before they were finished.
+          action: Run `ottla queue describe`, which names the configs that lose records and the commands that fix them.
+
+      - alert: OttlaQueueHoldsRetention
+        expr: max by (job, group, topic) (ottla_queue_holds_retention) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} of {{ $labels.job }} holds back the retention of {{ $labels.topic }}"
+          description: The group has unfinished records that are older than `retention.ms`. The topic grows until they are finished.
+          action: Run `ottla queue describe`, and start or fix the workers. If the group is no longer used, remove it with `ottla group delete`.
+
       - alert: OttlaQueueLookAheadFull
         expr: max by (job, group, topic) (ottla_queue_look_ahead_full) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Share group {{ $labels.group }} of {{ $labels.job }} cannot look further ahead in {{ $labels.topic }}"
-          description: In one partition, 100,000 records are delayed or are waiting for an earlier record with the same key. Later records are not delivered, even to idle workers.
+          description: More records are delayed or are waiting for an earlier record with the same key than `queues.waiting_records` allows. Later records are not delivered, even to idle workers.
           action: Run `ottla queue describe`. Fix the failing or slow key, or move records that are scheduled far ahead to a topic of their own.
 
   - name: ottla-schemas

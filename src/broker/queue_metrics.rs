@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use ottla_controller::ControllerHandle;
-use ottla_metrics::{Metrics, QueueStats, QueueStatsByName};
+use ottla_metrics::{Metrics, QueueOutcomeStats, QueueStats, QueueStatsByName};
 use ottla_protocol::value::Text;
 use ottla_queue::Queues;
 use ottla_replica::ReplicaSet;
 use ottla_rpc::queue_calls::QueueStatus;
 use ottla_state::metadata::PartitionScope;
+use ottla_state::queues::Outcome;
 
 use crate::partitions::Partitions;
 
@@ -57,12 +58,24 @@ impl QueueMetricsCollector {
             all.extend(stats.and_then(|stats| Some((group, controller.topic_name(topic)?, stats))));
         }
 
-        all.sort_by_key(|(.., it)| !(it.is_blocked || it.is_look_ahead_full || it.lost > 0));
+        all.sort_by_key(|(.., it)| (!has_problem(it), !has_discards(it)));
         let exported = all.into_iter().take(MAX_EXPORTED_PAIRS);
         let labeled =
             exported.map(|(group, topic, stats)| ((group.to_string(), topic.to_string()), stats));
         metrics.show_queues(labeled.collect::<QueueStatsByName>());
     }
+}
+
+fn has_problem(stats: &QueueStats) -> bool {
+    stats.is_blocked || stats.is_look_ahead_full || stats.holds_retention || stats.lost > 0
+}
+
+fn has_discards(stats: &QueueStats) -> bool {
+    stats
+        .outcomes
+        .iter()
+        .flatten()
+        .any(|it| it.is_discard && it.records > 0)
 }
 
 fn add(stats: &mut QueueStats, status: &QueueStatus) {
@@ -76,4 +89,20 @@ fn add(stats: &mut QueueStats, status: &QueueStatus) {
     stats.oldest_age_ms = stats.oldest_age_ms.max(status.oldest_age_ms.unwrap_or(0));
     stats.dead_letters += status.dead_letters;
     stats.lost += status.lost;
+    stats.pending += status.lag.max(0);
+    stats.blocked += status.blocked;
+    stats.waiting_partitions += i64::from(status.wait_reason.is_some());
+    stats.holds_retention |= status.holds_retention;
+
+    if !status.outcomes.is_empty() {
+        let zero = |it: Outcome| QueueOutcomeStats {
+            name: it.name(),
+            is_discard: it.is_discard(),
+            records: 0,
+        };
+        let sums = stats.outcomes.get_or_insert_with(|| Outcome::ALL.map(zero));
+        for (sum, records) in sums.iter_mut().zip(&status.outcomes) {
+            sum.records += records;
+        }
+    }
 }

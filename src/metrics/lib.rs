@@ -46,7 +46,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Registry, Unit};
-pub use queues::{QueueStats, QueueStatsByName};
+pub use queues::{QueueOutcomeStats, QueueStats, QueueStatsByName};
 pub use racks::RackMetrics;
 pub use resources::{DiskStats, MetricsOrigin, ProcessStats};
 pub use security::SecurityMetrics;

@@ -31,6 +31,27 @@ pub struct QueueStats {
     pub dead_letters: i64,
     /// The total number of records that were deleted before they were finished.
     pub lost: i64,
+    /// All unfinished records.
+    pub pending: i64,
+    /// The records that are known to wait for an earlier record of their key.
+    pub blocked: i64,
+    /// The partitions in which an idle member would get none of the unfinished records.
+    pub waiting_partitions: i64,
+    /// Whether the group keeps records that `retention.ms` would otherwise delete.
+    pub holds_retention: bool,
+    /// The finished records by outcome, or `None` if the cluster does not count them.
+    pub outcomes: Option<[QueueOutcomeStats; 10]>,
+}
+
+/// The records that a share group has finished in one way since its start or last reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueOutcomeStats {
+    /// The outcome's name.
+    pub name: &'static str,
+    /// Whether the records ended without an accept or a dead letter.
+    pub is_discard: bool,
+    /// The number of records.
+    pub records: i64,
 }
 
 /// The statistics by group and topic.
@@ -53,7 +74,7 @@ type Definition = (
     fn(&QueueStats) -> i64,
 );
 
-const METRICS: [Definition; 9] = [
+const METRICS: [Definition; 13] = [
     (
         "queue_waiting",
         "Records that a share group has yet to deliver",
@@ -108,6 +129,46 @@ const METRICS: [Definition; 9] = [
         Some("records"),
         |it| it.lost,
     ),
+    (
+        "queue_pending",
+        "Records that a share group has not finished",
+        Some("records"),
+        |it| it.pending,
+    ),
+    (
+        "queue_blocked",
+        "Records known to wait for an earlier record of their key",
+        Some("records"),
+        |it| it.blocked,
+    ),
+    (
+        "queue_waiting_partitions",
+        "Partitions in which an idle member would get none of the unfinished records",
+        None,
+        |it| it.waiting_partitions,
+    ),
+    (
+        "queue_holds_retention",
+        "1 if a share group keeps records that retention would otherwise delete",
+        None,
+        |it| it.holds_retention.into(),
+    ),
+];
+
+/// The name, help text and label of each metric of outcomes, and whether it has the discards.
+const OUTCOME_METRICS: [(&str, &str, &str, bool); 2] = [
+    (
+        "queue_settled",
+        "Records accepted, dead-lettered or skipped since a share group's start or last reset",
+        "outcome",
+        false,
+    ),
+    (
+        "queue_discarded",
+        "Records discarded since a share group's start or last reset",
+        "cause",
+        true,
+    ),
 ];
 
 impl Collector for QueueCollector {
@@ -120,6 +181,23 @@ impl Collector for QueueCollector {
             for ((group, topic), stats) in stats.iter() {
                 let labels = [("group", group.as_str()), ("topic", topic.as_str())];
                 ConstGauge::new(value(stats)).encode(family.encode_family(&labels)?)?;
+            }
+        }
+
+        let unit = Unit::Other("records".to_owned());
+        for (name, help, label, is_discard) in OUTCOME_METRICS {
+            let mut family =
+                encoder.encode_descriptor(name, help, Some(&unit), MetricType::Gauge)?;
+            for ((group, topic), stats) in stats.iter() {
+                let outcomes = stats.outcomes.iter().flatten();
+                for it in outcomes.filter(|it| it.is_discard == is_discard) {
+                    let labels = [
+                        ("group", group.as_str()),
+                        ("topic", topic.as_str()),
+                        (label, it.name),
+                    ];
+                    ConstGauge::new(it.records).encode(family.encode_family(&labels)?)?;
+                }
             }
         }
         Ok(())
