@@ -20,6 +20,11 @@ use super::plan::{DataRoot, Plan};
 /// is blocked.
 const EVENTS_MAX: usize = 256;
 
+/// The variable for `queues.drain_timeout_ms`.
+const DRAIN_TIMEOUT: &str = "OTTLA_QUEUES_DRAIN_TIMEOUT_MS";
+/// With the usual default, a broker that waits for a busy worker would be killed while it stops.
+const DRAIN_TIMEOUT_MS: &str = "2000";
+
 /// An event from a broker process.
 pub(super) enum Event {
     Ready {
@@ -149,6 +154,9 @@ impl Brokers {
             &mut environment,
             broker.ready_line.as_deref().unwrap_or_default(),
         );
+        if std::env::var_os(DRAIN_TIMEOUT).is_none() {
+            environment.push((DRAIN_TIMEOUT, DRAIN_TIMEOUT_MS.to_owned()));
+        }
         let process = Command::new(&self.program)
             .args(["serve", "--end-with", &std::process::id().to_string()])
             .env("OTTLA_KAFKA_ADVERTISE", "")

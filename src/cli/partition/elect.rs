@@ -1,5 +1,7 @@
 //! `ottla partition elect-leaders`.
 
+use std::time::Duration;
+
 use ottla_admin::outcome::{Outcome, check};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::{Connect, Failure, print_text};
@@ -11,6 +13,9 @@ use super::layout::Partitions;
 use super::selection::{Selection, TopicPartition, by_topic, partition_count};
 
 const PREFERRED: i8 = 0;
+/// How much longer than other requests an election may take. A leader first waits for the workers
+/// of its queues, and this exceeds the highest `queues.drain_timeout_ms`.
+const DRAIN_ALLOWANCE: Duration = Duration::from_secs(60);
 
 /// Run a preferred leader election: make the first replica of each partition its leader.
 ///
@@ -71,7 +76,8 @@ pub(super) async fn elect_preferred(
         topic_partitions: topics,
         ..Default::default()
     };
-    let response = client.call_any(&request).await?;
+    let timeout = client.timeout().saturating_add(DRAIN_ALLOWANCE);
+    let response = client.any().await?.call(&request, timeout).await?;
     ClientError::check("electing leaders", response.error_code, None)?;
 
     let mut results = Vec::new();

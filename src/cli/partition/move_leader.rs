@@ -4,7 +4,7 @@ use ottla_admin::outcome::check;
 use ottla_client::{Client, RETRY_PAUSE};
 use ottla_command::connect::{Connect, Failure, print_text};
 use ottla_command::value;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Duration, Instant, sleep};
 
 use super::elect::elect_preferred;
 use super::layout::{Brokers, Partitions, alter_reassignments, list_reassignments};
@@ -120,9 +120,16 @@ async fn wait_for_leader(
     partition: &TopicPartition,
     to: i32,
 ) -> Result<(), Failure> {
-    let deadline = Instant::now() + client.timeout();
+    let mut deadline = Instant::now() + client.timeout();
+    let mut longest_election = Duration::ZERO;
     while Instant::now() < deadline {
+        let started = Instant::now();
         elect_preferred(client, Some(vec![partition])).await?;
+        // One election may wait for the workers of a queue, which does not count as a timeout.
+        let elapsed = started.elapsed();
+        deadline += elapsed.saturating_sub(longest_election);
+        longest_election = longest_election.max(elapsed);
+
         let partitions = Partitions::fetch(client, [&*partition.topic]).await?;
         if partitions.get(partition)?.leader == to {
             return Ok(());
