@@ -19,7 +19,7 @@ use ottla_log::disk::Lane;
 use ottla_metrics::{Metrics, MetricsOrigin};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_queue::Queues;
+use ottla_queue::{QueueSettings, Queues};
 use ottla_raft::liveness::Timing;
 use ottla_raft::{Node, Peers};
 use ottla_rpc::Peer;
@@ -137,8 +137,14 @@ impl BrokerComponents {
         let reassignment = port
             .map(|_| Reassignment::new(&node, config, &controller, &replicas, &metrics, &env.disk));
         let coordinators = Arc::new(GroupCoordinators::new(env.tamper.clone()));
-        let sessions = usize::try_from(config.queues.sessions).expect("a u32 fits in usize");
-        let queues = Queues::new(&controller, &node, &replicas, &env.clock, sessions);
+        let count = |number: u32| usize::try_from(number).expect("a u32 fits in usize");
+        let settings = QueueSettings {
+            sessions_max: count(config.queues.sessions),
+            spans_max: count(config.queues.waiting_records),
+            drain_timeout: std::time::Duration::from_millis(config.queues.drain_timeout_ms.into()),
+        };
+        let queues = Queues::new(&controller, &node, &replicas, &env.clock, settings);
+        node.on_transfer(Arc::<Queues>::downgrade(&queues));
         tasks.spawn(Arc::clone(&queues).run());
         let bucket = store.map(|store| Bucket::new(store, &home.identity.cluster_id));
         let archive = Archiver::new(Environment {

@@ -277,9 +277,12 @@ impl Broker {
         // no other replica.
         audit::drain(&self.parts.security).await;
         self.parts.partitions.node.prepare_to_stop();
-        if let Some(reassignment) = &self.parts.reassignment {
-            reassignment.transfer_all_leaderships().await;
-        }
+        let transfer = async {
+            if let Some(reassignment) = &self.parts.reassignment {
+                reassignment.transfer_all_leaderships().await;
+            }
+        };
+        futures::future::join(self.parts.partitions.queues.stop(), transfer).await;
 
         self.stop.send_replace(true);
         // Stop the coordinators first. Otherwise, group members waiting for a rebalance would keep

@@ -9,11 +9,30 @@ use crate::error::QueueError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AckType {
-    /// The record was processed, or the offset has no record.
+    /// The offset has no record.
+    Gap,
     Accept,
-    Release,
+    /// With the delay in milliseconds, if the holder chose one.
+    Release(Option<i64>),
     Reject,
     Renew,
+    /// No worker has seen the record, so its delivery is not counted.
+    Undo,
+}
+
+impl AckType {
+    /// Parses one of Kafka's acknowledge types.
+    pub(crate) fn parse(code: i8, may_renew: bool) -> Result<Self, QueueError> {
+        match code {
+            0 => Ok(Self::Gap),
+            1 => Ok(Self::Accept),
+            2 => Ok(Self::Release(None)),
+            3 => Ok(Self::Reject),
+            4 if may_renew => Ok(Self::Renew),
+            4 => Err(invalid("Renewing a lock needs IsRenewAck.")),
+            _ => Err(invalid("Unknown acknowledge type.")),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +44,7 @@ pub(crate) struct Acknowledgement {
 /// The maximum number of ranges. A member cannot hold more records than this.
 const RANGES_MAX: usize = 50_000;
 
-fn invalid(message: &str) -> QueueError {
+pub(crate) fn invalid(message: &str) -> QueueError {
     QueueError::new(ErrorCode::INVALID_REQUEST, message)
 }
 
@@ -59,14 +78,7 @@ pub(crate) fn parse(
         previous_last = last;
 
         for (offset, code) in (first..=last).zip(types) {
-            let kind = match code {
-                0 | 1 => AckType::Accept,
-                2 => AckType::Release,
-                3 => AckType::Reject,
-                4 if may_renew => AckType::Renew,
-                4 => return Err(invalid("Renewing a lock needs IsRenewAck.")),
-                _ => return Err(invalid("Unknown acknowledge type.")),
-            };
+            let kind = AckType::parse(*code, may_renew)?;
             let end = 1 + if types.len() == 1 { last } else { offset };
             match parsed.last_mut() {
                 Some(last) if last.kind == kind && last.offsets.end == offset => {

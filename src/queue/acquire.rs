@@ -10,13 +10,13 @@ use ottla_protocol::value::Text;
 use ottla_replica::watermarks::Watermarks;
 use ottla_replica::{ReadLimit, RepairWait};
 
-use crate::batches::read_batch;
-use crate::delivery::{AcquireLimits, AcquiredRange, Acquisition};
+use crate::batches::{decode, read_batch, split_batches};
+use crate::delivery::{AcquireLimits, AcquiredRange, Acquisition, Fetcher};
 use crate::error::QueueError;
 use crate::mailbox::Mailbox;
 use crate::partition::{GroupAccess, PartitionQueues};
 use crate::scan::Scan;
-use crate::window::{BatchRef, MemberId};
+use crate::span::BatchRef;
 
 /// The number of scans after which a fetch acquires what is ready.
 const SCANS_PER_FETCH: usize = 8;
@@ -45,6 +45,8 @@ pub struct AcquiredBatches {
     pub ranges: Vec<AcquiredRange>,
     /// The batches that contain the ranges.
     pub slices: Vec<Bytes>,
+    /// Whether this is a record's last delivery, which must be alone in its response.
+    pub is_last_delivery: bool,
 }
 
 impl AcquiredBatches {
@@ -65,6 +67,8 @@ pub(crate) enum AcquireOutcome {
     Parked,
     /// The member holds its fair share.
     AtLimit,
+    /// The next record has one delivery left.
+    NeedsIsolation,
     /// More of the log must be scanned, or the group must be loaded again.
     Again,
 }
@@ -97,7 +101,7 @@ impl PartitionQueues {
             (it.can_scan() && is_needed(&it)).then(|| {
                 (
                     Arc::clone(&group.scanning),
-                    group.generation,
+                    (group.generation, delivery.rescans()),
                     it.marks,
                     scan,
                 )
@@ -107,7 +111,8 @@ impl PartitionQueues {
             return Ok(ScanOutcome::NotNeeded);
         };
         let _turn = scanning.lock().await;
-        let Some((_, generation, marks, scan)) = self.with_group(name, plan).flatten() else {
+        let Some((_, (generation, rescans), marks, scan)) = self.with_group(name, plan).flatten()
+        else {
             return Ok(ScanOutcome::NotNeeded);
         };
 
@@ -121,7 +126,11 @@ impl PartitionQueues {
             return Err(QueueError::new(ErrorCode::KAFKA_STORAGE_ERROR, why));
         }
         self.with_generation(name, generation, |it| {
-            it.group.delivery.add_scanned(scanned, it.now)
+            if it.group.delivery.rescans() == rescans {
+                self.with_stored(name, |stored| {
+                    it.group.delivery.add_scanned(scanned, stored, it.now)
+                });
+            }
         });
         Ok(ScanOutcome::Scanned)
     }
@@ -130,13 +139,13 @@ impl PartitionQueues {
     pub(crate) async fn acquire(
         &self,
         name: &Text,
-        member: MemberId,
+        fetcher: Fetcher,
         mailbox: &Arc<Mailbox>,
-        limits: FetchLimits,
+        mut limits: FetchLimits,
     ) -> Result<AcquireOutcome, QueueError> {
         let is_short = |it: &GroupAccess<'_>| {
             let delivery = &it.group.delivery;
-            delivery.counts().ready < delivery.ready_target(member, limits.records)
+            delivery.counts().ready < delivery.lock_allowance(fetcher).min(limits.records)
         };
         let mut last_scan = ScanOutcome::NotNeeded;
         for _ in 0..SCANS_PER_FETCH {
@@ -163,10 +172,18 @@ impl PartitionQueues {
                 is_exact,
                 range_records,
             };
-            access.group.delivery.join(member);
-            let acquisition = access.group.delivery.acquire(member, limits, access.now);
+            access.group.delivery.join(fetcher);
+            let acquisition = match access.is_draining {
+                true => Acquisition::default(),
+                false => access.group.delivery.acquire(fetcher, limits, access.now),
+            };
             if !acquisition.ranges.is_empty() {
-                return Ok((acquisition, access.group.generation, access.marks));
+                return Ok((
+                    acquisition,
+                    access.group.generation,
+                    access.group.compactions,
+                    access.marks,
+                ));
             }
             let delivery = &access.group.delivery;
             let is_loading = last_scan == ScanOutcome::Loading && delivery.counts().ready == 0;
@@ -180,36 +197,75 @@ impl PartitionQueues {
                 }
                 waiters.push_back(Arc::downgrade(mailbox));
                 Err(AcquireOutcome::Parked)
-            } else if delivery.counts().ready == 0 && delivery.lock_allowance(member) > 0 {
+            } else if delivery.counts().ready == 0 && delivery.lock_allowance(fetcher) > 0 {
                 Err(AcquireOutcome::Again)
+            } else if !fetcher.is_isolated && delivery.needs_isolation() {
+                Err(AcquireOutcome::NeedsIsolation)
             } else {
                 Err(AcquireOutcome::AtLimit)
             }
         });
-        let (acquisition, generation, marks) = match attempt.unwrap_or(Err(AcquireOutcome::Again)) {
-            Ok(acquired) => acquired,
-            Err(outcome) => {
-                if matches!(outcome, AcquireOutcome::AtLimit) {
-                    self.wake_waiter(name);
+        let (acquisition, generation, scanned_at, marks) =
+            match attempt.unwrap_or(Err(AcquireOutcome::Again)) {
+                Ok(acquired) => acquired,
+                Err(outcome) => {
+                    if matches!(outcome, AcquireOutcome::AtLimit) {
+                        self.wake_waiter(name);
+                    }
+                    return Ok(outcome);
                 }
-                return Ok(outcome);
-            }
-        };
+            };
         self.wake_waiter(name);
 
-        match Box::pin(self.read_acquired(&acquisition, marks, limits)).await {
-            Ok(slices) => Ok(AcquireOutcome::Acquired(AcquiredBatches {
-                ranges: acquisition.ranges,
-                slices,
-            })),
-            Err(error) => {
-                self.with_generation(name, generation, |it| {
-                    it.group.delivery.cancel(member, &acquisition.ranges)
-                });
-                self.wake_waiter(name);
-                Err(error)
+        // Compaction may have removed records since the scan, and only a copy can be checked.
+        let compactions = self.compactions();
+        limits.is_copied |= compactions != scanned_at;
+        let read = Box::pin(async {
+            let slices = self.read_acquired(&acquisition, marks, limits).await?;
+            let is_complete = self.compactions() == scanned_at
+                || (limits.is_copied && self.contains(&slices, &acquisition.ranges).await?);
+            Ok(is_complete.then_some(slices))
+        });
+        let failure = match read.await {
+            Ok(Some(slices)) => {
+                return Ok(AcquireOutcome::Acquired(AcquiredBatches {
+                    ranges: acquisition.ranges,
+                    slices,
+                    is_last_delivery: acquisition.is_last_delivery,
+                }));
+            }
+            incomplete => incomplete.err(),
+        };
+        self.with_generation(name, generation, |GroupAccess { group, now, .. }| {
+            group
+                .delivery
+                .cancel(fetcher.holder, &acquisition.ranges, now);
+            if failure.is_none() && group.compactions == scanned_at {
+                group.compactions = self.compactions();
+                group.delivery.rescan();
+            }
+        });
+        self.wake_waiter(name);
+        failure.map_or(Ok(AcquireOutcome::Again), Err)
+    }
+
+    /// Returns whether copied batches have a record at every offset of `ranges`.
+    async fn contains(
+        &self,
+        slices: &[Bytes],
+        ranges: &[AcquiredRange],
+    ) -> Result<bool, QueueError> {
+        let wanted: Vec<i64> = ranges.iter().flat_map(|it| it.offsets.clone()).collect();
+        let mut wanted = wanted.into_iter().peekable();
+        for (header, bytes) in split_batches(slices.to_vec()) {
+            let offsets = header.base_offset..header.next_offset();
+            if i64::from(header.record_count) == offsets.end - offsets.start {
+                while wanted.next_if(|it| offsets.contains(it)).is_some() {}
+            } else if let Some(decoded) = decode(&self.replica, header, bytes).await? {
+                while wanted.next_if(|it| decoded.contains(*it)).is_some() {}
             }
         }
+        Ok(wanted.next().is_none())
     }
 
     async fn read_acquired(

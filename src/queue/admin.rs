@@ -164,4 +164,12 @@ impl QueueHandler for Queues {
     ) -> BoxFuture<'_, Result<(), ErrorCode>> {
         Box::pin(self.environment.append_here(partition, batch))
     }
+
+    fn reserve_member(&self, group: Text, member: Text, by: BrokerId) -> bool {
+        self.add_reservation(&group, &member, by)
+    }
+
+    fn reserves_member(&self, group: Text, member: Text) -> bool {
+        self.is_isolating(&group, &member)
+    }
 }

@@ -76,6 +76,10 @@ impl DecodedBatch {
         })
     }
 
+    pub(crate) fn contains(&self, offset: i64) -> bool {
+        self.encoded(offset..offset + 1).next().is_some()
+    }
+
     /// Iterates over the records in `offsets`. A record with malformed headers is `None`.
     pub(crate) fn records(
         &self,
@@ -135,6 +139,21 @@ pub(crate) async fn read_batch(
         .await?)
 }
 
+/// Decodes a batch. Returns `None` if its records cannot be parsed.
+pub(crate) async fn decode(
+    replica: &Replica,
+    header: BatchHeader,
+    batch: Bytes,
+) -> Result<Option<Arc<DecodedBatch>>, QueueError> {
+    let is_cheap = batch.len() <= INLINE_BYTES_MAX
+        && header.compression().is_ok_and(|it| it == Compression::None);
+    let decode = move || DecodedBatch::new(header, &batch).map(Arc::new);
+    match is_cheap {
+        true => Ok(decode()),
+        false => Ok(on_disk(&replica.log().disk(), Lane::Read, decode).await?),
+    }
+}
+
 /// The most recently decoded batches of a partition, which all its groups share.
 #[derive(Debug, Default)]
 pub(crate) struct BatchCache(Mutex<VecDeque<Arc<DecodedBatch>>>);
@@ -153,7 +172,7 @@ impl BatchCache {
         *self.0.lock() = VecDeque::new();
     }
 
-    /// Decodes a batch. Returns `None` if its records cannot be parsed.
+    /// Like [`decode`], through the cache.
     pub(crate) async fn decode(
         &self,
         replica: &Replica,
@@ -163,14 +182,7 @@ impl BatchCache {
         if let Some(cached) = self.find(|it| *it == header) {
             return Ok(Some(cached));
         }
-        let is_cheap = batch.len() <= INLINE_BYTES_MAX
-            && header.compression().is_ok_and(|it| it == Compression::None);
-        let decode = move || DecodedBatch::new(header, &batch).map(Arc::new);
-        let decoded = match is_cheap {
-            true => decode(),
-            false => on_disk(&replica.log().disk(), Lane::Read, decode).await?,
-        };
-
+        let decoded = decode(replica, header, batch).await?;
         if let Some(decoded) = decoded.as_ref().filter(|it| it.index.len() > 1) {
             let mut cache = self.0.lock();
             let mut bytes = decoded.bytes() + cache.iter().map(|it| it.bytes()).sum::<usize>();

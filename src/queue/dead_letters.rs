@@ -7,18 +7,18 @@ use bytes::Bytes;
 use ottla_base::ids::{PartitionId, PartitionIndex};
 use ottla_protocol::batch::BATCH_BYTES_MAX;
 use ottla_protocol::compression::Compression;
-use ottla_protocol::extension::{DEAD_LETTER_HEADER_PREFIX, REDRIVE_GROUP_HEADER};
+use ottla_protocol::extension::{DEAD_LETTER_HEADER_PREFIX, REDRIVE_HEADER_PREFIX};
 use ottla_protocol::record::{BatchBuilder, Header, Record};
 use ottla_protocol::value::Text;
 use ottla_state::access::{Client, Operation, ResourceType};
 use ottla_state::metadata::ClusterMetadata;
-use ottla_state::queues::DeadLetterCause;
+use ottla_state::queues::{DeadLetterCause, Outcome};
 use ottla_state::topic_config::Durability;
 
 use crate::acquire::ScanOutcome;
 use crate::error::QueueError;
 use crate::partition::{GroupAccess, PartitionQueues};
-use crate::window::{Phase, Span};
+use crate::span::{Phase, Span};
 
 /// A batch of dead letters accepts no more records once it has this size.
 const BATCH_BYTES: usize = 512 << 10;
@@ -44,8 +44,8 @@ pub(crate) async fn write_dead_letters(partition: &PartitionQueues, name: Text, 
             let before = group.letter_problem.take().map(|(problem, _)| problem);
             match outcome {
                 Ok(written) => {
-                    for (offsets, has_letters) in written {
-                        group.delivery.finish_dead(offsets, has_letters);
+                    for (offsets, outcome) in written {
+                        group.delivery.finish_dead(offsets, outcome);
                     }
                     None
                 }
@@ -60,11 +60,11 @@ pub(crate) async fn write_dead_letters(partition: &PartitionQueues, name: Text, 
     }
 }
 
-/// Returns the finished ranges, each with whether its records have letters.
+/// Returns the finished ranges, each with its outcome unless there is no dead-letter topic.
 async fn write_batch(
     partition: &PartitionQueues,
     name: &Text,
-) -> Result<Vec<(Range<i64>, bool)>, String> {
+) -> Result<Vec<(Range<i64>, Option<Outcome>)>, String> {
     let unreadable = |error: QueueError| format!("the records cannot be read: {}", error.message);
     // After a leader change, the records may be beyond what members have fetched.
     let needs_scan = |it: &GroupAccess<'_>| it.group.delivery.counts().dead == 0;
@@ -103,7 +103,7 @@ async fn write_batch(
         destination = find()?;
     }
     let Some(destination) = destination else {
-        return Ok(spans.iter().map(|span| (span.offsets(), false)).collect());
+        return Ok(spans.iter().map(|span| (span.offsets(), None)).collect());
     };
 
     let (mut builder, mut finished) = (BatchBuilder::new(Compression::None), Vec::new());
@@ -125,7 +125,10 @@ async fn write_batch(
                     .next()
                     .map(|(_, record)| record)
             });
-            finished.push((offset..offset + 1, record.is_some()));
+            let outcome = record
+                .as_ref()
+                .map_or(Outcome::Compacted, |_| Outcome::DeadLettered);
+            finished.push((offset..offset + 1, Some(outcome)));
             if let Some(record) = record {
                 let empty = || Record {
                     offset,
@@ -134,12 +137,15 @@ async fn write_batch(
                     value: None,
                     headers: Vec::new(),
                 };
-                builder.push_record(&destination.letter(
-                    record.unwrap_or_else(empty),
-                    name,
-                    partition.id(),
-                    span,
-                ));
+                let mut letter =
+                    destination.letter(record.unwrap_or_else(empty), name, partition.id(), span);
+                let reason = partition.with_stored(name, |it| it.reasons.get(&offset).cloned());
+                letter.headers.extend(
+                    reason
+                        .flatten()
+                        .map(|it| origin_header(("reason", it.to_string()))),
+                );
+                builder.push_record(&letter);
             }
         }
     }
@@ -256,7 +262,7 @@ impl Destination {
         // Other groups that read the dead-letter topic would skip the letter.
         record
             .headers
-            .retain(|header| header.key != REDRIVE_GROUP_HEADER.as_bytes());
+            .retain(|header| !header.key.starts_with(REDRIVE_HEADER_PREFIX.as_bytes()));
         let message = match span.phase {
             Phase::Dead(DeadLetterCause::DeliveryLimit) => "The delivery count limit was reached.",
             Phase::Dead(DeadLetterCause::Expired) => "The record expired.",
@@ -274,10 +280,14 @@ impl Destination {
             ("delivery.count", span.deliveries.to_string()),
             ("message", message.to_owned()),
         ];
-        record.headers.extend(origin.map(|(name, value)| Header {
-            key: Bytes::from(format!("{DEAD_LETTER_HEADER_PREFIX}{name}")),
-            value: Some(Bytes::from(value)),
-        }));
+        record.headers.extend(origin.map(origin_header));
         record
+    }
+}
+
+fn origin_header((name, value): (&str, String)) -> Header {
+    Header {
+        key: Bytes::from(format!("{DEAD_LETTER_HEADER_PREFIX}{name}")),
+        value: Some(Bytes::from(value)),
     }
 }

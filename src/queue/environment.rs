@@ -1,12 +1,12 @@
 //! The parts of the broker that the share groups of all partitions use.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use bytes::Bytes;
 use ottla_base::clock::Clock;
-use ottla_base::ids::{BrokerId, PartitionId};
+use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
 use ottla_controller::handle::ControllerHandle;
 use ottla_protocol::batch::check_client_header;
 use ottla_protocol::error_code::ErrorCode;
@@ -15,19 +15,29 @@ use ottla_raft::Node;
 use ottla_replica::{AppendWaitResult, ReplicaSet};
 use ottla_rpc::queue_calls::{self, APPEND_TIMEOUT};
 use ottla_state::group_config::GroupConfig;
+use ottla_state::metadata::ClusterVersion;
 use ottla_state::shard::{Moment, Now};
 use tokio::time::{Duration, Instant};
 
 use crate::delivery::SCAN_SPANS;
 use crate::error::QueueError;
 
-/// The maximum number of spans of one group on one partition.
-const LOOK_AHEAD: usize = 100_000;
-/// The same limit while the broker has `BROKER_SPANS_MAX` spans, or the partition has stored
-/// `PARTITION_RUNS_MAX` runs. Groups without a backlog of waiting records stay below it.
-const REDUCED_LOOK_AHEAD: usize = 3 * SCAN_SPANS;
-const BROKER_SPANS_MAX: usize = 2_000_000;
-const PARTITION_RUNS_MAX: usize = 500_000;
+/// The maximum number of spans of one group on one partition, while the broker or the partition is
+/// at its limit. Groups without a backlog of waiting records stay below it.
+const REDUCED_LOOK_AHEAD: usize = 10 * SCAN_SPANS;
+/// Bounds the replicated state of a partition, which each checkpoint writes.
+const PARTITION_RUNS_MAX: usize = 2_000_000;
+
+/// The broker's settings for share groups.
+#[derive(Clone, Copy, Debug)]
+pub struct QueueSettings {
+    /// `queues.sessions`.
+    pub sessions_max: usize,
+    /// `queues.waiting_records`.
+    pub spans_max: usize,
+    /// `queues.drain_timeout_ms`.
+    pub drain_timeout: Duration,
+}
 
 /// A group's current subscription and configs, from the controller.
 pub(crate) struct GroupView {
@@ -36,6 +46,10 @@ pub(crate) struct GroupView {
     /// Whether the partition was added after the group subscribed.
     pub(crate) is_new_partition: bool,
     pub(crate) config: Arc<GroupConfig>,
+    /// The version of the cluster metadata.
+    pub(crate) version: RaftIndex,
+    /// Whether the cluster has [`ClusterVersion::QUEUE_OUTCOMES`].
+    pub(crate) counts_outcomes: bool,
 }
 
 pub(crate) struct Environment {
@@ -46,6 +60,9 @@ pub(crate) struct Environment {
     pub(crate) began: Instant,
     /// The number of spans of all groups on this broker.
     pub(crate) spans: AtomicUsize,
+    pub(crate) settings: QueueSettings,
+    /// Set when the broker begins to stop, after which it delivers no records.
+    pub(crate) is_stopping: AtomicBool,
 }
 
 impl Environment {
@@ -69,9 +86,10 @@ impl Environment {
 
     /// Returns the maximum number of spans for a group on a partition with this many stored runs.
     pub(crate) fn look_ahead(&self, stored_runs: usize) -> usize {
-        match self.spans.load(Relaxed) < BROKER_SPANS_MAX && stored_runs < PARTITION_RUNS_MAX {
-            true => LOOK_AHEAD,
-            false => REDUCED_LOOK_AHEAD,
+        let most = self.settings.spans_max;
+        match self.spans.load(Relaxed) < most && stored_runs < PARTITION_RUNS_MAX {
+            true => most / 2,
+            false => REDUCED_LOOK_AHEAD.min(most / 2),
         }
     }
 
@@ -102,6 +120,8 @@ impl Environment {
                 epoch: subscription.epoch,
                 is_new_partition: id.partition.0 >= subscription.partitions,
                 config: metadata.queues().config(name),
+                version: metadata.version(),
+                counts_outcomes: metadata.cluster_version() >= ClusterVersion::QUEUE_OUTCOMES,
             })
         })
     }

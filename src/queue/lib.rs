@@ -1,9 +1,13 @@
 //! Delivers the records of a partition to the members of share groups (decision 28).
 //!
-//! - `delivery`, `window` and `acknowledgement`: the pure state of one group on one partition.
+//! - `delivery`, `window`, `span`, `changes` and `acknowledgement`: the pure state of one group on
+//!   one partition.
 //! - `partition`: all groups of one partition for one term. `task` commits their changes and runs
 //!   their timers.
-//! - `acquire`, `scan` and `batches`: read the log, and classify and return its records.
+//! - `fetch`, `acquire`, `scan` and `batches`: read the log, and classify and return its records.
+//! - `receipts`: acknowledges deliveries without a session.
+//! - `isolation` and `reservations`: keep a record's last delivery apart from other records.
+//! - `drain`: prepares for a planned change of the leader.
 //! - `dead_letters`: copies failed records to the dead-letter topic.
 //! - `sessions` and `mailbox`: the members' share sessions, and how a waiting fetch is woken.
 //! - `admin`, `status` and `oldest_records`: open, reset and describe a group.
@@ -13,23 +17,31 @@ mod acknowledgement;
 mod acquire;
 mod admin;
 mod batches;
+mod changes;
 mod dead_letters;
 mod delivery;
+mod drain;
 mod environment;
 mod error;
+mod fetch;
+mod isolation;
 mod mailbox;
 mod oldest_records;
 mod partition;
 mod queues;
+mod receipts;
+mod reservations;
 mod retention;
 mod scan;
 mod sessions;
+mod span;
 mod status;
 mod task;
 mod window;
 
 pub use acquire::{AcquiredBatches, FetchLimits};
 pub use delivery::AcquiredRange;
+pub use environment::QueueSettings;
 pub use error::QueueError;
 pub use mailbox::PendingFetch;
 pub use partition::PendingCommit;

@@ -76,6 +76,10 @@ pub struct PendingFetch {
     hand_back: HandBack,
     /// The partitions that this fetch has checked and the next one must check again.
     deferred: BTreeSet<PartitionId>,
+    /// Whether the response has records.
+    pub(crate) has_records: bool,
+    /// Whether records were withheld because of a last delivery. No wakeup follows for those.
+    pub is_held_back: bool,
 }
 
 impl PendingFetch {
@@ -85,6 +89,8 @@ impl PendingFetch {
             mailbox,
             hand_back,
             deferred: BTreeSet::new(),
+            has_records: false,
+            is_held_back: false,
         }
     }
 
@@ -108,6 +114,12 @@ impl PendingFetch {
     pub fn defer(&mut self, id: PartitionId) {
         self.deferred.insert(id);
         self.skip(id);
+    }
+
+    /// Defers a partition whose records must wait for a last delivery.
+    pub(crate) fn hold_back(&mut self, id: PartitionId) {
+        self.is_held_back = true;
+        self.defer(id);
     }
 
     /// Hands back the wakeup of a partition that this fetch does not check.

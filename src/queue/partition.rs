@@ -4,16 +4,17 @@
 //! command is in flight at a time, and it carries all changes that were made in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use ottla_base::flaws::{Flaw, Flaws};
-use ottla_base::ids::{Offset, PartitionId, Term};
+use ottla_base::ids::{Offset, PartitionId, RaftIndex, Term};
 use ottla_base::sync::{Mutex, order};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 use ottla_replica::Replica;
 use ottla_replica::watermarks::Watermarks;
-use ottla_state::queues::QueueOperation;
+use ottla_state::queues::{QueueOperation, QueueState};
 use ottla_state::shard::{Moment, Now};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Duration, Instant, timeout};
@@ -24,7 +25,7 @@ use crate::delivery::Delivery;
 use crate::environment::{Environment, GroupView};
 use crate::error::QueueError;
 use crate::mailbox::Mailbox;
-use crate::window::MemberId;
+use crate::span::MemberId;
 
 /// How often a request that waits for a commit checks the lease.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -66,6 +67,12 @@ impl PendingCommit {
 pub(crate) struct LoadedGroup {
     pub(crate) delivery: Delivery,
     pub(crate) epoch: u64,
+    /// The version of the cluster metadata that the group's configs come from.
+    version: RaftIndex,
+    /// Whether the formats of cluster version 13 may be used.
+    pub(crate) counts_outcomes: bool,
+    /// How often compaction had changed the log when the scan began.
+    pub(crate) compactions: u64,
     /// Changes whenever the state is loaded, so that the results of older reads can be discarded.
     pub(crate) generation: u64,
     /// The sessions that found no records, longest waiting first.
@@ -85,6 +92,15 @@ pub(crate) struct LoadedGroup {
 }
 
 impl LoadedGroup {
+    /// Applies a group's configs, unless another request has applied newer ones.
+    pub(crate) fn update(&mut self, view: &GroupView) {
+        if view.version > self.version {
+            self.version = view.version;
+            self.counts_outcomes |= view.counts_outcomes;
+            self.delivery.set_config(Arc::clone(&view.config));
+        }
+    }
+
     /// Returns the offset up to which the group may read.
     pub(crate) fn end(&self, marks: &Watermarks) -> i64 {
         match self.delivery.rules().is_read_committed {
@@ -126,7 +142,18 @@ pub(crate) struct State {
     pub(crate) deadlines: BTreeSet<(Moment, Text)>,
     /// Set when the task ends. Requests must then look the partition up again.
     pub(crate) is_closed: bool,
+    pub(crate) drain: Option<Drain>,
     generations: u64,
+}
+
+/// The preparation for a planned change of the leader.
+#[derive(Clone, Copy)]
+pub(crate) struct Drain {
+    pub(crate) began: Instant,
+    /// When the leader change was last asked for.
+    pub(crate) requested: Instant,
+    /// Whether acknowledgements are left to the next leader.
+    pub(crate) is_sealed: bool,
 }
 
 /// The share groups of one partition, for one term of its leader.
@@ -147,13 +174,18 @@ pub(crate) struct GroupAccess<'a> {
     pub(crate) now: Now,
     /// The maximum number of spans that the group may have.
     pub(crate) look_ahead: usize,
+    /// Whether the partition delivers nothing, because its leader is about to change.
+    pub(crate) is_draining: bool,
+    pub(crate) is_sealed: bool,
 }
 
 impl GroupAccess<'_> {
     pub(crate) fn has_work(&self) -> bool {
-        self.group
-            .delivery
-            .has_work(self.group.end(&self.marks), self.look_ahead)
+        !self.is_draining
+            && self
+                .group
+                .delivery
+                .has_work(self.group.end(&self.marks), self.look_ahead)
     }
 
     pub(crate) fn can_scan(&self) -> bool {
@@ -170,6 +202,20 @@ impl PartitionQueues {
 
     pub(crate) fn flaws(&self) -> Flaws {
         self.environment.node.flaws()
+    }
+
+    /// Returns how often compaction has changed the log.
+    pub(crate) fn compactions(&self) -> u64 {
+        self.replica.log().cleaned().swaps
+    }
+
+    /// Reads a group's committed state.
+    pub(crate) fn with_stored<T>(
+        &self,
+        name: &Text,
+        read: impl FnOnce(&QueueState) -> T,
+    ) -> Option<T> {
+        self.replica.machine().lock().queues().get(name).map(read)
     }
 
     /// Returns the watermarks if this replica holds the lease of the term.
@@ -198,10 +244,11 @@ impl PartitionQueues {
             return Err(QueueError::not_leader());
         }
         if let Some(group) = state.groups.get_mut(&view.name) {
-            group.delivery.set_config(Arc::clone(&view.config));
+            group.update(view);
             return Ok(group.epoch >= view.epoch);
         }
 
+        let (now, compactions) = (self.environment.now(), self.compactions());
         let machine = self.replica.machine().lock();
         let stored = machine
             .queues()
@@ -212,8 +259,12 @@ impl PartitionQueues {
         };
         state.generations += 1;
         let group = LoadedGroup {
-            delivery: Delivery::new(stored, Arc::clone(&view.config), self.flaws()),
+            delivery: Delivery::new(stored, Arc::clone(&view.config), self.flaws(), now),
             epoch: stored.epoch,
+            version: view.version,
+            // The previous leader may have known a cluster version that this broker does not yet.
+            counts_outcomes: view.counts_outcomes || stored.outcomes.is_some(),
+            compactions,
             generation: state.generations,
             waiters: VecDeque::new(),
             commit_waiters: Vec::new(),
@@ -240,17 +291,8 @@ impl PartitionQueues {
         let state = &mut *guard;
         let (group, marks) = (state.groups.get_mut(name)?, state.marks);
 
-        let machine = self.replica.machine().lock();
-        if group.delivery.has_old_rules()
-            && group.is_settled()
-            && let Some(stored) = machine.queues().get(name)
-        {
-            group.delivery.reload(stored);
-            state.generations += 1;
-            group.generation = state.generations;
-        }
-        let look_ahead = self.environment.look_ahead(machine.queues().run_count());
-        drop(machine);
+        let runs = self.replica.machine().lock().queues().run_count();
+        let look_ahead = self.environment.look_ahead(runs);
         group.delivery.trim(marks.log_start.0, now);
         group.delivery.expire(now);
 
@@ -259,6 +301,8 @@ impl PartitionQueues {
             marks,
             now,
             look_ahead,
+            is_draining: state.drain.is_some() || self.environment.is_stopping.load(Relaxed),
+            is_sealed: state.drain.is_some_and(|it| it.is_sealed),
         });
 
         let spans = group.delivery.span_count();
@@ -359,16 +403,18 @@ impl PartitionQueues {
         let epoch = view.epoch.max(latest_epoch.unwrap_or(0));
         let open =
             needs_open.then(|| (view.name.detached(), QueueOperation::Open { epoch, start }));
+        let count = (needs_open && view.counts_outcomes)
+            .then(|| (view.name.detached(), QueueOperation::ResetOutcomes));
         let drops = obsolete
             .into_iter()
             .map(|(name, _)| (name, QueueOperation::Drop));
         let mut waiters = Vec::new();
         if !state.is_closed {
-            for (name, operation) in drops.chain(open) {
+            for (name, operation) in drops.chain(open).chain(count) {
                 waiters.extend(self.unload(&mut state, &name));
                 let pending = state.changing.entry(name.clone()).or_default();
                 pending.count += 1;
-                pending.epoch = matches!(operation, QueueOperation::Open { .. }).then_some(epoch);
+                pending.epoch = (operation != QueueOperation::Drop).then_some(epoch);
                 state.operations.push((name, operation));
             }
         }
@@ -390,7 +436,7 @@ impl PartitionQueues {
         member: MemberId,
         acknowledgements: &[Acknowledgement],
     ) -> Result<PendingCommit, QueueError> {
-        let acknowledged = self.with_group(
+        self.change_locks(
             name,
             |GroupAccess {
                  group, marks, now, ..
@@ -399,22 +445,36 @@ impl PartitionQueues {
                     member,
                     acknowledgements,
                     marks.high_watermark.0,
-                    now,
+                    *now,
                 )?;
                 // A renewal is not stored, so it need not wait for other members' changes.
                 let only_renews = acknowledgements.iter().all(|it| it.kind == AckType::Renew);
-                if only_renews
-                    || !group.delivery.has_settlements()
-                    || self.flaws().has(Flaw::QueueAckBeforeCommit)
-                {
-                    return Ok(PendingCommit(None));
-                }
-                let (sender, receiver) = oneshot::channel();
-                group.commit_waiters.push(sender);
-                Ok(PendingCommit(Some((Arc::clone(&self.replica), receiver))))
+                Ok(!only_renews && group.delivery.has_changes())
             },
-        );
-        acknowledged.unwrap_or_else(|| Err(ErrorCode::INVALID_RECORD_STATE.into()))
+        )
+    }
+
+    /// Runs `change` unless the partition is sealed. It returns whether to wait for the next commit.
+    pub(crate) fn change_locks(
+        &self,
+        name: &Text,
+        change: impl FnOnce(&mut GroupAccess<'_>) -> Result<bool, QueueError>,
+    ) -> Result<PendingCommit, QueueError> {
+        let changed = self.with_group(name, |mut access| {
+            if access.is_sealed {
+                return Err(QueueError::not_leader());
+            }
+            if !change(&mut access)? || self.flaws().has(Flaw::QueueAckBeforeCommit) {
+                return Ok(PendingCommit(None));
+            }
+            let (sender, receiver) = oneshot::channel();
+            access.group.commit_waiters.push(sender);
+            Ok(PendingCommit(Some((Arc::clone(&self.replica), receiver))))
+        });
+        changed.unwrap_or_else(|| match self.state.lock().is_closed {
+            true => Err(QueueError::not_leader()),
+            false => Err(ErrorCode::INVALID_RECORD_STATE.into()),
+        })
     }
 }
 
@@ -428,13 +488,13 @@ impl State {
         if !group.waiters.is_empty() && !self.with_waiters.contains(name) {
             self.with_waiters.insert(name.clone());
         }
-        let mut wakes_task =
-            group.delivery.has_settlements() && self.unsettled.insert(name.clone());
+        let needs_commit = group.delivery.has_changes() || !group.commit_waiters.is_empty();
+        let mut wakes_task = needs_commit && self.unsettled.insert(name.clone());
 
         let mut deadline = group.delivery.next_deadline(now);
         if !group.delivery.has_dead_letters() {
             group.letter_problem = None;
-        } else if !group.is_writing_letters {
+        } else if !group.is_writing_letters && !self.drain.is_some_and(|it| it.is_sealed) {
             match group
                 .letter_problem
                 .as_ref()

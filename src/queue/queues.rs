@@ -8,8 +8,8 @@ use ottla_base::ids::{PartitionId, Timestamp};
 use ottla_base::sync::{Mutex, RwLock, end_broker_on_panic};
 use ottla_controller::handle::ControllerHandle;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::admin;
 use ottla_protocol::messages::share_fetch::AcknowledgementBatch;
+use ottla_protocol::value::Text;
 use ottla_raft::Node;
 use ottla_replica::ReplicaSet;
 use ottla_state::group_config::OffsetReset;
@@ -18,10 +18,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::acknowledgement;
-use crate::acquire::{AcquireOutcome, AcquiredBatches, FetchLimits};
-use crate::environment::{Environment, GroupView};
+use crate::environment::{Environment, GroupView, QueueSettings};
+use crate::reservations::Reservations;
+
 use crate::error::QueueError;
-use crate::mailbox::PendingFetch;
 use crate::oldest_records::OldestRecords;
 use crate::partition::{PartitionQueues, PendingCommit};
 use crate::sessions::{SessionRequest, Sessions, ShareSession};
@@ -34,7 +34,7 @@ pub struct Queues {
     starting: Mutex<Vec<Arc<PartitionQueues>>>,
     started: Notify,
     sessions: Mutex<Sessions>,
-    sessions_max: usize,
+    pub(crate) reservations: Mutex<Reservations>,
     pub(crate) oldest_records: OldestRecords,
 }
 
@@ -46,7 +46,7 @@ impl Queues {
         node: &Arc<Node>,
         replicas: &Arc<ReplicaSet>,
         clock: &Arc<dyn Clock>,
-        sessions_max: usize,
+        settings: QueueSettings,
     ) -> Arc<Self> {
         let environment = Environment {
             controller: Arc::clone(controller),
@@ -55,6 +55,8 @@ impl Queues {
             clock: Arc::clone(clock),
             began: Instant::now(),
             spans: 0.into(),
+            settings,
+            is_stopping: false.into(),
         };
         Arc::new(Self {
             environment: Arc::new(environment),
@@ -62,7 +64,7 @@ impl Queues {
             starting: Mutex::default(),
             started: Notify::new(),
             sessions: Mutex::default(),
-            sessions_max,
+            reservations: Mutex::default(),
             oldest_records: OldestRecords::default(),
         })
     }
@@ -99,6 +101,10 @@ impl Queues {
     /// Returns a partition's groups, if any are in memory.
     pub(crate) fn loaded(&self, id: PartitionId) -> Option<Arc<PartitionQueues>> {
         self.partitions.read().get(&id).cloned()
+    }
+
+    pub(crate) fn all_loaded(&self) -> Vec<Arc<PartitionQueues>> {
+        self.partitions.read().values().cloned().collect()
     }
 
     /// Returns the groups of a partition that this broker leads, and starts its task if necessary.
@@ -190,14 +196,18 @@ impl Queues {
         if !request.opens() {
             return self.sessions.lock().resume(request);
         }
-        let (session, replaced) = self.sessions.lock().open(request, self.sessions_max)?;
+        let (session, replaced) = self
+            .sessions
+            .lock()
+            .open(request, self.environment.settings.sessions_max)?;
         if let Some(replaced) = replaced {
-            let (joined, holding) = {
+            let (joined, holding, isolation) = {
                 let mut state = replaced.state.lock();
                 state.has_ended = true;
                 (
                     std::mem::take(&mut state.joined),
                     std::mem::take(&mut state.holding),
+                    state.isolation,
                 )
             };
             replaced.mailbox.interrupt();
@@ -205,6 +215,7 @@ impl Queues {
             let mut state = session.state.lock();
             state.joined.extend(joined);
             state.holding.extend(holding);
+            state.isolation = isolation;
         }
         Ok(session)
     }
@@ -215,7 +226,7 @@ impl Queues {
         self.leave(session, id);
     }
 
-    fn leave(&self, session: &ShareSession, id: PartitionId) {
+    pub(crate) fn leave(&self, session: &ShareSession, id: PartitionId) {
         if let Some(partition) = self.loaded(id) {
             partition.with_group(&session.group, |it| it.group.delivery.leave(session.member));
         }
@@ -236,8 +247,10 @@ impl Queues {
 
     fn release_all(&self, session: &ShareSession, id: PartitionId) {
         if let Some(partition) = self.loaded(id) {
-            partition.with_group(&session.group, |it| {
-                it.group.delivery.release_all(session.member, it.now)
+            partition.with_group(&session.group, |it| match it.is_sealed {
+                // A stopping broker closes the connections of workers that are still running.
+                true => it.group.delivery.leave(session.member),
+                false => it.group.delivery.release_all(session.member, it.now),
             });
         }
     }
@@ -271,129 +284,15 @@ impl Queues {
         partition.acknowledge(&session.group, session.member, &acknowledgements)
     }
 
-    /// Like [`Queues::acknowledge`], for a session that may belong to another connection. The
-    /// request's epoch is ignored.
-    ///
-    /// # Errors
-    /// Also fails if the member has no session, or if a record is finished or was delivered again.
-    pub fn acknowledge_for(
-        &self,
-        request: &SessionRequest,
-        id: PartitionId,
-        deliveries: &[admin::Delivery],
-        kind: i8,
-    ) -> Result<PendingCommit, QueueError> {
-        let session = self.sessions.lock().find(request);
-        let session = session.ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
-        // Several workers can share one member, so holding the record is not enough.
-        let is_stale = self.led(id)?.with_group(&session.group, |it| {
-            let count_at = |offset| it.group.delivery.delivery_count(offset);
-            deliveries
-                .iter()
-                .any(|it| count_at(it.offset) != Some(it.delivery_count))
-        });
-        if is_stale == Some(true) {
-            return Err(ErrorCode::INVALID_RECORD_STATE.into());
-        }
-        let batch = |it: &admin::Delivery| AcknowledgementBatch {
-            first_offset: it.offset,
-            last_offset: it.offset,
-            acknowledge_types: vec![kind],
-        };
-        self.acknowledge(
-            &session,
-            id,
-            &deliveries.iter().map(batch).collect::<Vec<_>>(),
-            true,
-        )
+    pub(crate) fn find_session(&self, group: &Text, member: &Text) -> Option<Arc<ShareSession>> {
+        self.sessions.lock().find(group, member)
     }
 
     /// Returns whether a member has a session that holds records.
     #[must_use]
-    pub fn holds_records(&self, request: &SessionRequest) -> bool {
-        let session = self.sessions.lock().find(request);
-        session.is_some_and(|it| self.holding_since(&it).is_some())
-    }
-
-    /// Begins a fetch, which is woken when one of the session's partitions has records.
-    #[must_use]
-    pub fn begin_fetch(self: &Arc<Self>, session: &ShareSession) -> PendingFetch {
-        let (this, group) = (Arc::clone(self), session.group.clone());
-        let hand_back = move |id| {
-            this.loaded(id)
-                .into_iter()
-                .for_each(|it| it.wake_waiter(&group))
-        };
-        PendingFetch::new(Arc::clone(&session.mailbox), Box::new(hand_back))
-    }
-
-    /// Acquires records from a partition that `fetch` returned, and parks or defers the partition.
-    /// Unless `is_hurried`, a partition whose scan is incomplete is returned by `fetch` again.
-    ///
-    /// # Errors
-    /// Fails if this broker is not the leader, the group has no subscription, or the log cannot be
-    /// read. The caller must then defer the partition.
-    pub async fn acquire(
-        &self,
-        session: &ShareSession,
-        fetch: &mut PendingFetch,
-        id: PartitionId,
-        limits: FetchLimits,
-        is_hurried: bool,
-    ) -> Result<Option<AcquiredBatches>, QueueError> {
-        let view = self.environment.view(&session.group, id)?;
-        let partition = self.led(id)?;
-        if !partition.load(&view)? {
-            // Clients report a partition's timeout to the application, but retry on this code.
-            let retriable = |error: QueueError| match error.code {
-                ErrorCode::REQUEST_TIMED_OUT => QueueError::not_leader(),
-                _ => error,
-            };
-            Box::pin(self.open(&partition, &view))
-                .await
-                .map_err(retriable)?;
-            partition.load(&view)?;
-        }
-
-        session.state.lock().joined.insert(id);
-        let outcome = partition
-            .acquire(&session.group, session.member, &session.mailbox, limits)
-            .await;
-        // Another connection may have ended the session in the meantime.
-        let (has_ended, is_closed) = {
-            let mut state = session.state.lock();
-            if matches!(outcome, Ok(AcquireOutcome::Acquired(_))) {
-                state.holding.insert(id, Instant::now());
-            }
-            (state.has_ended, state.is_closed)
-        };
-        if is_closed {
-            self.release_all(session, id);
-            fetch.defer(id);
-            return Ok(None);
-        } else if has_ended {
-            self.leave(session, id);
-        }
-
-        match outcome? {
-            AcquireOutcome::Acquired(acquired) => {
-                fetch.defer(id);
-                let bytes: usize = acquired.slices.iter().map(|slice| slice.len()).sum();
-                partition
-                    .replica
-                    .traffic()
-                    .fetched(bytes as u64, acquired.records().unsigned_abs());
-                return Ok(Some(acquired));
-            }
-            AcquireOutcome::Parked => {}
-            AcquireOutcome::AtLimit => fetch.defer(id),
-            AcquireOutcome::Again if is_hurried => fetch.defer(id),
-            AcquireOutcome::Again => {
-                tokio::task::yield_now().await;
-                session.mailbox.push(id);
-            }
-        }
-        Ok(None)
+    pub fn holds_records(&self, group: &Text, member: &Text) -> bool {
+        self.find_session(group, member)
+            .is_some_and(|it| self.holding_since(&it).is_some())
     }
 
     /// Returns the time of the member's latest acquisition, if it still holds records.
@@ -408,7 +307,11 @@ impl Queues {
             if self.loaded(id).and_then(held) > Some(0) {
                 latest = latest.max(Some(at));
             } else {
-                session.state.lock().holding.remove(&id);
+                // A concurrent fetch may have acquired records since they were counted.
+                let holding = &mut session.state.lock().holding;
+                if holding.get(&id) == Some(&at) {
+                    holding.remove(&id);
+                }
             }
         }
         latest

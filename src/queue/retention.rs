@@ -3,8 +3,15 @@
 use ottla_base::ids::Offset;
 use ottla_protocol::value::Text;
 use ottla_replica::Replica;
+use ottla_state::group_config::GroupConfig;
+use ottla_state::topic_config::TopicConfig;
 
 use crate::queues::Queues;
+
+/// Returns whether a topic's `retention.ms` waits for a group.
+pub(crate) const fn waits_for(topic: &TopicConfig, group: &GroupConfig) -> bool {
+    topic.waits_for_queues && (group.holds_retention || !topic.waits_only_for_declared_queues)
+}
 
 impl Queues {
     /// Returns the groups that subscribe to a replica's topic, each with its subscription's epoch.
@@ -21,10 +28,14 @@ impl Queues {
     /// its share groups. A group that has not opened the partition yet may need all of them.
     #[must_use]
     pub fn retention_limit(&self, replica: &Replica) -> Option<Offset> {
-        if !replica.config().waits_for_queues {
+        let config = replica.config();
+        if !config.waits_for_queues {
             return None;
         }
-        let subscribers = self.subscribers(replica);
+        let mut subscribers = self.subscribers(replica);
+        self.environment.controller.read(|metadata| {
+            subscribers.retain(|(group, _)| waits_for(&config, &metadata.queues().config(group)));
+        });
         let machine = replica.machine().lock();
         let starts = subscribers.iter().map(|(group, epoch)| {
             let stored = machine.queues().get(group).filter(|it| it.epoch >= *epoch);

@@ -6,21 +6,23 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_base::flaws::{Flaw, Flaws};
-use ottla_base::ids::{Offset, Timestamp};
+use ottla_base::ids::{Offset, Timestamp, TopicId};
 use ottla_log::AbortedTxn;
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 use ottla_protocol::compression::Compression;
-use ottla_protocol::extension::{DELIVER_AT_HEADER, EXPIRES_AT_HEADER, REDRIVE_GROUP_HEADER};
+use ottla_protocol::extension::{
+    DELIVER_AT_HEADER, EXPIRES_AT_HEADER, REDRIVE_GROUP_HEADER, REDRIVE_TOPIC_HEADER,
+};
 use ottla_protocol::record::{Record, parse_record};
 use ottla_replica::watermarks::Watermarks;
 use ottla_replica::{ReadLimit, RepairWait, Replica};
 use ottla_state::group_config::{ReadRules, YEAR_MS};
-use ottla_state::queues::DeadLetterCause;
+use ottla_state::queues::{DeadLetterCause, Outcome};
 
 use crate::batches::{BatchCache, DecodedBatch, split_batches};
 use crate::delivery::{AT_ONCE, SCAN_SPANS, Scanned, ScannedRecords};
 use crate::error::QueueError;
-use crate::window::BatchRef;
+use crate::span::BatchRef;
 
 /// The number of bytes that one scan reads.
 const SCAN_BYTES: usize = 256 << 10;
@@ -33,6 +35,9 @@ pub(crate) struct Scan<'a> {
     rules: ReadRules,
     now: Timestamp,
     flaws: Flaws,
+    topic: TopicId,
+    /// The outcome of offsets that the log no longer has.
+    gap: Outcome,
     /// The offset after the last result.
     next: i64,
     parsed: usize,
@@ -52,6 +57,8 @@ impl<'a> Scan<'a> {
             rules,
             now,
             flaws,
+            topic: TopicId::ZERO,
+            gap: Outcome::Deleted,
             next: from,
             parsed: 0,
             results: Vec::new(),
@@ -79,6 +86,10 @@ impl<'a> Scan<'a> {
             ),
         };
 
+        self.topic = replica.id().topic;
+        if replica.config().compact || replica.log().cleaned_bytes() > 0 {
+            self.gap = Outcome::Compacted;
+        }
         let is_recompressed = replica
             .config()
             .compression
@@ -96,23 +107,23 @@ impl<'a> Scan<'a> {
                 expires: None,
                 defect: None,
             };
-            self.push(batch.first, None);
+            self.push(batch.first, Err(self.gap));
 
             if header.is_control() || self.is_aborted(&header, &aborted) {
-                self.push(batch.end, None);
+                self.push(batch.end, Err(Outcome::Skipped));
             } else if !self.needs_records(&header, &bytes, is_recompressed) {
-                self.push(batch.end, Some(whole));
+                self.push(batch.end, Ok(whole));
             } else if let Some(decoded) = cache.decode(replica, header, bytes).await? {
                 self.add_records(&decoded, whole);
             } else {
                 let defect = Some(DeadLetterCause::Unreadable);
-                self.push(batch.end, Some(ScannedRecords { defect, ..whole }));
+                self.push(batch.end, Ok(ScannedRecords { defect, ..whole }));
             }
             if self.is_full() {
                 return Ok(self.results);
             }
         }
-        self.push(fetched.next_offset.0, None);
+        self.push(fetched.next_offset.0, Err(self.gap));
         Ok(self.results)
     }
 
@@ -121,14 +132,16 @@ impl<'a> Scan<'a> {
     }
 
     /// Adds a result for the offsets up to `end`.
-    fn push(&mut self, end: i64, records: Option<ScannedRecords>) {
+    fn push(&mut self, end: i64, records: Result<ScannedRecords, Outcome>) {
         let offsets: Range<i64> = self.next..end;
         if offsets.is_empty() {
             return;
         }
         self.next = end;
         match self.results.last_mut() {
-            Some(last) if last.records == records && records.is_none_or(|it| it.key.is_none()) => {
+            Some(last)
+                if last.records == records && records.ok().is_none_or(|it| it.key.is_none()) =>
+            {
                 last.offsets.end = end;
             }
             _ => self.results.push(Scanned { offsets, records }),
@@ -173,26 +186,31 @@ impl<'a> Scan<'a> {
         for (offset, record) in decoded.records(self.next..whole.batch.end) {
             let records = match record {
                 Some(record) => self.classify(&record, whole),
-                None => Some(ScannedRecords {
+                None => Ok(ScannedRecords {
                     defect: Some(DeadLetterCause::Unreadable),
                     ..whole
                 }),
             };
-            self.push(offset, None);
+            self.push(offset, Err(self.gap));
             self.push(offset + 1, records);
             self.parsed += 1;
             if self.is_full() {
                 return;
             }
         }
-        self.push(whole.batch.end, None);
+        self.push(whole.batch.end, Err(self.gap));
     }
 
-    /// Returns `None` if the record was redriven for another group.
-    fn classify(&self, record: &Record, mut scanned: ScannedRecords) -> Option<ScannedRecords> {
+    fn classify(
+        &self,
+        record: &Record,
+        mut scanned: ScannedRecords,
+    ) -> Result<ScannedRecords, Outcome> {
         if header_value(record, REDRIVE_GROUP_HEADER).is_some_and(|it| it != self.group.as_bytes())
+            // A worker may have forwarded the record with its headers.
+            && header_value(record, REDRIVE_TOPIC_HEADER).is_none_or(|it| it == self.topic.to_string().as_bytes())
         {
-            return None;
+            return Err(Outcome::Skipped);
         }
         if let Some(key) = record.key.as_ref().filter(|_| self.rules.is_ordered) {
             let mut hasher = DefaultHasher::new();
@@ -215,7 +233,7 @@ impl<'a> Scan<'a> {
                 _ => scanned.defect = Some(DeadLetterCause::InvalidSchedule),
             }
         }
-        Some(scanned)
+        Ok(scanned)
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::error::QueueError;
 use crate::mailbox::Mailbox;
-use crate::window::MemberId;
+use crate::span::MemberId;
 
 /// The maximum number of partitions in one share session.
 pub const SESSION_PARTITIONS_MAX: usize = 10_000;
@@ -53,7 +53,7 @@ impl SessionRequest {
 /// A member's share session.
 pub struct ShareSession {
     pub(crate) group: Text,
-    member_name: Text,
+    pub(crate) member_name: Text,
     /// Stays the same if the member opens a new session, so that it keeps its locks.
     pub(crate) member: MemberId,
     /// The connection that opened the session. The session ends with it.
@@ -83,6 +83,26 @@ pub(crate) struct SessionState {
     pub(crate) has_ended: bool,
     /// Set when the session is closed, which releases the member's locks.
     pub(crate) is_closed: bool,
+    pub(crate) isolation: Option<Isolation>,
+    /// Whether the member kept other records for a whole lock duration while a last delivery
+    /// waited. Further ones do not wait until it is seen without any.
+    pub(crate) renews_others: bool,
+}
+
+/// A record's last delivery, which a member waits for or holds. It gets no other records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Isolation {
+    pub(crate) partition: PartitionId,
+    pub(crate) until: Instant,
+    pub(crate) stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Waiting,
+    /// A fetch is reserving the member or reading the record, which may be locked already.
+    Acquiring,
+    Delivered,
 }
 
 impl ShareSession {
@@ -148,7 +168,6 @@ pub(crate) struct Sessions {
     /// Each session with its next epoch, by group ID and member ID.
     open: BTreeMap<(Text, Text), (Arc<ShareSession>, i32)>,
     by_connection: BTreeSet<(u64, Text, Text)>,
-    members: u64,
     partitions: Arc<AtomicUsize>,
 }
 
@@ -166,13 +185,10 @@ impl Sessions {
             return Err(QueueError::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, why));
         }
 
-        self.members += 1;
         let session = Arc::new(ShareSession {
             group: group.clone(),
             member_name: member_name.clone(),
-            member: replaced
-                .as_ref()
-                .map_or(MemberId(self.members), |it| it.member),
+            member: MemberId::of(&member_name),
             connection: request.connection,
             mailbox: Arc::default(),
             state: Mutex::default(),
@@ -207,10 +223,8 @@ impl Sessions {
     }
 
     /// Returns a member's session without advancing its epoch.
-    pub(crate) fn find(&self, request: &SessionRequest) -> Option<Arc<ShareSession>> {
-        let found = self
-            .open
-            .get(&(request.group.clone(), request.member.clone()));
+    pub(crate) fn find(&self, group: &Text, member: &Text) -> Option<Arc<ShareSession>> {
+        let found = self.open.get(&(group.clone(), member.clone()));
         found.map(|(session, _)| Arc::clone(session))
     }
 

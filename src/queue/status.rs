@@ -3,10 +3,13 @@
 use ottla_base::ids::PartitionId;
 use ottla_protocol::value::Text;
 use ottla_rpc::queue_calls::QueueStatus;
+use ottla_state::group_config::GroupConfig;
 use ottla_state::queues::{QueueState, RecordState};
 
 use crate::error::QueueError;
+use crate::partition::GroupAccess;
 use crate::queues::Queues;
+use crate::retention::waits_for;
 
 impl Queues {
     /// Describes a group on a partition, without waking the partition.
@@ -43,6 +46,11 @@ impl Queues {
             };
             status.start = stored.start.0;
             status.lag = stored.unfinished_below(marks.high_watermark);
+            if view.counts_outcomes {
+                status.outcomes = stored.outcome_counts().0.to_vec();
+            }
+            let locks = stored.locks.values().filter(|it| it.until > now.0);
+            status.in_flight = locks.map(|_| 1).sum();
             (status.dead_letters, status.lost) = (stored.dead_letters, stored.lost);
             for (offsets, state) in stored.runs.iter() {
                 let records = offsets.end - offsets.start;
@@ -66,8 +74,11 @@ impl Queues {
                 status.dead_letter_problem = access.group.letter_problem.clone().map(|it| it.0);
                 status.is_look_ahead_full = delivery.cursor() < end
                     && delivery.counts().ready == 0
-                    && !delivery.has_old_rules()
-                    && !access.can_scan();
+                    && delivery.is_full(access.look_ahead);
+                status.blocked = delivery.counts().blocked;
+                if status.lag > status.in_flight {
+                    status.wait_reason = wait_reason(&access, &view.config);
+                }
             });
         }
 
@@ -79,6 +90,52 @@ impl Queues {
             let created = created.filter(|created| *created >= 0);
             status.oldest_age_ms = created.map(|created| now.0.saturating_sub(created).max(0));
         }
+        let topic = replica.config();
+        status.holds_retention = topic.delete
+            && waits_for(&topic, &view.config)
+            && topic
+                .retention_ms
+                .is_some_and(|ms| status.oldest_age_ms > Some(ms));
         Ok(status)
     }
+}
+
+/// Explains why a member without locks would get no record.
+fn wait_reason(access: &GroupAccess<'_>, config: &GroupConfig) -> Option<String> {
+    let (counts, marks) = (access.group.delivery.counts(), &access.marks);
+    let (cursor, end) = (access.group.delivery.cursor(), access.group.end(marks));
+    if access.is_draining {
+        return Some(
+            "the leader is about to change, and waits for the records in flight".to_owned(),
+        );
+    }
+    if counts.locked >= config.record_locks {
+        return Some(format!(
+            "{} records are in flight: raise share.partition.max.record.locks",
+            counts.locked
+        ));
+    }
+    if counts.ready > 0 {
+        return None;
+    }
+    let causes = [
+        (counts.delayed > 0, "a retry or their scheduled time"),
+        (counts.blocked > 0, "an earlier record of their key"),
+        (counts.dead > 0, "their dead letters"),
+        (
+            cursor >= end && end < marks.high_watermark.0,
+            "an open transaction",
+        ),
+    ];
+    let causes: Vec<_> = causes
+        .into_iter()
+        .filter(|it| it.0)
+        .map(|it| it.1)
+        .collect();
+    let unread = match cursor < end {
+        true => format!("; those from offset {cursor} have not been read yet"),
+        false => String::new(),
+    };
+    (!causes.is_empty())
+        .then(|| format!("the records wait for {}{unread}", causes.join(", or for ")))
 }

@@ -7,17 +7,16 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use ottla_base::flaws::Flaw;
 use ottla_protocol::value::Text;
 use ottla_raft::reserve::Purpose;
 use ottla_replica::SubmitError;
 use ottla_replica::watermarks::ReadyList;
 use ottla_state::partition::Command;
-use ottla_state::queues::{QueueCommand, QueueOperation, RecordState, Settlement};
+use ottla_state::queues::QueueCommand;
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
+use crate::changes::Changes;
 use crate::dead_letters::write_dead_letters;
-use crate::delivery::AT_ONCE;
 use crate::error::QueueError;
 use crate::partition::{CommitSender, GroupAccess, PartitionQueues};
 
@@ -37,7 +36,7 @@ struct Round {
     /// The groups whose opens, resets or drops the command carries.
     changed: Vec<Text>,
     /// Each settled group with its generation.
-    settled: Vec<(Text, u64, Vec<Settlement>)>,
+    settled: Vec<(Text, u64, Changes)>,
     waiters: Vec<CommitSender>,
 }
 
@@ -81,6 +80,8 @@ impl PartitionQueues {
 
             tokio::select! {
                 biased;
+                // Timers can stay due while a backlog expires, which must not hold up its commits.
+                Some(()) = commits.next() => {}
                 () = &mut timer => {
                     has_lease = self.follow_watermarks();
                     self.run_timers();
@@ -91,7 +92,6 @@ impl PartitionQueues {
                         }
                     }
                 }
-                Some(()) = commits.next() => {}
                 Some(()) = writers.next() => {}
                 () = marks_changed.wait() => has_lease = self.follow_watermarks(),
                 () = self.changed.notified() => {}
@@ -138,6 +138,7 @@ impl PartitionQueues {
             return false;
         }
         self.cache.clear();
+        self.end_abandoned_drain();
 
         let names: Vec<Text> = self.state.lock().groups.keys().cloned().collect();
         for name in &names {
@@ -154,14 +155,17 @@ impl PartitionQueues {
                 drop(state);
                 self.wake_all(waiters);
             } else if let Some(view) = view {
-                group.delivery.set_config(view.config);
+                group.update(&view);
                 drop(state);
                 self.wake_waiter(name);
             }
         }
 
         let mut state = self.state.lock();
-        state.is_closed = is_idle && state.groups.is_empty() && state.changing.is_empty();
+        state.is_closed = is_idle
+            && state.groups.is_empty()
+            && state.changing.is_empty()
+            && state.drain.is_none();
         let (is_closed, is_used) = (state.is_closed, !state.groups.is_empty());
         drop(state);
         if is_used {
@@ -184,43 +188,18 @@ impl PartitionQueues {
             let Some(group) = state.groups.get_mut(&name) else {
                 continue;
             };
-            let taken = group.delivery.take_settlements();
-            settlements += taken.len();
+            let taken = group.delivery.take_changes(self.environment.now());
+            settlements += taken.count();
             group.is_committing = true;
             round.waiters.append(&mut group.commit_waiters);
-            let stored = taken.iter().map(|it| self.to_stored(it)).collect();
+            let operations = taken.operations(group.counts_outcomes, self.flaws());
             round
                 .command
                 .0
-                .push((name.clone(), QueueOperation::Settle(stored)));
+                .extend(operations.into_iter().map(|it| (name.clone(), it)));
             round.settled.push((name, group.generation, taken));
         }
         (!round.command.0.is_empty()).then_some(round)
-    }
-
-    /// Returns the settlement unchanged, unless a bug is planted.
-    fn to_stored(&self, settlement: &Settlement) -> Settlement {
-        let state = match settlement.state {
-            RecordState::Retry { .. } if self.flaws().has(Flaw::QueueReleaseFinishes) => {
-                RecordState::Finished
-            }
-            RecordState::Dead { .. } if self.flaws().has(Flaw::QueueFinishedBeforeDeadLetter) => {
-                RecordState::Finished
-            }
-            RecordState::Retry { deliveries, .. }
-                if self.flaws().has(Flaw::QueueDueTimeNotStored) =>
-            {
-                RecordState::Retry {
-                    deliveries,
-                    due: AT_ONCE,
-                }
-            }
-            state => state,
-        };
-        Settlement {
-            state,
-            ..settlement.clone()
-        }
     }
 
     /// Commits a round, retrying for as long as the term lasts. A command may be applied twice, and
@@ -254,10 +233,10 @@ impl PartitionQueues {
             }
         }
         drop(state);
-        for (name, generation, settlements) in &round.settled {
+        for (name, generation, changes) in &round.settled {
             self.with_generation(name, *generation, |GroupAccess { group, now, .. }| {
                 group.is_committing = false;
-                group.delivery.committed(settlements, now);
+                group.delivery.committed(changes, now);
             });
         }
         for waiter in round.waiters {

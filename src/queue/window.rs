@@ -1,69 +1,24 @@
 //! The unfinished records that a group has read from a partition, indexed by what they wait for.
-//!
-//! Records are kept as *spans*: consecutive offsets of one batch that have the same state. A record
-//! with an ordering key has its own span. Finished records take no space, so a slow record does not
-//! limit how far the others advance.
+//! Finished records take no space, so a slow record does not limit how far the others advance.
+
+mod packing;
+mod pages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use ottla_base::ids::Timestamp;
-use ottla_state::queues::DeadLetterCause;
 use ottla_state::shard::Moment;
+use pages::Pages;
 
-/// Identifies a member on this broker for as long as it has a share session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct MemberId(pub(crate) u64);
+use crate::span::{MemberId, Phase, Span};
 
-/// The position and size of a batch in the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BatchRef {
-    pub(crate) first: i64,
-    pub(crate) end: i64,
-    pub(crate) bytes: usize,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
-    Ready,
-    /// Waits for a retry or for its scheduled time.
-    Delayed(Timestamp),
-    /// Waits for an earlier record of its key, and then for this time.
-    Blocked(Timestamp),
-    Locked(MemberId, Moment),
-    /// Its new state is not committed yet.
-    Settling,
-    /// Waits for its dead letter to be written.
-    Dead(DeadLetterCause),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) first: i64,
-    pub(crate) end: i64,
-    pub(crate) batch: BatchRef,
-    pub(crate) deliveries: i16,
-    /// The hash of the ordering key. A collision only orders two keys needlessly.
-    pub(crate) key: Option<u64>,
-    pub(crate) expires: Option<Timestamp>,
-    pub(crate) phase: Phase,
-}
-
-impl Span {
-    pub(crate) const fn len(&self) -> i64 {
-        self.end - self.first
-    }
-
-    pub(crate) const fn offsets(&self) -> Range<i64> {
-        self.first..self.end
-    }
-}
-
-/// The number of records in each phase that has a limit or a metric.
+/// The number of records in each phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) ready: i64,
     pub(crate) delayed: i64,
+    pub(crate) blocked: i64,
     pub(crate) locked: i64,
     pub(crate) settling: i64,
     pub(crate) dead: i64,
@@ -71,13 +26,10 @@ pub(crate) struct Counts {
 
 #[derive(Debug, Default)]
 pub(crate) struct Window {
-    spans: BTreeMap<i64, Span>,
+    pages: Pages,
+    span_count: usize,
     pub(crate) counts: Counts,
-    // The indexes refer to spans by their first offsets.
-    pub(crate) ready: BTreeSet<i64>,
-    pub(crate) dead: BTreeSet<i64>,
-    pub(crate) delays: BTreeSet<(Timestamp, i64)>,
-    pub(crate) expiries: BTreeSet<(Timestamp, i64)>,
+    /// The expiry time and first offset of each locked span.
     pub(crate) locks: BTreeSet<(Moment, i64)>,
     held: BTreeMap<MemberId, i64>,
 }
@@ -91,23 +43,48 @@ fn update<T: Ord>(index: &mut BTreeSet<T>, entry: T, is_present: bool) {
 }
 
 impl Window {
-    pub(crate) fn span_count(&self) -> usize {
-        self.spans.len()
+    pub(crate) const fn span_count(&self) -> usize {
+        self.span_count
     }
 
-    pub(crate) fn first(&self) -> Option<Span> {
-        self.spans.values().next().copied()
+    /// Returns the first span if it begins below `offset`.
+    pub(crate) fn first_below(&self, offset: i64) -> Option<Span> {
+        self.pages.lower_bound().filter(|bound| *bound < offset)?;
+        self.pages.first().filter(|it| it.first < offset)
+    }
+
+    pub(crate) fn first_ready(&self) -> Option<Span> {
+        self.pages.first_ready()
     }
 
     /// Returns the span that contains `offset`.
     pub(crate) fn at(&self, offset: i64) -> Option<Span> {
-        let (_, span) = self.spans.range(..=offset).next_back()?;
-        (span.end > offset).then_some(*span)
+        self.pages.at_or_before(offset).filter(|it| it.end > offset)
     }
 
-    /// Returns the span that an index entry refers to.
-    pub(crate) fn indexed(&self, first: i64) -> Span {
-        self.spans[&first]
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Span> {
+        self.pages.iter()
+    }
+
+    /// Iterates over the spans that wait for their dead letters, in offset order.
+    pub(crate) fn dead(&self) -> impl Iterator<Item = Span> {
+        self.pages.dead()
+    }
+
+    /// Iterates over the locked spans, in the order in which their locks expire.
+    pub(crate) fn locked(&self) -> impl DoubleEndedIterator<Item = Span> {
+        self.locks.iter().filter_map(|it| self.at(it.1))
+    }
+
+    /// Returns a time before which no span becomes ready or expires.
+    pub(crate) fn next_timer(&self) -> Option<Timestamp> {
+        self.pages.next_timer()
+    }
+
+    /// Returns some spans whose timers have ended, which the caller must replace, or `None` once
+    /// there are no more.
+    pub(crate) fn take_due(&mut self, now: Timestamp) -> Option<Vec<Span>> {
+        self.pages.take_due(now)
     }
 
     /// Returns the number of records that `member` has locked.
@@ -118,75 +95,65 @@ impl Window {
     /// Splits spans at the ends of `offsets`, and returns the spans in between.
     pub(crate) fn isolate(&mut self, offsets: Range<i64>) -> Vec<Span> {
         self.split_at(offsets.start);
-        self.split_at(offsets.end);
-        self.spans.range(offsets).map(|(_, span)| *span).collect()
+        let mut spans = self.pages.range(offsets.clone());
+        if let Some(last) = spans.last_mut().filter(|it| it.end > offsets.end) {
+            *last = self.split(*last, offsets.end);
+        }
+        spans
     }
 
-    pub(crate) fn split_at(&mut self, offset: i64) {
+    fn split_at(&mut self, offset: i64) {
         if let Some(span) = self.at(offset).filter(|span| span.first < offset) {
-            self.put(Span {
-                end: offset,
-                ..span
-            });
-            self.put(Span {
-                first: offset,
-                ..span
-            });
+            self.split(span, offset);
         }
+    }
+
+    /// Splits a span if it extends past `end`, and returns its first part.
+    pub(crate) fn split(&mut self, span: Span, end: i64) -> Span {
+        if span.end <= end {
+            return span;
+        }
+        self.put(Span { end, ..span });
+        self.put(Span { first: end, ..span });
+        Span { end, ..span }
     }
 
     /// Inserts a span, or replaces the one with the same first offset.
     pub(crate) fn put(&mut self, span: Span) {
-        if let Some(replaced) = self.spans.insert(span.first, span) {
-            self.index(&replaced, false);
+        match self.pages.set(span.first, Some(span)) {
+            Some(replaced) => self.count(&replaced, false),
+            None => self.span_count += 1,
         }
-        self.index(&span, true);
+        self.count(&span, true);
     }
 
     pub(crate) fn remove(&mut self, first: i64) {
-        if let Some(removed) = self.spans.remove(&first) {
-            self.index(&removed, false);
+        if let Some(removed) = self.pages.set(first, None) {
+            self.span_count -= 1;
+            self.count(&removed, false);
         }
     }
 
-    fn index(&mut self, span: &Span, is_present: bool) {
-        let (first, change) = (
-            span.first,
-            if is_present { span.len() } else { -span.len() },
-        );
+    fn count(&mut self, span: &Span, is_present: bool) {
+        let change = if is_present { span.len() } else { -span.len() };
         match span.phase {
-            Phase::Ready => {
-                self.counts.ready += change;
-                update(&mut self.ready, first, is_present);
-            }
-            Phase::Delayed(due) => {
-                self.counts.delayed += change;
-                update(&mut self.delays, (due, first), is_present);
-            }
-            Phase::Blocked(_) => {}
-            Phase::Locked(member, until) => {
+            Phase::Ready => self.counts.ready += change,
+            Phase::Delayed(_) => self.counts.delayed += change,
+            Phase::Blocked(_) => self.counts.blocked += change,
+            Phase::Locked(lock) => {
                 self.counts.locked += change;
-                update(&mut self.locks, (until, first), is_present);
-                let held = self.held.entry(member).or_default();
+                update(&mut self.locks, (lock.until, span.first), is_present);
+                let held = self.held.entry(lock.holder).or_default();
                 *held += change;
                 if *held == 0 {
-                    self.held.remove(&member);
+                    self.held.remove(&lock.holder);
                 }
             }
             Phase::Settling => self.counts.settling += change,
-            Phase::Dead(_) => {
-                self.counts.dead += change;
-                update(&mut self.dead, first, is_present);
-            }
-        }
-
-        // A record that a member is working on does not expire.
-        let is_waiting = matches!(
-            span.phase,
-            Phase::Ready | Phase::Delayed(_) | Phase::Blocked(_)
-        );
-        if let Some(expires) = span.expires.filter(|_| is_waiting) {
-            update(&mut self.expiries, (expires, first), is_present);
+            Phase::Dead(_) => self.counts.dead += change,
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, Offset, PartitionId, RaftIndex, ReplicaId};
-use ottla_controller::leadership::{AT_ONCE, BEHIND_MAX, hand_over};
+use ottla_controller::leadership::{AT_ONCE, BEHIND_MAX, Transfer, hand_over_when_drained};
 use ottla_controller::pacing::{BroadcastPacer, SMALL_CLUSTER_MAX};
 use ottla_controller::placement::avoided_brokers;
 use ottla_raft::group::Members;
@@ -548,8 +548,9 @@ async fn step_membership(
     if !goal.voters.contains(&group.me())
         && let Some(target) = goal.transfer_targets(node, members).first()
     {
-        tracing::info!(partition = %group.id(), to = %target, "transferring leadership because this replica is being removed");
-        hand_over(node, group, Some(*target)).await;
+        if hand_over_when_drained(node, group, Some(*target)).await == Transfer::Started {
+            tracing::info!(partition = %group.id(), to = %target, "transferring leadership because this replica is being removed");
+        }
         return Ok(());
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use ottla_base::ids::{BrokerId, PartitionId, ReplicaId};
-use ottla_controller::leadership::{AT_ONCE, hand_over};
+use ottla_controller::leadership::{AT_ONCE, Transfer, hand_over, hand_over_when_drained};
 use ottla_replica::Replica;
 use tokio::time::Instant;
 
@@ -111,7 +111,8 @@ impl Reassignment {
             let Some(preferred) = self.preferred_on(&replica, broker) else {
                 continue;
             };
-            if hand_over(&self.node, replica.group(), Some(preferred)).await {
+            let transfer = hand_over_when_drained(&self.node, replica.group(), Some(preferred));
+            if transfer.await == Transfer::Started {
                 tracing::debug!(partition = %replica.id(), to = %preferred, "transferred leadership to the preferred replica");
                 returned += 1;
             }
@@ -138,16 +139,27 @@ impl Reassignment {
 
         let open = self.replicas.open().into_iter();
         let led = open.filter(|replica| replica.term().is_some());
-        let led = transfer_order(led.map(|it| (Urgency::of(&it), it)).collect());
-        let moving = futures::stream::iter(led).map(|replica| async move {
-            hand_over(node, replica.group(), None)
-                .await
-                .then(|| replica.id())
-        });
-        let started = moving
-            .buffer_unordered(AT_ONCE)
-            .filter_map(std::future::ready);
-        moved.extend(started.collect::<Vec<_>>().await);
+        let mut led = transfer_order(led.map(|it| (Urgency::of(&it), it)).collect());
+        while !led.is_empty() {
+            let moving =
+                futures::stream::iter(std::mem::take(&mut led)).map(|replica| async move {
+                    (
+                        hand_over_when_drained(node, replica.group(), None).await,
+                        replica,
+                    )
+                });
+            for (transfer, replica) in moving.buffer_unordered(AT_ONCE).collect::<Vec<_>>().await {
+                match transfer {
+                    Transfer::Started => moved.push(replica.id()),
+                    Transfer::Draining => led.push(replica),
+                    Transfer::NoSuccessor => {}
+                }
+            }
+            if !led.is_empty() {
+                tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
+                led.retain(|replica| replica.group().term().is_some());
+            }
+        }
 
         let count = moved.len();
         let deadline = Instant::now() + node.timing().extend(TRANSFER_TIMEOUT);

@@ -269,11 +269,15 @@ fn members_and_sessions_are_limited_until_one_ends() {
 }
 
 #[test]
-fn a_million_waiting_keys_fill_only_the_look_ahead_of_their_group() {
+fn too_many_waiting_keys_fill_only_the_look_ahead_of_their_group() {
     const BATCH_RECORDS: i64 = 10_000;
-    let (server, mut admin) = start("share.ordering=key share.schedule.enable=true");
+    let server = start_on(&MemDisk::inline(), |it| it.queues.waiting_records = 40_000);
+    let mut admin = Admin::set_up(
+        server.address(),
+        "share.ordering=key share.schedule.enable=true",
+    );
     let (timestamp, due) = (now_ms(), (now_ms() + HOUR_MS).to_string());
-    for first in (0..100).map(|number| number * BATCH_RECORDS) {
+    for first in (0..5).map(|number| number * BATCH_RECORDS) {
         let mut batch = BatchBuilder::new(Compression::Lz4);
         for key in first..first + BATCH_RECORDS {
             batch.push(&NewRecord {
@@ -294,9 +298,9 @@ fn a_million_waiting_keys_fill_only_the_look_ahead_of_their_group() {
     until(fetch_and_scrape, |it| *it == Some(1.0));
     worker.expect_nothing();
     let state = admin.describe(GROUP);
-    assert_eq!(state.lag, 1_000_000);
-    let limit = 100_000..=100_000 + BATCH_RECORDS;
-    assert!(limit.contains(&state.delayed), "{state:?}");
+    assert_eq!(state.lag, 50_000);
+    assert_eq!(state.delayed, 20_000);
+    assert!(state.problem.unwrap().contains("queues.waiting_records"));
 
     admin.configure("plain", "share.auto.offset.reset=earliest");
     let mut other = Worker::join(server.address(), "plain", "one");

@@ -89,7 +89,7 @@ fn outcomes_counts_and_due_times_survive_a_stop_a_kill_and_a_power_cut() {
             disk.after_power_cut()
         },
     ];
-    for restart in restarts {
+    for (restart, keeps_locks) in restarts.into_iter().zip([true, false, false]) {
         let disk = MemDisk::inline();
         let server = start_on(&disk, |_| {});
         let mut admin = Admin::set_up(server.address(), "");
@@ -117,8 +117,12 @@ fn outcomes_counts_and_due_times_survive_a_stop_a_kill_and_a_power_cut() {
 
         worker.session_epoch = 0;
         assert_eq!(acquired(&worker.acquire(1)), [(1, 2)]);
-        // Acquisitions are not stored, so the held record's first delivery may not count.
-        assert!(matches!(acquired(&worker.acquire(500))[..], [(5, 1 | 2)]));
+        if keeps_locks {
+            worker.acknowledge(5..=5, ACCEPT);
+        } else {
+            // Acquisitions are not stored, so the held record's first delivery may not count.
+            assert!(matches!(acquired(&worker.acquire(500))[..], [(5, 1 | 2)]));
+        }
         worker.expect_nothing();
         assert_eq!(admin.describe(GROUP).delayed, 1);
     }
@@ -223,6 +227,25 @@ fn retention_waits_for_the_slowest_group_until_that_is_deleted() {
     assert_eq!(admin.delete_group("slow"), ErrorCode::NONE);
     until(|| apply_time_retention(&server, partition), |it| *it == 6);
     assert_eq!(admin.describe(GROUP).lost, 0);
+}
+
+#[test]
+fn retention_waits_only_for_declared_groups_and_reports_them() {
+    let (server, mut admin) = start("share.retention.hold=true");
+    write_old_segments(
+        &mut admin,
+        "ottla.retention.wait.for.queues=true ottla.retention.queues=declared",
+    );
+    let mut worker = Worker::join(server.address(), GROUP, "one");
+    assert_eq!(admin.reset("mistyped", 0), ErrorCode::NONE);
+    assert_eq!(apply_time_retention(&server, first_partition(&worker)), 0);
+    assert!(admin.describe(GROUP).holds_retention);
+    assert!(!admin.describe("mistyped").holds_retention);
+
+    worker.expect(&attempt(1, 0..7));
+    worker.acknowledge(0..=6, ACCEPT);
+    assert_eq!(apply_time_retention(&server, first_partition(&worker)), 6);
+    assert!(!admin.describe(GROUP).holds_retention);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! ShareAcknowledge. An acknowledgement is confirmed once it is durable on a majority.
 
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::admin::delivery_outcome;
 use ottla_protocol::messages::share_acknowledge::{PartitionData, ShareAcknowledgeTopicResponse};
 use ottla_protocol::messages::{
     OttlaAcknowledgeRequest, OttlaAcknowledgeResponse, ShareAcknowledgeRequest,
@@ -28,30 +29,31 @@ pub async fn for_session(
     call: &Call,
     request: OttlaAcknowledgeRequest,
 ) -> OttlaAcknowledgeResponse {
+    let (mut response, queues) = (OttlaAcknowledgeResponse::default(), &call.context.queues);
     let acknowledge = async {
-        let (group, member) = (Some(request.group_id), Some(request.member_id));
-        let identity = session::session_request(call, group, member, 0)?;
+        let (group, member) = (&request.group_id, &request.member_id);
+        session::session_request(call, Some(group.clone()), Some(member.clone()), 0)?;
         if request.deliveries.is_empty() {
-            return Ok(call.context.queues.holds_records(&identity));
+            response.holds_records = queues.holds_records(group, member);
+            return Ok(());
         }
         let id = partition_id(request.topic_id, request.partition_index);
         session::authorize_read(call, id)?;
-        let (queues, kind) = (&call.context.queues, request.acknowledge_type);
-        queues
-            .acknowledge_for(&identity, id, &request.deliveries, kind)?
-            .wait()
+        response.outcomes = queues
+            .acknowledge_deliveries(id, &request, call.version() == 0)
             .await?;
-        Ok(false)
+        match response
+            .outcomes
+            .iter()
+            .all(|it| *it == delivery_outcome::APPLIED)
+        {
+            true => Ok(()),
+            false => Err(ErrorCode::INVALID_RECORD_STATE.into()),
+        }
     };
-    let outcome: Result<bool, QueueError> = acknowledge.await;
-    let holds_records = matches!(outcome, Ok(true));
-    let (error_code, error_message) = error_fields(call, outcome.map(drop));
-    OttlaAcknowledgeResponse {
-        error_code,
-        error_message,
-        holds_records,
-        ..Default::default()
-    }
+    let outcome = acknowledge.await;
+    (response.error_code, response.error_message) = error_fields(call, outcome);
+    response
 }
 
 async fn acknowledge(

@@ -15,6 +15,7 @@ use ottla_protocol::messages::share_fetch::{
     AcquiredRecords, PartitionData, ShareFetchableTopicResponse,
 };
 use ottla_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use ottla_protocol::value::Text;
 use ottla_queue::{
     AcquiredBatches, BROKER_PARTITIONS_MAX, FetchLimits, PendingFetch, QueueError,
     SESSION_PARTITIONS_MAX, ShareSession,
@@ -36,6 +37,9 @@ const RECORD_LIMIT_MODE: i8 = 1;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// The wait of a fetch whose partitions fail as they did before, so that its client does not spin.
 const REPEATED_ERROR_WAIT: Duration = Duration::from_millis(50);
+/// The wait of a member that is kept from records because of a last delivery. It is short because
+/// some clients fetch from one broker at a time.
+const HELD_BACK_WAIT: Duration = Duration::from_millis(20);
 /// The minimum wait of a member that holds records.
 const HOLDER_WAIT_MIN: Duration = Duration::from_millis(5);
 
@@ -66,6 +70,7 @@ pub fn handle(
 struct ShareFetch {
     call: Call,
     session: Arc<ShareSession>,
+    lock_holder: Text,
     max_wait: Duration,
     /// What may still be acquired.
     limits: FetchLimits,
@@ -106,12 +111,16 @@ impl ShareFetch {
         let (group, member) = (request.group_id.take(), request.member_id.take());
         let identity = session::session_request(call, group, member, request.share_session_epoch)?;
         check_request(&request)?;
+        if !request.lock_holder.is_empty() {
+            session::check_member_id(&request.lock_holder)?;
+        }
         let session = call.context.queues.session(&identity)?;
 
         let is_exact = request.share_acquire_mode == RECORD_LIMIT_MODE;
         let mut fetch = Self {
             call: call.clone(),
             session: Arc::clone(&session),
+            lock_holder: request.lock_holder,
             max_wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0))
                 .min(WAIT_MAX),
             limits: FetchLimits {
@@ -214,7 +223,14 @@ impl ShareFetch {
         mut closed: watch::Receiver<bool>,
     ) {
         loop {
-            while self.has_capacity()
+            let is_reserved = self
+                .call
+                .context
+                .queues
+                .is_reserved_elsewhere(&self.session)
+                .await;
+            while !is_reserved
+                && self.has_capacity()
                 && !self.session.has_ended()
                 && !*closed.borrow()
                 && let Some(id) = fetch.next_partition()
@@ -233,6 +249,11 @@ impl ShareFetch {
             let now = Instant::now();
             if self.has_error {
                 deadline = deadline.min(now + REPEATED_ERROR_WAIT);
+            }
+            if is_reserved || fetch.is_held_back {
+                // Let other members have this session's wakeups in the meantime.
+                drop(fetch);
+                return sleep_until(deadline.min(now + HELD_BACK_WAIT)).await;
             }
             // Clients send no acknowledgements while a fetch is pending, and with order by key the
             // fetch may be waiting for exactly those.
@@ -261,6 +282,7 @@ impl ShareFetch {
                     &self.session,
                     fetch,
                     id,
+                    &self.lock_holder,
                     self.limits,
                     is_hurried,
                 ))
@@ -283,7 +305,10 @@ impl ShareFetch {
     fn add_records(&mut self, id: PartitionId, acquired: AcquiredBatches) {
         let bytes: usize = acquired.slices.iter().map(Bytes::len).sum();
         self.limits.records -= acquired.records();
-        self.limits.bytes = self.limits.bytes.saturating_sub(bytes);
+        self.limits.bytes = match acquired.is_last_delivery {
+            true => 0,
+            false => self.limits.bytes.saturating_sub(bytes),
+        };
         self.bytes += bytes;
         self.has_news = true;
 

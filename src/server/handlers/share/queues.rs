@@ -1,11 +1,12 @@
 //! OttlaDescribeQueues: a share group's delivery state, in more detail than Kafka's API has.
 
-use ottla_protocol::messages::admin::QueuePartition;
+use ottla_protocol::messages::admin::{QueueOutcomeCount, QueuePartition};
 use ottla_protocol::messages::{OttlaDescribeQueuesRequest, OttlaDescribeQueuesResponse};
 use ottla_protocol::value::Text;
 use ottla_queue::QueueError;
 use ottla_rpc::queue_calls::{QueueAction, QueueStatus};
 use ottla_state::access::Operation;
+use ottla_state::queues::Outcome;
 use tokio::time::{Duration, Instant};
 
 use super::offsets::visible_topics;
@@ -18,7 +19,8 @@ use crate::call::Call;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The problem that is reported while a group cannot read further.
 const LOOK_AHEAD_FULL: &str = "too many records are waiting for their keys, their times or their \
-                               dead letters, so later records are not read";
+                               dead letters, so later records are not read: raise the broker's \
+                               queues.waiting_records, or add partitions";
 
 /// Handles one OttlaDescribeQueues request.
 pub async fn handle(
@@ -65,6 +67,10 @@ async fn describe(call: &Call, group: &Text) -> Result<Vec<QueuePartition>, Queu
             let full = status
                 .is_look_ahead_full
                 .then(|| Text::from_static(LOOK_AHEAD_FULL));
+            let count = |(outcome, records): (Outcome, i64)| QueueOutcomeCount {
+                outcome: Text::from_static(outcome.name()),
+                records,
+            };
             described.push(QueuePartition {
                 topic: topic.clone(),
                 partition_index: id.partition.0,
@@ -79,7 +85,14 @@ async fn describe(call: &Call, group: &Text) -> Result<Vec<QueuePartition>, Queu
                 lost: status.lost,
                 oldest_age_ms: status.oldest_age_ms.unwrap_or(-1),
                 problem: status.dead_letter_problem.map(Text::from).or(full),
-                ..Default::default()
+                outcomes: Outcome::ALL
+                    .into_iter()
+                    .zip(status.outcomes)
+                    .map(count)
+                    .collect(),
+                blocked: status.blocked,
+                holds_retention: status.holds_retention,
+                wait_reason: status.wait_reason.map(Text::from),
             });
         }
     }
