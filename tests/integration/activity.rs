@@ -2,16 +2,19 @@
 //! `security/activity.rs` tests who may see them.
 
 use std::io::Write;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use ottla_protocol::messages::OttlaDescribeActivityRequest;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
+use ottla_protocol::messages::{CreateTopicsRequest, OttlaDescribeActivityRequest};
 use serde_json::{Value, json};
 
 use crate::security::kit::until;
 use crate::security::requests::fetch;
 use crate::support::cli::{ottla, output_text};
-use crate::support::process::Process;
+use crate::support::client::topic;
+use crate::support::cluster::{Cluster, eventually};
 use crate::support::server::Server;
 use crate::support::terminal::Terminal;
 
@@ -36,30 +39,40 @@ fn is_positive(rate: &Value) -> bool {
     rate.as_f64().is_some_and(|rate| rate > 0.0)
 }
 
-fn start_cluster() -> Vec<Process> {
-    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = listeners.map(|listener| listener.local_addr().unwrap().to_string());
-    let (seeds, addresses) = (&addresses.join(","), &addresses);
-    std::thread::scope(|scope| {
-        let starting = [0, 1, 2].map(|at| {
-            scope.spawn(move || {
-                Process::start(&[
-                    ("BROKER_ID", &(at + 1).to_string()),
-                    ("CLUSTER_LISTEN", &addresses[at]),
-                    ("CLUSTER_SEEDS", seeds),
-                ])
-            })
-        });
-        starting.map(|it| it.join().unwrap()).into()
-    })
+/// Creates `orders` with three replicas, and `fragile` with one unreplicated partition per broker.
+fn create_topics(cluster: &Cluster) {
+    let orders = CreatableTopic {
+        replication_factor: 3,
+        ..topic("orders", 6)
+    };
+    // Automatic placement would avoid a broker that is slow at that moment.
+    let assignments = (0..3).map(|partition_index| CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: vec![partition_index + 1],
+    });
+    let fragile = CreatableTopic {
+        replication_factor: -1,
+        assignments: assignments.collect(),
+        ..topic("fragile", -1)
+    };
+    let create = CreateTopicsRequest {
+        topics: vec![orders, fragile],
+        timeout_ms: 10_000,
+        ..Default::default()
+    };
+    let exists = [ErrorCode::NONE, ErrorCode::TOPIC_ALREADY_EXISTS];
+    eventually(
+        "the topics exist",
+        || cluster.broker(1).connect().ask(&create).topics,
+        |topics| topics.iter().all(|it| exists.contains(&it.error_code)),
+    );
 }
 
 #[test]
 fn a_cluster_counts_each_partition_once_and_survives_the_loss_of_a_broker() {
-    let mut brokers = start_cluster();
-    let broker = brokers[0].address();
-    run(broker, "topic create orders -p 6 -r 3", "");
-    run(broker, "topic create fragile -p 3 -r 1", "");
+    let mut cluster = Cluster::start(|_| Vec::new());
+    let broker = cluster.broker(1).address();
+    create_topics(&cluster);
     let values: String = (0..60).map(|it| format!("{it}:{it:01000}\n")).collect();
     run(broker, "produce orders --key-separator :", &values);
     run(
@@ -70,22 +83,23 @@ fn a_cluster_counts_each_partition_once_and_survives_the_loss_of_a_broker() {
 
     // Figures are unknown for a moment whenever leadership moves.
     let wait_for_messages = |messages: Value| {
-        until("the messages are counted", || {
-            let topics = run_json(broker, "topic list")["topics"].take();
-            (column(&topics, "messages") == messages).then_some(topics)
-        })
+        eventually(
+            "the messages are counted",
+            || run_json(broker, "topic list")["topics"].take(),
+            |topics| column(topics, "messages") == messages,
+        )
     };
     let topics = wait_for_messages(json!([0, 60]));
     assert_eq!(topics[0]["size_bytes"], 0);
     let size = topics[1]["size_bytes"].as_u64().unwrap();
     assert!((60_000..120_000).contains(&size), "one replica: {size}");
-    until("the lag is sampled", || {
-        let top = run_json(broker, "top");
-        (column(&top["groups"], "lag") == json!([60]) && top["topics"][0]["lag"] == 60)
-            .then_some(())
-    });
+    eventually(
+        "the lag is sampled",
+        || run_json(broker, "top"),
+        |top| column(&top["groups"], "lag") == json!([60]) && top["topics"][0]["lag"] == 60,
+    );
 
-    brokers[2].kill();
+    cluster.kill(3);
     let topics = wait_for_messages(json!([null, 60]));
     assert_eq!(topics[0]["size_bytes"], Value::Null);
 }

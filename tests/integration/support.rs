@@ -2,7 +2,9 @@
 
 pub mod cli;
 pub mod client;
+pub mod cluster;
 pub mod connection;
+pub mod port;
 pub mod process;
 pub mod server;
 pub mod share;

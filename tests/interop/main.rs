@@ -23,6 +23,7 @@ mod support {
     pub mod cli;
     pub mod client;
     pub mod connection;
+    pub mod port;
     pub mod process;
     pub mod server;
     pub mod terminal;

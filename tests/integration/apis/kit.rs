@@ -1,7 +1,6 @@
 //! Helpers that start a broker on an in-memory disk and manipulate its replicas.
 
 use std::convert::Infallible;
-use std::net::TcpListener;
 
 use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
 use ottla_config::{Config, Durability, HostPort};
@@ -9,6 +8,7 @@ use ottla_flush::flusher::Fatal;
 use ottla_log::disk::mem_disk::MemDisk;
 
 pub use crate::support::client::{Client, api_versions, topic, versions};
+use crate::support::port::ReservedPort;
 pub use crate::support::server::Server;
 
 impl Server {
@@ -90,12 +90,8 @@ impl Server {
 
     /// Starts a broker that other brokers could join.
     pub fn start_for_others(disk: &MemDisk) -> Self {
-        let port = TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap()
-            .port();
-        let address = HostPort::new("127.0.0.1", port);
+        let port = ReservedPort::any();
+        let address = HostPort::new("127.0.0.1", port.address().port());
         let server = Self::start_page_cache_with(disk, "boot", |config| {
             config.cluster.seeds = vec![address.clone()];
             config.cluster.listen = address;

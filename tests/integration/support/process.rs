@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::client::Client;
+use super::port::ReservedPort;
 use super::server::copy;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_ottla");
-/// How long a test waits for a line of the log.
+/// How long a test waits for the ready line, or a line of the log.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A running `ottla serve`, which is killed when it is dropped. If the test has failed, the end of
@@ -95,6 +96,7 @@ impl Process {
     /// Kills the broker, and starts it again with the same settings, directory and address.
     pub fn kill_and_restart(&mut self) {
         self.kill();
+        let _port = ReservedPort::at(self.address);
         let (child, ready, coming) = self.launch.run(&self.address.to_string());
         (self.child, self.ready) = (child, ready);
         self.log().coming = coming;
@@ -212,7 +214,7 @@ impl Launch {
         let mut child = command.spawn().unwrap();
         let log = lines(child.stderr.take().unwrap());
         let ready = lines(child.stdout.take().unwrap())
-            .recv()
+            .recv_timeout(PATIENCE)
             .unwrap_or_default();
         if address_in(&ready, "kafka").is_none() {
             let _ = child.kill();
