@@ -35,6 +35,8 @@ pub const SHARE: &str = "share";
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
+/// The number of members' connections that a heartbeat checks on average, in a group of any size.
+const CHECKS_PER_HEARTBEAT: usize = 16;
 
 /// A reference to a value that is dropped when a client's connection closes.
 pub type ConnectionWatch = Weak<dyn Send + Sync>;
@@ -154,6 +156,7 @@ pub(super) struct Group {
     assigns_all: bool,
     /// The members that this epoch treats as crashed.
     disconnected: BTreeSet<Text>,
+    heartbeats_since_check: usize,
     bytes: usize,
 }
 
@@ -175,6 +178,7 @@ impl Group {
             topics_version: None,
             assigns_all: false,
             disconnected: BTreeSet::new(),
+            heartbeats_since_check: 0,
             bytes: 0,
         }
     }
@@ -357,9 +361,16 @@ impl Group {
     }
 
     /// Updates the inputs of the assignment that are not stored. Returns whether one has changed.
-    /// Polling them loses no time, because only a heartbeat's response can carry an assignment.
+    /// Polling them is enough, because only a heartbeat's response can carry an assignment.
     fn refresh(&mut self, topics: &dyn Topics) -> bool {
         let assigns_all = topics.group_config(&self.id).assigns_all_partitions;
+        self.heartbeats_since_check += 1;
+        if assigns_all == self.assigns_all
+            && self.heartbeats_since_check * CHECKS_PER_HEARTBEAT < self.members.len()
+        {
+            return self.refresh_topics(topics);
+        }
+        self.heartbeats_since_check = 0;
         let disconnected: BTreeSet<Text> = self
             .members
             .iter()
