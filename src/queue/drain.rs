@@ -125,13 +125,12 @@ impl Queues {
                 "waiting for workers to finish their records"
             );
         }
-        let stops = partitions.into_iter().map(|partition| async move {
-            while !partition.drain() {
+        Box::pin(async move {
+            // A partition without a successor takes acknowledgements for as long as the broker runs.
+            while !partitions.iter().all(|it| it.drain()) {
                 sleep(DRAIN_POLL_INTERVAL).await;
             }
-            partition.seal().await;
-        });
-        let stops = join_all(stops);
-        Box::pin(async move { drop(stops.await) })
+            join_all(partitions.iter().map(|it| it.seal())).await;
+        })
     }
 }

@@ -294,7 +294,11 @@ impl PartitionQueues {
         let runs = self.replica.machine().lock().queues().run_count();
         let look_ahead = self.environment.look_ahead(runs);
         group.delivery.trim(marks.log_start.0, now);
-        group.delivery.expire(now);
+        // Holders cannot renew the locks of a sealed partition.
+        let is_sealed = state.drain.is_some_and(|it| it.is_sealed);
+        if !is_sealed {
+            group.delivery.expire(now);
+        }
 
         let result = change(GroupAccess {
             group,
@@ -302,7 +306,7 @@ impl PartitionQueues {
             now,
             look_ahead,
             is_draining: state.drain.is_some() || self.environment.is_stopping.load(Relaxed),
-            is_sealed: state.drain.is_some_and(|it| it.is_sealed),
+            is_sealed,
         });
 
         let spans = group.delivery.span_count();
@@ -491,10 +495,14 @@ impl State {
         let needs_commit = group.delivery.has_changes() || !group.commit_waiters.is_empty();
         let mut wakes_task = needs_commit && self.unsettled.insert(name.clone());
 
+        if self.drain.is_some_and(|it| it.is_sealed) {
+            return wakes_task;
+        }
+
         let mut deadline = group.delivery.next_deadline(now);
         if !group.delivery.has_dead_letters() {
             group.letter_problem = None;
-        } else if !group.is_writing_letters && !self.drain.is_some_and(|it| it.is_sealed) {
+        } else if !group.is_writing_letters {
             match group
                 .letter_problem
                 .as_ref()
