@@ -106,7 +106,7 @@ impl Queues {
                 until,
                 stage: Stage::Acquiring,
             });
-            state.renews_others || until <= Instant::now()
+            until <= Instant::now()
         };
 
         let node = &self.environment.node;
@@ -119,8 +119,11 @@ impl Queues {
             let calls = others.map(|broker| self.ask(broker, session, Some(node.me())));
             holds |= join_all(calls).await.contains(&true);
         }
-        session.state.lock().renews_others = holds && is_overdue;
-        !holds || is_overdue
+        let renews_until = &mut session.state.lock().renews_others_until;
+        if !holds || is_overdue {
+            *renews_until = holds.then(|| isolation_deadline(view));
+        }
+        !holds || *renews_until > Some(Instant::now())
     }
 
     /// Returns the other brokers from which a group's members can get records.

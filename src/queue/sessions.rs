@@ -84,9 +84,9 @@ pub(crate) struct SessionState {
     /// Set when the session is closed, which releases the member's locks.
     pub(crate) is_closed: bool,
     pub(crate) isolation: Option<Isolation>,
-    /// Whether the member kept other records for a whole lock duration while a last delivery
-    /// waited. Further ones do not wait until it is seen without any.
-    pub(crate) renews_others: bool,
+    /// Set if the member kept other records for a whole lock duration while a last delivery waited.
+    /// Until this time, further ones do not wait for it.
+    pub(crate) renews_others_until: Option<Instant>,
 }
 
 /// A record's last delivery, which a member waits for or holds. It gets no other records.
