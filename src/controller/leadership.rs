@@ -9,6 +9,7 @@ use ottla_raft::{Group, Node};
 use ottla_replica::{Replica, ReplicaSet};
 pub use ottla_rpc::ElectionOutcome;
 use ottla_rpc::calls;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::handle::ControllerHandle;
@@ -41,7 +42,7 @@ pub async fn hand_over_when_drained(node: &Node, group: &Group, to: Option<Repli
     let Some(to) = successor(node, group, to) else {
         return Transfer::NoSuccessor;
     };
-    if node.transfer_hook().is_some_and(|it| !it.drain(group.id())) {
+    if !drain(node, group.id()) {
         return Transfer::Draining;
     }
     transfer(node, group, to).await;
@@ -56,6 +57,10 @@ pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> boo
     };
     transfer(node, group, to).await;
     true
+}
+
+fn drain(node: &Node, id: PartitionId) -> bool {
+    node.transfer_hook().is_none_or(|it| it.drain(id))
 }
 
 fn successor(node: &Node, group: &Group, to: Option<ReplicaId>) -> Option<ReplicaId> {
@@ -99,6 +104,7 @@ pub async fn elect_preferred(
     replicas: &ReplicaSet,
     partitions: &[PartitionId],
 ) -> Vec<ElectionOutcome> {
+    let transfers = &Semaphore::new(AT_ONCE);
     let elect = |id: PartitionId| async move {
         let Some(replica) = replicas.get(id).filter(|replica| replica.term().is_some()) else {
             return ElectionOutcome::NotLeader;
@@ -109,7 +115,14 @@ pub async fn elect_preferred(
             Some(preferred) if node.full_disks.is_full(preferred.broker) => {
                 ElectionOutcome::Unavailable
             }
-            Some(preferred) => elect_one(node, &replica, preferred).await,
+            Some(preferred) => {
+                // All partitions drain at once, so that the request takes one drain timeout at most.
+                while node.can_lead(preferred.broker) && !drain(node, id) {
+                    tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
+                }
+                let _permit = transfers.acquire().await;
+                Box::pin(elect_one(node, &replica, preferred)).await
+            }
             None => ElectionOutcome::NotNeeded,
         }
     };
@@ -117,7 +130,7 @@ pub async fn elect_preferred(
     let distinct: BTreeSet<PartitionId> = partitions.iter().copied().collect();
     let outcomes = futures::stream::iter(distinct).map(|id| async move { (id, elect(id).await) });
     let outcomes: std::collections::BTreeMap<PartitionId, ElectionOutcome> =
-        outcomes.buffer_unordered(AT_ONCE).collect().await;
+        outcomes.buffer_unordered(usize::MAX).collect().await;
     partitions.iter().map(|id| outcomes[id]).collect()
 }
 

@@ -102,7 +102,9 @@ impl Reassignment {
     }
 
     /// Transfers up to `most` of the partitions, each to its preferred replica on the given broker.
-    async fn return_leaderships(&self, partitions: Vec<(Arc<Replica>, BrokerId)>, most: usize) {
+    async fn return_leaderships(&self, mut partitions: Vec<(Arc<Replica>, BrokerId)>, most: usize) {
+        // In a fixed order, the next round continues with the partitions that are draining.
+        partitions.sort_by_key(|(replica, _)| replica.id());
         let mut returned = 0;
         for (replica, broker) in partitions {
             if returned == most {
@@ -111,10 +113,11 @@ impl Reassignment {
             let Some(preferred) = self.preferred_on(&replica, broker) else {
                 continue;
             };
-            let transfer = hand_over_when_drained(&self.node, replica.group(), Some(preferred));
-            if transfer.await == Transfer::Started {
+            let transfer =
+                hand_over_when_drained(&self.node, replica.group(), Some(preferred)).await;
+            returned += usize::from(transfer != Transfer::NoSuccessor);
+            if transfer == Transfer::Started {
                 tracing::debug!(partition = %replica.id(), to = %preferred, "transferred leadership to the preferred replica");
-                returned += 1;
             }
         }
     }
