@@ -232,6 +232,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     };
     let redrive = html! {
         p { "This sends the new dead letters back to their partitions, where plain consumers also see them again." }
+        p { "In a compacted topic, each one replaces any newer value of its key." }
         button.primary { "Redrive" }
     };
     let actions = html! {
@@ -249,6 +250,9 @@ pub(crate) async fn redrive(visit: &PageRequest, client: &mut Client) -> PageRes
             " Skipped {} without contents or from other topics.",
             count(outcome.skipped)
         );
+    }
+    for warning in &outcome.warnings {
+        notice += &format!(" Warning: {warning}.");
     }
     if outcome.has_more {
         notice += " More remain: redrive again.";
