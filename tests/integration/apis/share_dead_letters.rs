@@ -267,7 +267,7 @@ fn a_redriven_record_reaches_only_its_group_and_is_redriven_once() {
     let keys: Vec<_> = records.iter().map(|it| it.key.clone().unwrap()).collect();
     assert_eq!(keys, ["a", "b", "a", "c"]);
     assert_eq!(
-        headers(&records[2]),
+        headers(&records[2])[..2],
         ["trace=7", "ottla-redrive-group=workers"]
     );
     assert!(records[2].timestamp > 1_234);

@@ -1,7 +1,7 @@
 //! Workers that receive and settle a share group's records over HTTP.
 
 use std::io::Read;
-use std::net::{Shutdown, TcpListener};
+use std::net::Shutdown;
 
 use ottla_protocol::messages::OttlaDescribeQueuesRequest;
 
@@ -10,6 +10,7 @@ use super::kit::Broker;
 use crate::security::kit::until;
 use crate::support::cli::output_text;
 use crate::support::client::Client;
+use crate::support::port::ReservedPort;
 use crate::support::share;
 
 const RECEIVE: &str = "POST /v1/queues/workers/topics/jobs/receive";
@@ -165,9 +166,8 @@ fn an_abandoned_long_poll_uses_up_no_delivery() {
 
 #[test]
 fn any_brokers_ports_continue_what_another_brokers_began() {
-    // Both ports are held until both are known, so that they differ.
-    let addresses = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = addresses.map(|it| it.local_addr().unwrap().to_string());
+    let ports = [(); 2].map(|()| ReservedPort::any());
+    let addresses = ports.each_ref().map(|it| it.address().to_string());
     let start = |id, listen: &str| {
         Broker::start_with(&[
             ("BROKER_ID", id),

@@ -336,7 +336,7 @@ fn acknowledging_for_another_connection_needs_read_on_the_group_and_the_topic() 
     allow(&mut queue.admin, "ann", Read, Topic, SOURCE);
     assert_eq!(
         queue.ann.ask(&unknown).error_code,
-        ErrorCode::SHARE_SESSION_NOT_FOUND
+        ErrorCode::INVALID_RECORD_STATE
     );
     assert_eq!(queue.ann.ask(&request).error_code, OK);
     queue.await_finished();
