@@ -128,10 +128,18 @@ impl Args {
     /// Refuses a format that prints nothing of a record if a group would lose the records, and
     /// otherwise warns about it.
     pub(super) fn check_format(&self) -> Result<(), Failure> {
+        let template = self.template();
+        let has_group = self.group.is_some() || self.queue.is_some();
+        if has_group && template.has_word_instead_of_value() {
+            let why = "--format does not print the values, so the group would lose them: a \
+                       specifier has one letter; use %v for the value, or put a space after the \
+                       specifier";
+            return Err(Failure::Usage(why.to_owned()));
+        }
         let why = "--format prints nothing of the records";
         let fix = r"use `json`, or a template with specifiers such as '%k %v\n'";
-        match self.template().is_constant() {
-            true if self.group.is_some() || self.queue.is_some() => {
+        match template.is_constant() {
+            true if has_group => {
                 return Err(Failure::Usage(format!(
                     "{why}, so the group would lose them: {fix}"
                 )));

@@ -134,6 +134,13 @@ impl Output {
             .is_ok_and(|it| it.file_type().is_fifo())
     }
 
+    /// Returns whether the output is a pipe from which at least one byte has been read.
+    pub(super) fn has_been_read(&self) -> bool {
+        // In this order, a concurrent write cannot look like a read.
+        let written = self.taken.borrow().bytes;
+        self.is_pipe() && ioctl_fionread(&self.file).is_ok_and(|unread| unread < written)
+    }
+
     /// Waits until all bytes have been read from the pipe. This method is cancel safe.
     pub(super) async fn drained(&mut self) -> io::Result<()> {
         self.written(0).await?;
@@ -219,6 +226,18 @@ mod tests {
     use std::io::Read;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_part_of_a_record_counts_as_a_read() {
+        let (mut reader, writer) = io::pipe().unwrap();
+        let mut out = Output::of(File::from(std::os::fd::OwnedFd::from(writer))).unwrap();
+        out.buffer().extend_from_slice(b"job");
+        out.submit_buffer();
+        out.written(0).await.unwrap();
+        assert_eq!(out.has_been_read(), !cfg!(target_os = "linux"));
+        reader.read_exact(&mut [0]).unwrap();
+        assert!(out.has_been_read());
+    }
 
     #[tokio::test]
     async fn only_records_written_to_the_pipe_count_as_printed() {

@@ -23,7 +23,7 @@ const TICK: Duration = Duration::from_millis(100);
 const RECORDS_PER_WRITE_STEP: usize = 1_000;
 /// Fetches shrink while the reader of a pipe takes longer than this for their records.
 const SLOW_READER: Duration = Duration::from_secs(1);
-/// How long `--num` waits for a read, and `--exit-at-end` for the first one. The parent process may
+/// How long `--num` and `--exit-at-end` wait for the first read. The parent process may
 /// read the pipe only after the exit.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -163,13 +163,14 @@ impl QueuePrinter<'_> {
     /// Waits until the buffer has reached the reader, and keeps the locks of `held` meanwhile.
     async fn flush(&mut self, held: &[AcquiredRecord]) -> Result<(), Failure> {
         let began = Instant::now();
-        let may_give_up = self.args.num.is_some() || (self.args.exit_at_end && self.printed == 0);
+        let may_give_up = self.args.num.is_some() || self.args.exit_at_end;
         while !self.stop.is_requested() {
             if let Err(error) = self.consumer.renew_if_due(held).await {
                 eprintln!("ottla: cannot renew the locks: {error}");
             }
             self.consumer.keep_alive().await?;
 
+            self.waits_for_reader = self.waits_for_reader || self.out.has_been_read();
             self.out.submit_buffer();
             let flushed = match self.waits_for_reader {
                 true => timeout(TICK, self.out.drained()).await,
@@ -178,7 +179,12 @@ impl QueuePrinter<'_> {
             if let Ok(flushed) = flushed {
                 return flushed.map_err(Failure::stdout);
             }
-            if may_give_up && began.elapsed() > READ_TIMEOUT {
+            let is_overdue = self.waits_for_reader && began.elapsed() > READ_TIMEOUT;
+            if may_give_up && is_overdue && !self.out.has_been_read() {
+                eprintln!(
+                    "ottla: warning: the pipe has not been read for {READ_TIMEOUT:?}, so records are \
+                     accepted unread; to accept only finished jobs, use `ottla queue work`"
+                );
                 self.waits_for_reader = false;
             }
         }

@@ -135,6 +135,22 @@ impl Template {
         matches!(self, Self::Pieces(all) if all.iter().all(|it| matches!(it, Piece::Text(_))))
     }
 
+    /// Returns whether this omits the value and has a word such as `%payload`, which means `%p`
+    /// followed by text.
+    pub(super) fn has_word_instead_of_value(&self) -> bool {
+        let Self::Pieces(pieces) = self else {
+            return false;
+        };
+        let is_word = |pair: &[Piece]| match pair {
+            [
+                Piece::Field('a'..='z' | 'A'..='Z') | Piece::Key(Encoding::Raw),
+                Piece::Text(text),
+            ] => text.first().is_some_and(u8::is_ascii_alphabetic),
+            _ => false,
+        };
+        pieces.windows(2).any(is_word) && !pieces.iter().any(|it| matches!(it, Piece::Value(_)))
+    }
+
     /// Returns whether the output would show the decoded form of a key or value.
     pub(super) fn shows_decoded(&self, part: Part) -> bool {
         match (self, part) {
