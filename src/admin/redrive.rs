@@ -92,8 +92,26 @@ impl Plan {
         };
         let result = Box::pin(run.send_all()).await;
         run.lock.release(run.client).await;
-        result.map(|()| run.outcome)
+        match result {
+            // The next run would not repeat the warnings.
+            Err(Failure::Rejected(why)) => {
+                run.outcome.warnings.insert(0, why);
+                Err(Failure::Rejected(run.outcome.warnings.join(". Also, ")))
+            }
+            result => result.map(|()| run.outcome),
+        }
     }
+}
+
+/// How far a run has read a dead-letter partition, which can be beyond its progress.
+#[derive(Default)]
+struct Scan {
+    offset: i64,
+    /// The first letter for which [`Plan::is_orphan`] holds.
+    first_orphan: Option<i64>,
+    /// The progress stays at this orphan until a later letter is sent. Stopping the run instead
+    /// would let a forged letter block all others.
+    kept_from: Option<i64>,
 }
 
 struct Run<'a> {
@@ -122,11 +140,43 @@ impl Run<'_> {
             let commit = commits.get(&(self.plan.dead_letters.name.clone(), index));
             let mut progress = self.starting_point(index, commit, end).await?;
             self.recover(&mut progress).await?;
-            while progress.offset < end && !self.is_out_of_time() {
-                self.send_window(&mut progress, end).await?;
+            let mut scan = Scan {
+                offset: progress.offset,
+                ..Scan::default()
+            };
+            let mut result = Ok(());
+            while result.is_ok() && scan.offset < end && !self.is_out_of_time() {
+                result = self.send_window(&mut progress, &mut scan, end).await;
             }
+            if let Some(first) = scan.first_orphan {
+                self.warn_of_orphans(&progress, first);
+            }
+            result?;
         }
         Ok(())
+    }
+
+    fn warn_of_orphans(&mut self, progress: &Progress, first: i64) {
+        let topic = &self.plan.dead_letters;
+        let (name, index) = (&topic.name, progress.partition);
+        // A reset moves all partitions, so an offset could skip the letters of another one.
+        let position = match topic.partition_count() {
+            1 => first.to_string(),
+            _ => "start".to_owned(),
+        };
+        let rewind = match first < progress.offset {
+            true => format!(
+                "run `{} --topic {name} --to {position} --apply`, which also repeats the letters \
+                 that were sent from there on, then ",
+                self.lock.reset_command()
+            ),
+            false => String::new(),
+        };
+        self.outcome.warnings.push(format!(
+            "{name} partition {index} has letters, the first at offset {first}, whose topic is \
+             deleted, hidden by ACLs or not read by the group; to send them, {rewind}redrive with \
+             --to TOPIC or after restoring the topic"
+        ));
     }
 
     async fn starting_point(
@@ -157,6 +207,17 @@ impl Run<'_> {
                 "{name} partition {index} ends at offset {end}, but letters below offset {offset} \
                  count as redriven; to send them, use `{reset}`"
             ));
+        } else if offset < start {
+            self.outcome.warnings.push(format!(
+                "offsets {offset} to {} of {name} partition {index} were trimmed or expired before \
+                 a redrive finished them; any unsent letters among them are lost",
+                start - 1
+            ));
+            progress.advance(start);
+            // This makes the warning appear once. Recovering a pending batch commits too.
+            if progress.pending.is_none() {
+                self.lock.commit(self.client, &progress).await?;
+            }
         }
         progress.advance(start);
         Ok(progress)
@@ -168,9 +229,14 @@ impl Run<'_> {
     }
 
     /// Sends the letters of one fetch, with as few batches for each target partition as possible.
-    async fn send_window(&mut self, progress: &mut Progress, end: i64) -> Result<(), Failure> {
+    async fn send_window(
+        &mut self,
+        progress: &mut Progress,
+        scan: &mut Scan,
+        end: i64,
+    ) -> Result<(), Failure> {
         let index = progress.partition;
-        let range = progress.offset..end.min(progress.offset + WINDOW_OFFSETS);
+        let range = scan.offset..end.min(scan.offset + WINDOW_OFFSETS);
         let topic = &mut self.plan.dead_letters;
         let (letters, next) = topic.read_committed(self.client, index, range).await?;
 
@@ -180,9 +246,17 @@ impl Run<'_> {
             if !self.plan.owns(&letter) || progress.sent.contains(&offset) {
                 continue;
             }
+            let is_excluded = self.limits.skip.contains(&(index, offset));
+            if is_excluded {
+                scan.kept_from = None;
+            } else if self.plan.is_orphan(&letter) {
+                scan.first_orphan.get_or_insert(offset);
+                scan.kept_from.get_or_insert(offset);
+            }
             match self.plan.route(index, letter) {
-                Some(copy) if !self.limits.skip.contains(&(index, offset)) => {
-                    copies.push_back(copy)
+                Some(copy) if !is_excluded => {
+                    scan.kept_from = None;
+                    copies.push_back(copy);
                 }
                 _ => skipped.push(offset),
             }
@@ -190,7 +264,8 @@ impl Run<'_> {
 
         loop {
             copies.retain(|it| !progress.sent.contains(&it.record.offset));
-            progress.advance(copies.front().map_or(next, |it| it.record.offset));
+            scan.offset = copies.front().map_or(next, |it| it.record.offset);
+            progress.advance(scan.offset.min(scan.kept_from.unwrap_or(next)));
             self.lock.commit(self.client, progress).await?;
             let Some(first) = copies.front().filter(|_| !self.is_out_of_time()) else {
                 break;
@@ -199,7 +274,7 @@ impl Run<'_> {
             self.throttle(batch.len()).await;
             self.send(progress, &first.target, batch).await?;
         }
-        self.outcome.skipped += skipped.partition_point(|it| *it < progress.offset);
+        self.outcome.skipped += skipped.partition_point(|it| *it < scan.offset);
         Ok(())
     }
 

@@ -100,6 +100,12 @@ impl Plan {
         origin(letter, "group") == Some(&self.group)
     }
 
+    /// Returns whether a letter needs a destination, because its topic is not among the targets.
+    pub(super) fn is_orphan(&self, letter: &Record) -> bool {
+        self.destination.is_none()
+            && origin(letter, "topic").is_some_and(|it| !self.targets.contains_key(it))
+    }
+
     /// Routes a letter of dead-letter partition `index`, unless it has no target or no contents.
     pub(super) fn route(&self, index: i32, letter: Record) -> Option<RoutedCopy> {
         let source = origin(&letter, "topic")?;

@@ -301,3 +301,24 @@ fn compaction_and_other_readers_are_announced_and_a_terminal_is_asked() {
     assert!(warnings.contains("copies: audit"), "{warnings}");
     queue.assert_each_returned_once();
 }
+
+#[test]
+fn trimmed_letters_are_reported_and_those_of_a_deleted_topic_remain() {
+    let mut queue = Queue::start();
+    queue.add_letters(1, 1);
+    run(&queue.server, "topic trim dead --before 1", "");
+    assert!(finish(queue.spawn(""), 0).contains("offsets 0 to 0"));
+    assert_eq!(finish(queue.spawn(""), 0), "");
+
+    queue.admin.client.create_topic("retry", 1);
+    create_group(&mut queue.admin.client, GROUP, "retry");
+    queue.add_letters(3, 1);
+    queue.admin.delete_topic(TOPIC);
+    assert!(finish(queue.spawn(""), 0).contains("to send them, redrive with --to"));
+    finish(queue.spawn("--to retry"), 0);
+    assert_eq!(queue.keys("retry", 0), [1, 2, 3]);
+
+    queue.add_letters(2, 1);
+    let warning = finish(queue.spawn("--skip 0:5"), 0);
+    assert!(warning.contains("--topic dead --to 4 --apply"), "{warning}");
+}
