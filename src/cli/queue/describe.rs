@@ -61,6 +61,7 @@ fn figures_json(partitions: &[QueuePartition]) -> Value {
     let mut figures = Totals::of(partitions).json();
     Accounting::add_to_json(Accounting::of(partitions).as_ref(), &mut figures);
     figures["holds_retention"] = json!(partitions.iter().any(|it| it.holds_retention));
+    figures["incomplete"] = json!(partitions.iter().any(|it| it.error_code.is_error()));
     figures
 }
 
@@ -287,4 +288,19 @@ fn print_partitions(queue: &Queue) -> Result<(), Failure> {
         columns,
         &queue.partitions.iter().map(row).collect::<Vec<_>>(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::error_code::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn totals_that_lack_a_partition_are_incomplete() {
+        let mut partitions = [QueuePartition::default(), QueuePartition::default()];
+        assert_eq!(figures_json(&partitions)["incomplete"], false);
+        partitions[1].error_code = ErrorCode::LEADER_NOT_AVAILABLE;
+        assert_eq!(figures_json(&partitions)["incomplete"], true);
+    }
 }
