@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 
 use ottla_client::{Client, RETRY_PAUSE};
 use ottla_command::connect::Failure;
+use ottla_command::host::units::now_ms;
 use ottla_command::position::Position;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use ottla_state::group_config::{
-    ASSIGNMENT_MODE, DEAD_LETTER_TOPIC, RETENTION_HOLD, STRICT_RECORD_LIMIT,
+    ASSIGNMENT_MODE, DEAD_LETTER_TOPIC, GroupConfig, OffsetReset, RETENTION_HOLD,
+    STRICT_RECORD_LIMIT,
 };
 use ottla_state::metadata::ClusterVersion;
 use ottla_state::metadata::names::check_name;
@@ -122,6 +124,8 @@ pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<Created
         .filter(|it| !it.is_empty())
     {
         add_dead_letter_topic(client, new, name, &mut created).await?;
+    } else if let Some(name) = set.get(DEAD_LETTER_TOPIC).filter(|it| !it.is_empty()) {
+        restore_dead_letter_topic(client, new, name, &mut created).await;
     } else if is_new_group && !set.contains_key(DEAD_LETTER_TOPIC) {
         add_default_dead_letter_topic(client, new, &mut created).await?;
     }
@@ -132,8 +136,9 @@ pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<Created
     {
         created.topics.insert(0, (topic.to_owned(), defaults.topic));
     }
-    if !created.existed && set.get(OFFSET_RESET).is_none_or(|it| it == "earliest") {
-        start_at_earliest(client, new).await?;
+    if !created.existed {
+        set.extend(created.configs.clone());
+        set_start_offsets(client, new, GroupConfig::resolve(&set).offset_reset).await?;
     }
     Ok(created)
 }
@@ -225,6 +230,23 @@ async fn add_dead_letter_topic(
     Ok(())
 }
 
+/// Creates the dead-letter topic of the stored configs if it is missing. The user has not named it,
+/// so a failure is only a warning.
+async fn restore_dead_letter_topic(
+    client: &mut Client,
+    new: &NewQueue,
+    name: &str,
+    created: &mut CreatedQueue,
+) {
+    if matches!(latest_topic_configs(client, name).await, Ok(None))
+        && let Err(failure) = add_dead_letter_topic(client, new, name, created).await
+    {
+        created.warnings.push(format!(
+            "cannot create the dead-letter topic {name}: {failure}"
+        ));
+    }
+}
+
 /// Adds the dead-letter topic `GROUP.dead`, or a warning if the name or the ACLs rule it out.
 async fn add_default_dead_letter_topic(
     client: &mut Client,
@@ -255,12 +277,21 @@ async fn add_default_dead_letter_topic(
 
 /// Sets the group's start offsets, so that its backlog is visible and retained before a worker
 /// joins.
-async fn start_at_earliest(client: &mut Client, new: &NewQueue) -> Result<(), Failure> {
+async fn set_start_offsets(
+    client: &mut Client,
+    new: &NewQueue,
+    policy: OffsetReset,
+) -> Result<(), Failure> {
+    let position = match policy {
+        OffsetReset::Earliest => Position::Start,
+        OffsetReset::Latest => Position::End,
+        OffsetReset::ByDuration(ms) => Position::Time(now_ms().saturating_sub(ms).max(0)),
+    };
     let topics = std::slice::from_ref(&new.topic);
     let deadline = Instant::now() + client.timeout();
     loop {
         let reset = async {
-            let start = Target::To(Position::Start);
+            let start = Target::To(position);
             let offsets = target_offsets(client, topics, start, &BTreeMap::new()).await?;
             Ok::<_, Failure>(reset_queue(client, &new.group, &offsets).await?)
         };
@@ -269,7 +300,7 @@ async fn start_at_earliest(client: &mut Client, new: &NewQueue) -> Result<(), Fa
             outcome => return outcome,
         };
         match error.code() {
-            // The group has workers. Its config selects the same offsets when they subscribe.
+            // The group has workers. Its config selects the offsets when they subscribe.
             Some(ErrorCode::NON_EMPTY_GROUP) => return Ok(()),
             // A broker does not know the new topic yet.
             Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) if Instant::now() < deadline => {

@@ -29,12 +29,28 @@ pub(super) fn default_topic(queue: &str) -> String {
     format!("{queue}.dead")
 }
 
+pub(super) fn create_command(topic: &str) -> String {
+    format!(
+        "ottla topic create {topic} --config {DEAD_LETTER_ENABLE}=true --config retention.ms=-1"
+    )
+}
+
 fn uses_page_cache(configs: &Configs) -> bool {
     configs.get(DURABILITY).is_some_and(|it| it == "page-cache")
 }
 
 /// Returns why an existing topic cannot receive the dead letters of `sources`, and the fix.
 pub(super) fn problem(topic: &str, configs: &Configs, sources: &[Configs]) -> Option<String> {
+    let (why, fix) = unsuitability(topic, configs, sources)?;
+    Some(format!("{why}; choose another topic, or run `{fix}`"))
+}
+
+/// Returns the reason and the command of a [`problem`].
+pub(super) fn unsuitability(
+    topic: &str,
+    configs: &Configs,
+    sources: &[Configs],
+) -> Option<(String, String)> {
     let value = |name: &str| configs.get(name).map_or("", String::as_str);
     // In the order of `CONFIGS`.
     let checks = [
@@ -55,11 +71,9 @@ pub(super) fn problem(topic: &str, configs: &Configs, sources: &[Configs]) -> Op
         .map(|((_, reason), (name, value))| (reason, format!("--set {name}={value}")))
         .unzip();
     (!reasons.is_empty()).then(|| {
-        format!(
-            "the dead-letter topic {topic} {}; choose another topic, or run `ottla topic alter \
-             {topic} {}`",
-            reasons.join(" and "),
-            fixes.join(" ")
+        (
+            format!("the dead-letter topic {topic} {}", reasons.join(" and ")),
+            format!("ottla topic alter {topic} {}", fixes.join(" ")),
         )
     })
 }
@@ -70,8 +84,8 @@ pub async fn find_problem(client: &mut Client, group: &str, topic: &str) -> Opti
     let Some(configs) = latest_topic_configs(client, topic).await.ok()? else {
         let topic = quoted(topic);
         return Some(format!(
-            "the dead-letter topic {topic} does not exist; run `ottla topic create {topic} \
-             --config {DEAD_LETTER_ENABLE}=true --config retention.ms=-1`"
+            "the dead-letter topic {topic} does not exist; run `{}`",
+            create_command(&topic)
         ));
     };
 

@@ -70,25 +70,33 @@ impl Risks {
         let configs = group_configs(client, group).await?.into_iter();
         let values: Values = configs.map(|(name, (value, _))| (name, value)).collect();
         // Apache Kafka lacks the configs that the fixes set.
-        let Some(first) = topics.first().filter(|_| values.contains_key(BACKOFF)) else {
+        if !values.contains_key(BACKOFF) {
             return Ok(());
-        };
+        }
         let config = GroupConfig::resolve(&values);
-        self.check_group(group, &config, first);
+        self.check_group(group, &config, topics);
 
         let letters = config.dead_letter_topic.as_deref();
+        let letters = letters.filter(|it| !topics.contains(it));
+        let mut sources = Vec::new();
         for topic in topics.iter().copied().chain(letters) {
             let has_letters = Some(topic) == letters;
             match latest_topic_configs(client, topic)
                 .await
                 .map_err(Failure::from)
             {
-                Ok(Some(values)) if has_letters => self.check_letters(topic, &values),
-                Ok(Some(values)) => self.check_source(group, &config, topic, &values),
+                Ok(Some(values)) if has_letters => self.check_letters(topic, &values, &sources),
+                Ok(Some(values)) => {
+                    self.check_source(group, &config, topic, &values);
+                    sources.push(values);
+                }
                 Ok(None) if has_letters => self.add(
                     "no_dead_letter_topic",
                     format!("the dead-letter topic {topic} does not exist"),
-                    dead_letter_command(group, first, topic),
+                    match topics.first() {
+                        Some(first) => dead_letter_command(group, first, topic),
+                        None => dead_letters::create_command(topic),
+                    },
                 ),
                 Ok(None) => {}
                 Err(it) if it.is_unauthorized() => self.unchecked = Some(it.to_string()),
@@ -98,14 +106,29 @@ impl Risks {
         Ok(())
     }
 
-    fn check_group(&mut self, group: &str, config: &GroupConfig, topic: &str) {
-        if config.dead_letter_topic.is_none() {
+    fn check_group(&mut self, group: &str, config: &GroupConfig, topics: &BTreeSet<&str>) {
+        let Some(&topic) = topics.first() else { return };
+        let letters = config.dead_letter_topic.as_deref();
+        if letters.is_none_or(|it| topics.contains(it)) {
             let names = [group, topic].map(dead_letters::default_topic);
             let is_valid = |it: &&String| check_name(it).is_ok() && !it.starts_with("__");
-            let name = names.iter().filter(is_valid).find(|it| *it != topic);
+            let name = names
+                .iter()
+                .filter(is_valid)
+                .find(|it| !topics.contains(it.as_str()));
+            let (kind, message) = match letters {
+                None => (
+                    "no_dead_letter_topic",
+                    "there is no dead-letter topic, so rejected, exhausted and expired jobs are discarded",
+                ),
+                Some(_) => (
+                    "dead_letter_topic_unsuitable",
+                    "the dead-letter topic is a topic that the group reads",
+                ),
+            };
             self.add(
-                "no_dead_letter_topic",
-                "there is no dead-letter topic, so rejected, exhausted and expired jobs are discarded",
+                kind,
+                message,
                 dead_letter_command(group, topic, name.map_or("dead-letters", String::as_str)),
             );
         } else if !config.copies_records {
@@ -164,7 +187,10 @@ impl Risks {
         }
     }
 
-    fn check_letters(&mut self, topic: &str, values: &Values) {
+    fn check_letters(&mut self, topic: &str, values: &Values, sources: &[Values]) {
+        if let Some((why, fix)) = dead_letters::unsuitability(topic, values, sources) {
+            self.add("dead_letter_topic_unsuitable", why, fix);
+        }
         for (name, unlimited) in dead_letters::RETENTION {
             if is_limited(values, name) {
                 self.add(

@@ -107,6 +107,9 @@ fn a_first_queue_works_and_mistakes_come_with_their_fix() {
     create_changes_nothing_after_a_mistake(&server);
     config_warns_of_an_unsuitable_dead_letter_topic(&server);
     work_reports_skipped_records(&server);
+    create_sets_the_start_for_every_policy(&server);
+    a_broken_dead_letter_topic_is_reported_or_restored(&server);
+    consume_refuses_a_word_as_a_specifier(&server);
 }
 
 fn create_makes_a_working_queue(server: &Server) {
@@ -177,4 +180,40 @@ fn work_reports_skipped_records(server: &Server) {
 
     assert_eq!(join("late", "table"), "", "the topic is empty");
     assert_eq!(join(GROUP, "jobs"), "", "it starts at the earliest offset");
+}
+
+fn create_sets_the_start_for_every_policy(server: &Server) {
+    for (group, policy, pending) in [("new", "latest", 0), ("hour", "by_duration:PT1H", 2)] {
+        let line = format!("queue create {group} -t jobs -c share.auto.offset.reset={policy}");
+        run(server, &line, "");
+        let queue = run_json(server, &format!("queue describe {group}"));
+        assert_eq!(queue["pending"], pending);
+    }
+}
+
+fn a_broken_dead_letter_topic_is_reported_or_restored(server: &Server) {
+    let risk = || run_json(server, "queue describe mail")["risks"][0]["kind"].clone();
+    run(
+        server,
+        "topic alter mail-dlq --set cleanup.policy=compact",
+        "",
+    );
+    assert_eq!(risk(), "dead_letter_topic_unsuitable");
+    run(server, "topic delete mail-dlq", "");
+    assert_eq!(risk(), "no_dead_letter_topic");
+    assert_eq!(
+        run_json(server, "queue create mail")["created_topics"][0],
+        "mail-dlq"
+    );
+}
+
+fn consume_refuses_a_word_as_a_specifier(server: &Server) {
+    for flags in ["--queue hour -f %payload", "--group readers -f %data"] {
+        let error = failure(server, &format!("consume jobs -n 1 {flags}"));
+        assert!(error.contains("use %v"), "{error}");
+    }
+    assert_eq!(
+        run(server, "consume jobs -n 1 --queue hour -f %VB:%v", ""),
+        "1B:a"
+    );
 }
