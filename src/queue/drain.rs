@@ -10,11 +10,13 @@ use ottla_protocol::value::Text;
 use ottla_raft::node::TransferHook;
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::partition::{Drain, LoadedGroup, PartitionQueues, State};
+use crate::partition::{Drain, GroupAccess, LoadedGroup, PartitionQueues, State};
 use crate::queues::Queues;
 
 /// Delivery resumes once the leader change has not been asked for during this time.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3);
+/// A leader without a quorum cannot commit acknowledgements, so it stops waiting for them.
+const WITHOUT_LEASE_MAX: Duration = Duration::from_secs(3);
 /// How long the last commit may take. The leadership moves even without it.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(2);
 const SEAL_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -26,6 +28,7 @@ impl State {
         let drain = self.drain.get_or_insert(Drain {
             began: now,
             requested: now,
+            leased: now,
             is_sealed: false,
         });
         drain.requested = now;
@@ -45,32 +48,35 @@ impl LoadedGroup {
 
 impl PartitionQueues {
     fn drain(&self) -> bool {
+        let has_lease = self.check_lease().is_ok();
         let mut state = self.state.lock();
-        let drain = *state.request_drain();
+        let drain = state.request_drain();
+        if has_lease {
+            drain.leased = drain.requested;
+        }
         drain.is_sealed
+            || drain.leased.elapsed() >= WITHOUT_LEASE_MAX
             || drain.began.elapsed() >= self.environment.settings.drain_timeout
             || !state.groups.values().any(LoadedGroup::needs_this_leader)
     }
 
-    async fn seal(&self) {
-        let names: Vec<Text> = {
-            let mut state = self.state.lock();
-            let was_sealed = std::mem::replace(&mut state.request_drain().is_sealed, true);
-            state
-                .groups
-                .keys()
-                .filter(|_| !was_sealed)
-                .cloned()
-                .collect()
+    /// Makes the next command store the locks. Returns the groups that still need this leader.
+    fn store_locks(&self) -> Vec<Text> {
+        let mut names: Vec<Text> = self.state.lock().groups.keys().cloned().collect();
+        let store = |it: GroupAccess<'_>| {
+            if it.group.counts_outcomes {
+                it.group.delivery.transfer_locks();
+            }
+            it.group.needs_this_leader()
         };
-        for name in &names {
-            let is_undrained = self.with_group(name, |it| {
-                if it.group.counts_outcomes {
-                    it.group.delivery.transfer_locks();
-                }
-                it.group.needs_this_leader()
-            });
-            if is_undrained == Some(true) {
+        names.retain(|name| self.with_group(name, store) == Some(true));
+        names
+    }
+
+    async fn seal(&self) {
+        let was_sealed = std::mem::replace(&mut self.state.lock().request_drain().is_sealed, true);
+        if !was_sealed {
+            for name in self.store_locks() {
                 tracing::warn!(group = ?name, partition = %self.id(), "the leader changes while workers hold records, which may be delivered again");
             }
         }
@@ -118,6 +124,8 @@ impl Queues {
         let partitions = self.all_loaded();
         let waiting = partitions.iter().filter(|it| !it.drain()).count();
         if waiting > 0 {
+            // The followers may be stopping too, and be gone by the end of the wait.
+            partitions.iter().for_each(|it| drop(it.store_locks()));
             let timeout = self.environment.settings.drain_timeout;
             tracing::info!(
                 partitions = waiting,

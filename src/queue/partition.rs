@@ -152,6 +152,8 @@ pub(crate) struct Drain {
     pub(crate) began: Instant,
     /// When the leader change was last asked for.
     pub(crate) requested: Instant,
+    /// When the leader was last seen with a lease.
+    pub(crate) leased: Instant,
     /// Whether acknowledgements are left to the next leader.
     pub(crate) is_sealed: bool,
 }
