@@ -47,6 +47,7 @@ impl PartitionQueues {
         let (mut commits, mut writers) = (FuturesUnordered::new(), FuturesUnordered::new());
         let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
         let mut timer = pin!(sleep_until(next_sweep));
+        let mut compactions = self.compactions();
         let mut has_lease = self.follow_watermarks();
 
         while self.replica.term_to_propose() == Some(self.term) {
@@ -87,7 +88,9 @@ impl PartitionQueues {
                     self.run_timers();
                     if Instant::now() >= next_sweep {
                         next_sweep = Instant::now() + SWEEP_INTERVAL;
-                        if !self.sweep(commits.is_empty()) {
+                        let before = std::mem::replace(&mut compactions, self.compactions());
+                        let settled = (before == compactions).then_some(compactions);
+                        if !self.sweep(commits.is_empty(), settled) {
                             break;
                         }
                     }
@@ -132,7 +135,8 @@ impl PartitionQueues {
     }
 
     /// Applies metadata changes and unloads unused groups. Returns whether the task must go on.
-    fn sweep(&self, is_idle: bool) -> bool {
+    /// `compactions` is `None` while compaction is still changing the log.
+    fn sweep(&self, is_idle: bool, compactions: Option<u64>) -> bool {
         let open = self.environment.replicas.get(self.id());
         if !open.is_some_and(|open| Arc::ptr_eq(&open, &self.replica)) {
             return false;
@@ -156,6 +160,15 @@ impl PartitionQueues {
                 self.wake_all(waiters);
             } else if let Some(view) = view {
                 group.update(&view);
+                // No fetch would notice that a key waits for a record that no longer exists.
+                let counts = group.delivery.counts();
+                if counts.blocked > 0
+                    && counts.delayed > 0
+                    && let Some(compactions) = compactions.filter(|it| *it > group.compactions)
+                {
+                    group.compactions = compactions;
+                    group.delivery.rescan();
+                }
                 drop(state);
                 self.wake_waiter(name);
             }
