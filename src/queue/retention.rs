@@ -4,6 +4,7 @@ use ottla_base::ids::Offset;
 use ottla_protocol::value::Text;
 use ottla_replica::Replica;
 use ottla_state::group_config::GroupConfig;
+use ottla_state::queues::RecordState;
 use ottla_state::topic_config::TopicConfig;
 
 use crate::queues::Queues;
@@ -42,6 +43,26 @@ impl Queues {
             stored.map_or(Offset(0), |stored| stored.start)
         });
         starts.min()
+    }
+
+    /// Loads the groups that have pending dead letters. Without workers, a new leader would not.
+    pub fn resume_dead_letters(&self, replica: &Replica) {
+        let is_dead = |(_, state)| matches!(state, RecordState::Dead { .. });
+        for (name, _) in self.subscribers(replica) {
+            let has_letters = replica
+                .machine()
+                .lock()
+                .queues()
+                .get(&name)
+                .is_some_and(|it| it.runs.iter().any(is_dead));
+            if has_letters
+                && let Ok(view) = self.environment.view(&name, replica.id())
+                && let Ok(partition) = self.led(replica.id())
+                && partition.load(&view) == Ok(true)
+            {
+                partition.with_group(&name, |_| ());
+            }
+        }
     }
 
     /// Returns the groups that have unfinished records below `offset`, with their number.

@@ -373,6 +373,9 @@ async fn apply_retention(
 ) -> Option<DeletedRecords> {
     let mut expired = None;
     let (looked_at, now) = (Arc::clone(replica), partitions.clock.now());
+    if round.by_time && replica.term().is_some() {
+        partitions.queues.resume_dead_letters(replica);
+    }
     let kept_from = partitions.queues.retention_limit(replica);
     let look = move || {
         looked_at.roll_by_age(now)?;

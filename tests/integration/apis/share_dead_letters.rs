@@ -131,6 +131,32 @@ fn a_dead_letter_waits_across_a_restart_until_its_topic_accepts_it() {
 }
 
 #[test]
+fn housekeeping_resumes_the_dead_letters_of_a_group_that_nobody_uses() {
+    let disk = MemDisk::inline();
+    let server = start_on(&disk, |_| {});
+    let mut admin = Admin::set_up(server.address(), WITH_DEAD_LETTERS);
+    admin.client.create_topic(DEAD, 1);
+    admin.write("a");
+    let mut worker = Worker::join(server.address(), GROUP, "one");
+    worker.expect(&[(0, 1)]);
+    worker.acknowledge(0..=0, REJECT);
+    server.kill();
+
+    let server = start_on(&disk.crash_process(), |_| {});
+    let (mut admin, context) = (Admin::connect(server.address()), server.context());
+    admin.configure_topic(DEAD, ENABLE);
+    let resume_and_read = || {
+        context
+            .replicas
+            .open()
+            .iter()
+            .for_each(|it| context.queues.resume_dead_letters(it));
+        dead_keys(&mut admin)
+    };
+    until(resume_and_read, |keys| *keys == ["a"]);
+}
+
+#[test]
 fn dead_letters_wait_while_their_topic_is_the_source_or_is_deleted() {
     let (server, mut admin) = start("errors.deadletterqueue.topic.name=jobs");
     admin.configure_topic(TOPIC, ENABLE);
