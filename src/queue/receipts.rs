@@ -112,6 +112,13 @@ impl Queues {
             Ok(needs_commit)
         });
         commit?.wait().await?;
+        // Version 0 knows only locks that belong to a session.
+        if is_atomic
+            && outcomes.contains(&NOT_HELD)
+            && self.find_session(name, &request.member_id).is_none()
+        {
+            return Err(ErrorCode::SHARE_SESSION_NOT_FOUND.into());
+        }
 
         partition.with_stored(name, |stored| {
             for (it, outcome) in request.deliveries.iter().zip(&mut outcomes) {
