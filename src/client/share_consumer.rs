@@ -5,6 +5,7 @@
 
 mod locks;
 mod poll;
+mod record;
 mod session;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,13 +14,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use ottla_base::ids::TopicId;
 use ottla_protocol::api::ApiKey;
-use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::ShareGroupHeartbeatRequest;
-use ottla_protocol::record::Record;
-use ottla_protocol::value::Text;
-use poll::LateRequest;
+pub use record::{Acknowledge, AcquiredRecord};
 use session::{ShareSession, Subscription};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::cluster::{Client, RETRY_PAUSE};
@@ -31,41 +30,8 @@ const SKIP_AFTER: Duration = Duration::from_secs(2);
 /// The delay of the next heartbeat after the coordinator has not responded.
 const HEARTBEAT_BACKOFF: Duration = Duration::from_secs(5);
 
-/// What a member does with a record, with its wire value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Acknowledge {
-    /// The record was processed.
-    Accept = 1,
-    /// The record should be delivered again.
-    Release = 2,
-    /// The record cannot be processed.
-    Reject = 3,
-    /// The member needs more time.
-    Renew = 4,
-}
-
-/// A record that a member holds.
-#[derive(Clone, Debug)]
-pub struct AcquiredRecord {
-    /// The partition index.
-    pub partition: i32,
-    /// The header of the record's batch.
-    pub batch: BatchHeader,
-    /// The record.
-    pub record: Record,
-    /// The number of deliveries, including this one.
-    pub deliveries: i16,
-    broker: i32,
-    holder: Option<Text>,
-}
-
-impl AcquiredRecord {
-    /// Returns who holds the record's lock, or `None` if the broker ties locks to share sessions.
-    #[must_use]
-    pub fn lock_holder(&self) -> Option<&str> {
-        self.holder.as_deref()
-    }
-}
+/// A connection attempt or a fetch that continues in the background, and then yields its session.
+type LateRequest = JoinSet<Result<ShareSession, ClientError>>;
 
 /// A member of a share group.
 #[derive(Debug)]

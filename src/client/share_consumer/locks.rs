@@ -59,7 +59,8 @@ impl ShareConsumer {
 
     pub(super) fn restart_lock_timers(&mut self) {
         let now = Instant::now();
-        self.locked_until = now + self.lock_duration;
+        // A stopping leader renews the locks once more.
+        self.locked_until = now + 2 * self.lock_duration;
         self.next_renewal = Some(now + self.lock_duration / 3);
     }
 

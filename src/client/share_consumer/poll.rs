@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ottla_protocol::api::ApiKey;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::session::{FetchPlan, FetchedRecords, ShareSession};
@@ -19,9 +18,6 @@ const EMPTY_POLL_MIN: Duration = Duration::from_millis(10);
 const METADATA_INTERVAL: Duration = Duration::from_secs(30);
 /// How soon a busy consumer tries a skipped partition again.
 const SKIPPED_INTERVAL: Duration = Duration::from_millis(500);
-
-/// A connection attempt or a fetch that continues in the background, and then yields its session.
-pub(super) type LateRequest = JoinSet<Result<ShareSession, ClientError>>;
 
 impl ShareConsumer {
     /// Acquires up to `records_max` records from one broker. Returns none if no broker has any.

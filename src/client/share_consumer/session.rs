@@ -20,7 +20,7 @@ use ottla_protocol::record::read_records;
 use ottla_protocol::value::Text;
 use ottla_protocol::wire::Request;
 
-use super::{Acknowledge, AcquiredRecord};
+use super::record::{Acknowledge, AcquiredRecord};
 use crate::acknowledgements::{PIPELINED_MAX, has_lock_holders, pipeline};
 use crate::batches::Batches;
 use crate::connection::Connection;
