@@ -137,12 +137,7 @@ impl BrokerComponents {
         let reassignment = port
             .map(|_| Reassignment::new(&node, config, &controller, &replicas, &metrics, &env.disk));
         let coordinators = Arc::new(GroupCoordinators::new(env.tamper.clone()));
-        let count = |number: u32| usize::try_from(number).expect("a u32 fits in usize");
-        let settings = QueueSettings {
-            sessions_max: count(config.queues.sessions),
-            spans_max: count(config.queues.waiting_records),
-            drain_timeout: std::time::Duration::from_millis(config.queues.drain_timeout_ms.into()),
-        };
+        let settings = queue_settings(config);
         let queues = Queues::new(&controller, &node, &replicas, &env.clock, settings);
         node.on_transfer(Arc::<Queues>::downgrade(&queues));
         tasks.spawn(Arc::clone(&queues).run());
@@ -400,4 +395,13 @@ fn random_kafka_id(random: &mut StdRng) -> String {
         bits >>= 6;
     }
     String::from_utf8(out.to_vec()).expect("the alphabet is ASCII")
+}
+
+fn queue_settings(config: &Config) -> QueueSettings {
+    let count = |number: u32| usize::try_from(number).expect("a u32 fits in usize");
+    QueueSettings {
+        sessions_max: count(config.queues.sessions),
+        spans_max: count(config.queues.waiting_records),
+        drain_timeout: std::time::Duration::from_millis(config.queues.drain_timeout_ms.into()),
+    }
 }

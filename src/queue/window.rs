@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use ottla_base::ids::Timestamp;
 use ottla_state::shard::Moment;
-use pages::Pages;
+use pages::{Pages, update};
 
 use crate::span::{MemberId, Phase, Span};
 
@@ -32,14 +32,6 @@ pub(crate) struct Window {
     /// The expiry time and first offset of each locked span.
     pub(crate) locks: BTreeSet<(Moment, i64)>,
     held: BTreeMap<MemberId, i64>,
-}
-
-fn update<T: Ord>(index: &mut BTreeSet<T>, entry: T, is_present: bool) {
-    if is_present {
-        index.insert(entry);
-    } else {
-        index.remove(&entry);
-    }
 }
 
 impl Window {

@@ -79,7 +79,7 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
         "the port for other brokers is kept, and aborted with it",
     ),
     (
-        "gateway/queues.rs",
+        "gateway/queues/receive.rs",
         "one receive, which ends with its wait or soon after its client has disconnected",
     ),
     (

@@ -65,6 +65,14 @@ struct Indexes {
     timers: BTreeSet<(Timestamp, i64)>,
 }
 
+pub(super) fn update<T: Ord>(index: &mut BTreeSet<T>, entry: T, is_present: bool) {
+    if is_present {
+        index.insert(entry);
+    } else {
+        index.remove(&entry);
+    }
+}
+
 impl Indexes {
     fn update(&mut self, key: i64, old: Summary, new: Summary) {
         for (index, old, new) in [
@@ -72,7 +80,7 @@ impl Indexes {
             (&mut self.dead, old.dead, new.dead),
         ] {
             if (old > 0) != (new > 0) {
-                super::update(index, key, new > 0);
+                update(index, key, new > 0);
             }
         }
         if old.timer != new.timer {
