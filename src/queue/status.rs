@@ -11,6 +11,8 @@ use crate::partition::GroupAccess;
 use crate::queues::Queues;
 use crate::retention::waits_for;
 
+const NO_WORKER: &str = "no worker is fetching from the leader";
+
 impl Queues {
     /// Describes a group on a partition, without waking the partition.
     ///
@@ -66,6 +68,9 @@ impl Queues {
             // A new leader has not loaded a group without members, so nothing writes its letters.
             self.led(id)?.load(&view)?;
         }
+        if status.lag > status.in_flight + status.delayed + status.pending_dead_letters {
+            status.wait_reason = Some(NO_WORKER.to_owned());
+        }
         if let Some(partition) = self.loaded(id) {
             partition.with_group(group, |access| {
                 let (delivery, end) = (&access.group.delivery, access.group.end(&access.marks));
@@ -76,9 +81,8 @@ impl Queues {
                     && delivery.counts().ready == 0
                     && delivery.is_full(access.look_ahead);
                 status.blocked = delivery.counts().blocked;
-                if status.lag > status.in_flight {
-                    status.wait_reason = wait_reason(&access, &view.config);
-                }
+                status.wait_reason =
+                    wait_reason(&access, &view.config).filter(|_| status.lag > status.in_flight);
             });
         }
 
@@ -115,8 +119,16 @@ fn wait_reason(access: &GroupAccess<'_>, config: &GroupConfig) -> Option<String>
             counts.locked
         ));
     }
+    if access.has_work() && !access.group.delivery.has_members() {
+        return Some(NO_WORKER.to_owned());
+    }
     if counts.ready > 0 {
-        return None;
+        let why = "the next record has one delivery left, and needs a worker that holds no other";
+        return access
+            .group
+            .delivery
+            .needs_isolation()
+            .then(|| why.to_owned());
     }
     let causes = [
         (counts.delayed > 0, "a retry or their scheduled time"),
