@@ -22,7 +22,7 @@ use ottla_state::queues::{DeadLetterCause, QueueState, RecordState};
 use ottla_state::shard::{Moment, Now};
 
 use crate::changes::Changes;
-use crate::span::{MemberId, Phase, Span};
+use crate::span::{LockKind, MemberId, Phase, Span};
 use crate::window::{Counts, Window};
 
 /// The most spans that one scan adds.
@@ -58,6 +58,9 @@ pub(crate) struct Delivery {
     members: BTreeMap<MemberId, i64>,
     /// The members that only fetch for other holders, and so need no share of the records.
     relays: BTreeSet<MemberId>,
+    /// The members that have acknowledged nothing since a lock of theirs expired. A client whose
+    /// application hangs may still fetch.
+    silent: BTreeSet<MemberId>,
     changes: Changes,
     has_acquired: bool,
 }
@@ -85,6 +88,7 @@ impl Delivery {
             keys: BTreeSet::new(),
             members: BTreeMap::new(),
             relays: BTreeSet::new(),
+            silent: BTreeSet::new(),
             changes: Changes::default(),
             has_acquired: false,
         };
@@ -114,10 +118,18 @@ impl Delivery {
         self.window.held_by(member)
     }
 
+    pub(crate) fn is_silent(&self, member: MemberId) -> bool {
+        self.silent.contains(&member)
+    }
+
     /// Returns whether nothing would be lost if the state were loaded again.
     pub(crate) fn is_settled(&self) -> bool {
         let counts = self.window.counts;
         counts.locked == 0 && counts.settling == 0 && !self.has_changes()
+    }
+
+    pub(crate) fn member_count(&self) -> usize {
+        self.members.len()
     }
 
     pub(crate) fn has_members(&self) -> bool {
@@ -220,6 +232,12 @@ impl Delivery {
         while let Some(&(_, first)) = self.window.locks.first().filter(|it| it.0 <= now.moment)
             && let Some(span) = self.window.at(first)
         {
+            let holder = span
+                .lock()
+                .filter(|it| it.kind == LockKind::Local)
+                .map(|it| it.holder);
+            self.silent
+                .extend(holder.filter(|it| self.members.contains_key(it)));
             self.end_lock(span, None, now);
         }
         for _ in 0..TIMER_PAGES_MAX {

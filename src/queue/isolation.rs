@@ -12,12 +12,15 @@ use tokio::time::{Duration, Instant};
 
 use crate::delivery::Fetcher;
 use crate::environment::GroupView;
+use crate::mailbox::PendingFetch;
 use crate::queues::Queues;
 use crate::sessions::{Isolation, ShareSession, Stage};
 use crate::span::{LockKind, MemberId};
 
 /// Added to the lock duration, so that the locks that a member does not renew expire first.
 const LOCK_MARGIN: Duration = Duration::from_secs(1);
+/// For how many more lock durations a member that seems to hang leaves a last delivery to others.
+const HUNG_LOCK_DURATIONS: u32 = 10;
 
 pub(crate) fn isolation_deadline(view: &GroupView) -> Instant {
     Instant::now() + Duration::from_millis(view.config.lock_ms.unsigned_abs().into()) + LOCK_MARGIN
@@ -68,9 +71,15 @@ impl Queues {
     }
 
     /// Returns whether another broker still reserves a member, which then gets no records here.
-    pub async fn is_reserved_elsewhere(&self, session: &ShareSession) -> bool {
+    pub async fn is_reserved_elsewhere(
+        &self,
+        session: &ShareSession,
+        fetch: &mut PendingFetch,
+    ) -> bool {
         let is_isolating = self.isolation(session).is_some();
         while let Some((broker, number)) = self.blocking_reservation(session, is_isolating) {
+            // Even after the reservation, that broker probably has more last deliveries.
+            fetch.is_held_back = true;
             if Box::pin(self.ask(broker, session, None)).await {
                 return true;
             }
@@ -97,6 +106,8 @@ impl Queues {
         view: &GroupView,
         id: PartitionId,
     ) -> bool {
+        let lock = Duration::from_millis(view.config.lock_ms.unsigned_abs().into());
+        let extra = lock * HUNG_LOCK_DURATIONS * u32::from(self.hangs_beside_others(session, id));
         let is_overdue = {
             let mut state = session.state.lock();
             let waiting = state.isolation.filter(|it| it.stage != Stage::Delivered);
@@ -106,11 +117,11 @@ impl Queues {
                 until,
                 stage: Stage::Acquiring,
             });
-            until <= Instant::now()
+            until + extra <= Instant::now()
         };
 
         let node = &self.environment.node;
-        let mut holds = self.holding_since(session).is_some();
+        let mut holds = self.is_busy(session);
         if fetcher.kind == LockKind::Local
             && view.counts_outcomes
             && !node.flaws().has(Flaw::QueueLastAttemptNotIsolated)
@@ -123,7 +134,15 @@ impl Queues {
         if !holds || is_overdue {
             *renews_until = holds.then(|| isolation_deadline(view));
         }
-        !holds || *renews_until > Some(Instant::now())
+        !holds || is_overdue || (extra.is_zero() && *renews_until > Some(Instant::now()))
+    }
+
+    /// Returns whether a member has let its locks expire, and others fetch the partition.
+    fn hangs_beside_others(&self, session: &ShareSession, id: PartitionId) -> bool {
+        let members = self
+            .loaded(id)
+            .and_then(|it| it.with_group(&session.group, |it| it.group.delivery.member_count()));
+        members > Some(1) && self.holding_since(session).is_none() && self.is_busy(session)
     }
 
     /// Returns the other brokers from which a group's members can get records.
@@ -158,10 +177,11 @@ impl Queues {
     /// Records another broker's reservation, and returns whether the member holds records here. A
     /// concurrent fetch takes the same two steps in the opposite order, so one sees the other.
     pub(crate) fn add_reservation(&self, group: &Text, member: &Text, by: BrokerId) -> bool {
-        self.reservations
-            .lock()
-            .add(group.clone(), MemberId::of(member), by);
-        self.holds_records(group, member)
+        let (id, now) = (MemberId::of(member), self.environment.now().moment);
+        self.reservations.lock().add(group.clone(), id, by);
+        self.find_session(group, member)
+            .is_some_and(|it| self.is_busy(&it))
+            || self.reservations.lock().has_crashed(id, now)
     }
 
     pub(crate) fn is_isolating(&self, group: &Text, member: &Text) -> bool {

@@ -78,7 +78,7 @@ pub struct PendingFetch {
     deferred: BTreeSet<PartitionId>,
     /// Whether the response has records.
     pub(crate) has_records: bool,
-    /// Whether records were withheld because of a last delivery. No wakeup follows for those.
+    /// Whether the member is involved in a last delivery, so that the fetch must not wait long.
     pub is_held_back: bool,
 }
 

@@ -23,7 +23,7 @@ use crate::reservations::Reservations;
 
 use crate::error::QueueError;
 use crate::oldest_records::OldestRecords;
-use crate::partition::{PartitionQueues, PendingCommit};
+use crate::partition::{GroupAccess, PartitionQueues, PendingCommit};
 use crate::sessions::{SessionRequest, Sessions, ShareSession};
 
 /// The share groups of the partitions that this broker leads, and their members' sessions.
@@ -234,6 +234,10 @@ impl Queues {
 
     /// Ends a session and releases its member's locks.
     pub fn close_session(&self, session: &ShareSession) {
+        if self.is_busy(session) {
+            let now = self.environment.now().moment;
+            self.reservations.lock().add_crash(session.member, now);
+        }
         let joined = {
             let mut state = session.state.lock();
             (state.has_ended, state.is_closed) = (true, true);
@@ -295,18 +299,31 @@ impl Queues {
             .is_some_and(|it| self.holding_since(&it).is_some())
     }
 
+    /// Returns whether a member holds records, or may still be working on ones that it has lost.
+    pub(crate) fn is_busy(&self, session: &ShareSession) -> bool {
+        self.holding_since(session).is_some() || !session.state.lock().holding.is_empty()
+    }
+
     /// Returns the time of the member's latest acquisition, if it still holds records.
     #[must_use]
     pub fn holding_since(&self, session: &ShareSession) -> Option<Instant> {
         let (group, mut latest) = (&session.group, None);
         let holding = session.state.lock().holding.clone();
         for (id, at) in holding {
-            let held = |it: Arc<PartitionQueues>| {
-                it.with_group(group, |it| it.group.delivery.held_by(session.member))
+            let check = |it: GroupAccess<'_>| {
+                let delivery = &it.group.delivery;
+                (
+                    delivery.held_by(session.member),
+                    delivery.is_silent(session.member),
+                )
             };
-            if self.loaded(id).and_then(held) > Some(0) {
+            let (held, is_silent) = self
+                .loaded(id)
+                .and_then(|it| it.with_group(group, check))
+                .unwrap_or_default();
+            if held > 0 {
                 latest = latest.max(Some(at));
-            } else {
+            } else if !is_silent {
                 // A concurrent fetch may have acquired records since they were counted.
                 let holding = &mut session.state.lock().holding;
                 if holding.get(&id) == Some(&at) {

@@ -1,9 +1,10 @@
-//! The members that other brokers have reserved for a record's last delivery.
+//! The members that other brokers have reserved for a record's last delivery, or should not.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_base::ids::BrokerId;
 use ottla_protocol::value::Text;
+use ottla_state::shard::Moment;
 
 use crate::span::MemberId;
 
@@ -11,6 +12,8 @@ type Key = (MemberId, Text, BrokerId);
 
 /// The most reservations that are kept. One stays behind if its member never fetches here again.
 const RESERVATIONS_MAX: usize = 10_000;
+/// How much later than this broker another one may notice a member's crash, in milliseconds.
+const CRASH_NOTICE_MS: u64 = 2_000;
 
 /// Each reservation has a sequence number, so that a late response cannot remove a newer one.
 #[derive(Default)]
@@ -18,6 +21,9 @@ pub(crate) struct Reservations {
     by_member: BTreeMap<Key, u64>,
     by_number: BTreeMap<u64, Key>,
     last_number: u64,
+    /// The members whose sessions have just ended while they held records, and until when.
+    crashed: BTreeSet<MemberId>,
+    crash_expiries: VecDeque<(Moment, MemberId)>,
 }
 
 impl Reservations {
@@ -39,6 +45,23 @@ impl Reservations {
         if let Some(key) = self.by_number.remove(&number) {
             self.by_member.remove(&key);
         }
+    }
+
+    pub(crate) fn add_crash(&mut self, member: MemberId, now: Moment) {
+        if !self.has_crashed(member, now) {
+            self.crashed.insert(member);
+            self.crash_expiries
+                .push_back((now.after(CRASH_NOTICE_MS), member));
+        }
+    }
+
+    /// Returns whether a member has just crashed. Its fetch at another broker may still be waiting.
+    pub(crate) fn has_crashed(&mut self, member: MemberId, now: Moment) -> bool {
+        while let Some(&(_, expired)) = self.crash_expiries.front().filter(|it| it.0 <= now) {
+            self.crash_expiries.pop_front();
+            self.crashed.remove(&expired);
+        }
+        self.crashed.contains(&member)
     }
 
     /// Returns the lowest broker that has reserved a member, and the reservation's number.

@@ -103,6 +103,7 @@ impl Delivery {
     pub(crate) fn leave(&mut self, member: MemberId) {
         self.members.remove(&member);
         self.relays.remove(&member);
+        self.silent.remove(&member);
     }
 
     /// Returns how many more of `records` a holder may lock, so that the others also get work.

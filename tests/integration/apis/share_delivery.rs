@@ -163,3 +163,37 @@ fn a_graceful_stop_waits_for_a_kafka_client_and_delivers_nothing_more() {
     drop(server);
     finishing.join().unwrap();
 }
+
+#[test]
+fn a_scheduled_record_that_compaction_removes_frees_its_key() {
+    let (server, mut admin) = start("share.ordering=key share.schedule.enable=true");
+    admin.configure_topic(TOPIC, "cleanup.policy=compact");
+    let due = (now_ms() + HOUR_MS).to_string();
+    admin.write_with("a", now_ms(), &[("ottla-deliver-at", Some(due.as_bytes()))]);
+    admin.write("a b");
+    let mut worker = Worker::join(server.address(), GROUP, "one");
+    worker.expect(&[(2, 1)]);
+    worker.acknowledge(2..=2, ACCEPT);
+    run(&server, "topic compact jobs", "");
+    worker.expect(&[(1, 1)]);
+}
+
+#[test]
+fn a_worker_whose_lock_expired_gets_a_last_delivery_once_it_acknowledges_again() {
+    let (server, mut admin) = start(&format!("{SHORT_LOCK} share.delivery.count.limit=2"));
+    admin.write("a");
+    let mut hung = Worker::join(server.address(), GROUP, "one");
+    hung.expect(&[(0, 1)]);
+    admin.configure(GROUP, "share.record.lock.duration.ms=60000");
+    until(
+        || admin.describe(GROUP).wait_reason.unwrap_or_default(),
+        |it| it.contains("one delivery left"),
+    );
+    hung.expect_nothing();
+
+    assert_eq!(
+        hung.try_acknowledge(&[(0..=0, &[ACCEPT])]),
+        ErrorCode::INVALID_RECORD_STATE
+    );
+    assert_eq!(acquired(&hung.fetch(1)), [(0, 2)]);
+}

@@ -227,7 +227,7 @@ impl ShareFetch {
                 .call
                 .context
                 .queues
-                .is_reserved_elsewhere(&self.session)
+                .is_reserved_elsewhere(&self.session, &mut fetch)
                 .await;
             while !is_reserved
                 && self.has_capacity()
@@ -250,7 +250,7 @@ impl ShareFetch {
             if self.has_error {
                 deadline = deadline.min(now + REPEATED_ERROR_WAIT);
             }
-            if is_reserved || fetch.is_held_back {
+            if fetch.is_held_back {
                 // Let other members have this session's wakeups in the meantime.
                 drop(fetch);
                 return sleep_until(deadline.min(now + HELD_BACK_WAIT)).await;
