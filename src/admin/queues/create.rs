@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::{Client, RETRY_PAUSE};
+use ottla_client::{Client, ClientError, RETRY_PAUSE};
 use ottla_command::connect::Failure;
 use ottla_command::host::units::now_ms;
 use ottla_command::position::Position;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::ShareGroupHeartbeatRequest;
 use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use ottla_state::group_config::{
     ASSIGNMENT_MODE, DEAD_LETTER_TOPIC, GroupConfig, OffsetReset, RETENTION_HOLD,
@@ -92,6 +93,7 @@ pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<Created
     let mut set: Values = current
         .filter_map(|(name, (value, is_set))| is_set.then_some((name, value)))
         .collect();
+    let former_dead_letters = set.get(DEAD_LETTER_TOPIC).cloned();
     set.extend(new.configs.clone());
     let source = latest_topic_configs(client, topic).await?;
     // Apache Kafka has no cluster version, and none of Ottla's configs.
@@ -103,6 +105,14 @@ pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<Created
         configs: new.configs.clone(),
         ..Default::default()
     };
+    if let Some(former) =
+        former_dead_letters.filter(|it| !it.is_empty() && *it != set[DEAD_LETTER_TOPIC])
+    {
+        created.warnings.push(format!(
+            "redrive no longer reads the dead letters in topic {}",
+            quoted(&former)
+        ));
+    }
     let mut defaults = Defaults::of(new, is_new_group, version.is_some() && source.is_none());
     if !created.existed {
         defaults.group.push((OFFSET_RESET, "earliest"));
@@ -300,13 +310,46 @@ async fn set_start_offsets(
             outcome => return outcome,
         };
         match error.code() {
-            // The group has workers. Its config selects the offsets when they subscribe.
-            Some(ErrorCode::NON_EMPTY_GROUP) => return Ok(()),
+            Some(ErrorCode::NON_EMPTY_GROUP) if subscribe(client, new).await? => return Ok(()),
             // A broker does not know the new topic yet.
-            Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) if Instant::now() < deadline => {
+            Some(ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                if Instant::now() < deadline =>
+            {
                 sleep(RETRY_PAUSE).await;
             }
             _ => return Err(error.into()),
         }
     }
+}
+
+/// Adds the topic to a group that has workers, and so cannot be reset, by joining it briefly.
+/// Returns whether the group now reads the topic.
+async fn subscribe(client: &mut Client, new: &NewQueue) -> Result<bool, Failure> {
+    let (group, what) = (
+        &*new.group,
+        format!("joining share group {}", quoted(&new.group)),
+    );
+    let mut coordinator = client.coordinator(group).await?;
+    for member_epoch in [0, -1] {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: "ottla-queue-create".into(),
+            member_epoch,
+            rack_id: None,
+            subscribed_topic_names: (member_epoch == 0).then(|| vec![new.topic.as_str().into()]),
+        };
+        let call =
+            client.call_coordinator(group, &mut coordinator, &request, |it| Some(it.error_code));
+        let response = call.await?;
+        // A concurrent command may have removed the member already.
+        if response.error_code != ErrorCode::UNKNOWN_MEMBER_ID {
+            ClientError::check(
+                &what,
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
+        }
+    }
+    let partitions = describe_queue(client, group).await?.partitions;
+    Ok(partitions.iter().any(|it| *it.topic == *new.topic))
 }

@@ -187,7 +187,7 @@ fn discards_and_held_retention_are_shown_in_commands_and_metrics() {
 fn describe_explains_jobs_that_the_assignment_keeps_from_a_member() {
     let (server, mut admin) = start("");
     admin.client.create_topic("wide", 2);
-    admin.client.produce("wide", 0, 1, 10);
+    admin.client.produce("wide", 0, 2, 10);
     run(
         &server,
         "queue reset workers --topic wide --to start --apply",
@@ -196,6 +196,9 @@ fn describe_explains_jobs_that_the_assignment_keeps_from_a_member() {
     let mut workers = ["one", "two"].map(|id| Worker::connect(server.address(), GROUP, id));
     workers.iter_mut().for_each(|it| it.subscribe("wide"));
     workers[0].heartbeat();
+    let reasons = describe(&server, GROUP)["wait_reasons"].to_string();
+    assert!(reasons.contains("no worker is fetching"), "{reasons}");
+    workers[0].acquire(1);
 
     let queue = describe(&server, GROUP);
     let reason = queue["partitions"][0]["wait_reason"].as_str().unwrap();
@@ -224,4 +227,14 @@ fn a_refused_limit_names_the_broker_setting_that_allows_it() {
             "{output:?}"
         );
     }
+}
+
+#[test]
+fn create_adds_a_topic_to_a_group_that_has_workers() {
+    let (server, mut admin) = start("");
+    let _worker = Worker::join(server.address(), GROUP, "one");
+    run(&server, "queue create workers --topic second", "");
+    admin.client.produce("second", 0, 3, 10);
+    let queue = describe(&server, GROUP);
+    assert_eq!([&queue["pending"], &queue["members"]], [3, 1]);
 }
