@@ -133,7 +133,18 @@ impl Run<'_> {
         let mut ends = Vec::new();
         for index in 0..self.plan.dead_letters.partition_count() {
             let topic = &mut self.plan.dead_letters;
-            ends.push(topic.offset(self.client, index, OffsetSpec::End).await?);
+            self.client.set_reads_committed(false);
+            let high_watermark = topic.offset(self.client, index, OffsetSpec::End).await?;
+            self.client.set_reads_committed(true);
+            let end = topic.offset(self.client, index, OffsetSpec::End).await?;
+            if end < high_watermark {
+                self.outcome.warnings.push(format!(
+                    "an open transaction hides the letters from offset {end} of {} partition \
+                     {index}: redrive again once it has ended",
+                    topic.name
+                ));
+            }
+            ends.push(end);
         }
 
         for (index, end) in (0..).zip(ends) {
