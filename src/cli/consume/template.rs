@@ -145,7 +145,9 @@ impl Template {
             [
                 Piece::Field('a'..='z' | 'A'..='Z') | Piece::Key(Encoding::Raw),
                 Piece::Text(text),
-            ] => text.first().is_some_and(u8::is_ascii_alphabetic),
+            ] => text
+                .get(..2)
+                .is_some_and(|it| it.iter().all(u8::is_ascii_alphabetic)),
             _ => false,
         };
         pieces.windows(2).any(is_word) && !pieces.iter().any(|it| matches!(it, Piece::Value(_)))
