@@ -128,7 +128,7 @@ def order_by_key(queue: Queue) -> None:
 def full_look_ahead(queue: Queue) -> None:
     """The metric reports that one key has more waiting records than the leader tracks."""
     queue.create({"share.ordering": "key"})
-    queue.send(({"key": "stuck", "value": "x"} for _ in range(110_000)), queue_buffering_max_messages=0)
+    queue.send(({"key": "stuck", "value": "x"} for _ in range(30_000)), queue_buffering_max_messages=0)
     queue.send([{"key": "other", "value": "hidden"}])
     holder = queue.join(FRANZ)
     expect("the first delivery", holder.take(), [Delivery(0, 0, 1, "x")])

@@ -61,7 +61,7 @@ class Testbed:
 
     def __init__(self, home: Path, port: int, clients: dict[str, list[str]], stack: ExitStack) -> None:
         self.home, self.clients = home, clients
-        self.cluster = Cluster(home, port=port, queues_lock_duration_min_ms="1000")
+        self.cluster = Cluster(home, port=port, queues_lock_duration_min_ms="1000", queues_waiting_records="50000")
         self.bootstrap = self.cluster.bootstrap
         stack.callback(self.cluster.remove)
         self.cluster.fix_http_ports()
