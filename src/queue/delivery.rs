@@ -195,8 +195,8 @@ impl Delivery {
     }
 
     fn first_of_key(&self, key: u64) -> Option<i64> {
-        let first = self.keys.range((key, 0)..=(key, i64::MAX)).next();
-        first.map(|(_, offset)| *offset)
+        let first = self.keys.range((key, 0)..).next();
+        first.filter(|it| it.0 == key).map(|it| it.1)
     }
 
     /// Lets the next record of a span's key be delivered.

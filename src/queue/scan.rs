@@ -183,6 +183,8 @@ impl<'a> Scan<'a> {
     }
 
     fn add_records(&mut self, decoded: &DecodedBatch, whole: ScannedRecords) {
+        let count = usize::try_from(decoded.header.record_count).unwrap_or(0);
+        self.results.reserve(count.min(SCAN_SPANS));
         for (offset, record) in decoded.records(self.next..whole.batch.end) {
             let records = match record {
                 Some(record) => self.classify(&record, whole),

@@ -183,7 +183,16 @@ impl Pages {
         while self.open.len() > OPEN_PAGES_MAX {
             self.pack_page(self.open[0]);
         }
-        let Some((&key, page)) = self.pages.range_mut(..=first).next_back() else {
+        // A scan changes only the last page, which needs no search.
+        let found = match self.pages.last_entry().filter(|it| *it.key() <= first) {
+            Some(last) => Some((*last.key(), last.into_mut())),
+            None => self
+                .pages
+                .range_mut(..=first)
+                .next_back()
+                .map(|(key, page)| (*key, page)),
+        };
+        let Some((key, page)) = found else {
             self.insert_page(new.into_iter().collect(), true);
             return None;
         };
@@ -199,10 +208,13 @@ impl Pages {
             (Ok(at), Some(new)) => Some(std::mem::replace(&mut spans[at], new)),
             (Ok(at), None) => Some(spans.remove(at)),
             // A scan appends, and leaves full pages behind.
-            (Err(PAGE_SPANS_MAX), _) | (Err(_), None) => {
-                self.insert_page(new.into_iter().collect(), true);
+            (Err(PAGE_SPANS_MAX), Some(new)) => {
+                let mut spans = Vec::with_capacity(PAGE_SPANS_MAX);
+                spans.push(new);
+                self.insert_page(spans, true);
                 return None;
             }
+            (Err(_), None) => return None,
             (Err(at), Some(new)) => {
                 spans.insert(at, new);
                 None
