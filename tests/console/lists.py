@@ -121,7 +121,7 @@ def queues_are_sorted_and_redriven(visitor: Visitor, dev: Dev) -> None:
     visitor.press("Create", {"Name": "jobs-c", "Topic": QUEUE_TOPIC}, visitor.unfold("Create queue"))
     expect("the notice", visitor.notice(), "Queue jobs-c was created.")
     visitor.sees("Dead letters go to jobs-c.dead")
-    for queue in ("jobs-a", "jobs-b", "jobs-c"):
+    for queue in ("jobs-a", "jobs-b", "jobs-c", "ottla-redrive-jobs-b"):
         dev.ottla("group", "delete", queue)
     dev.ottla("topic", "delete", "jobs-c.dead")
 
