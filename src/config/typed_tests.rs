@@ -59,7 +59,7 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("queues.members", false, false),
     ("queues.sessions", false, false),
     ("queues.waiting_records", false, false),
-    ("queues.drain_timeout_ms", false, false),
+    ("queues.drain_timeout_ms", true, false),
     ("transactions.timeout_max_ms", false, false),
     ("compaction.memory_bytes", false, false),
     ("compaction.bytes_per_second", true, false),
