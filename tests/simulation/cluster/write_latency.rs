@@ -147,9 +147,9 @@ fn the_first_write_after_idling_takes_one_inter_broker_round_trip_and_one_sync()
             RESTS_MS.len(),
             "seed {seed}: not all was written"
         );
-        // A WAL without space passes each flush on to a second disk job. The simulated disk delays
-        // both jobs, although only the second one syncs.
-        let disk_jobs = 1 + u32::from(drawn(seed).wal_file_bytes == 0);
+        // In a WAL without space every frame is full, so a second disk job completes it, and a third
+        // syncs the segment. The simulated disk delays all three, although only the last one syncs.
+        let disk_jobs = 1 + 2 * u32::from(drawn(seed).wal_file_bytes == 0);
         for (rest_ms, took) in took {
             let expected = 2 * ONE_WAY * 2 + disk_jobs * SYNC;
             assert!(
