@@ -1,9 +1,32 @@
-//! Config names and values as people type them.
+//! Config names and values as people type them, and the operations that change them.
 
 pub use ottla_command::config_value::{humanize, parse_value};
 use ottla_command::suggest::closest;
+use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use ottla_state::topic_config::Definition;
 use ottla_state::{group_config, topic_config};
+
+/// The IncrementalAlterConfigs operation that sets a value (KIP-339).
+pub const SET: i8 = 0;
+/// The operation that resets a config to its default.
+pub const DELETE: i8 = 1;
+/// The operation that adds elements to a list.
+pub const APPEND: i8 = 2;
+/// The operation that removes elements from a list.
+pub const SUBTRACT: i8 = 3;
+
+/// The number of topics in one DescribeConfigs request.
+pub(crate) const DESCRIBE_BATCH_SIZE: usize = 1000;
+
+/// Returns the change that sets a config, or resets it if there is no value.
+#[must_use]
+pub fn config_change(name: &str, value: Option<&str>) -> AlterableConfig {
+    AlterableConfig {
+        name: name.into(),
+        config_operation: if value.is_some() { SET } else { DELETE },
+        value: value.map(Into::into),
+    }
+}
 
 /// Returns the topic config that an unknown name probably means, or `None` if the name is known.
 #[must_use]

@@ -10,10 +10,29 @@ use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConf
 use ottla_protocol::messages::delete_topics::{DeletableTopicResult, DeleteTopicState};
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest};
+use ottla_state::metadata::CoordinatorKind;
 
 /// The first DeleteTopics version that identifies topics with structs instead of plain names
 /// (KIP-516).
 const STRUCTS_FROM: i16 = 6;
+
+/// Returns why a topic must not be deleted or expanded, if it holds the state of groups. Brokers up
+/// to 0.2.0 accept both requests.
+fn group_state_refusal(topic: &str) -> Option<String> {
+    let groups = CoordinatorKind::Group;
+    (topic == groups.topic()).then(|| groups.fixed_partitions_reason())
+}
+
+/// Checks that adding partitions to a topic keeps the state of groups.
+///
+/// # Errors
+/// Fails for the offsets topic.
+pub fn check_expandable(topic: &str) -> Result<(), ClientError> {
+    group_state_refusal(topic).map_or(Ok(()), |why| {
+        let what = format!("adding partitions to topic {topic}");
+        ClientError::check(&what, ErrorCode::INVALID_REQUEST, Some(&why))
+    })
+}
 
 /// Deletes topics, and returns the result of each.
 ///
@@ -23,10 +42,25 @@ pub async fn delete_topics(
     client: &mut Client,
     topics: &[&str],
 ) -> Result<Vec<DeletableTopicResult>, ClientError> {
+    delete_topics_by_id(client, topics, &BTreeMap::new()).await
+}
+
+/// Like [`delete_topics`], but a topic that is in `ids` is deleted only if it still has that id.
+///
+/// # Errors
+/// Fails if the controller does not respond.
+pub async fn delete_topics_by_id(
+    client: &mut Client,
+    topics: &[&str],
+    ids: &BTreeMap<String, TopicId>,
+) -> Result<Vec<DeletableTopicResult>, ClientError> {
+    let (topics, refused): (Vec<&str>, Vec<&str>) = topics
+        .iter()
+        .partition(|name| group_state_refusal(name).is_none());
     let structs = client.any().await?.version(ApiKey::DeleteTopics)? >= STRUCTS_FROM;
     let state = |name: &&str| DeleteTopicState {
-        name: Some((*name).into()),
-        topic_id: TopicId::ZERO,
+        name: (!ids.contains_key(*name)).then(|| (*name).into()),
+        topic_id: ids.get(*name).copied().unwrap_or(TopicId::ZERO),
     };
     let request = DeleteTopicsRequest {
         topics: if structs {
@@ -41,7 +75,23 @@ pub async fn delete_topics(
         },
         timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
     };
-    Ok(client.call_controller(&request).await?.responses)
+    let mut results = client.call_controller(&request).await?.responses;
+    let names: BTreeMap<_, _> = ids.iter().map(|(name, id)| (id, name)).collect();
+    for result in &mut results {
+        if let Some(name) = names.get(&result.topic_id) {
+            result.name = Some(name.as_str().into());
+        }
+        if result.error_code == ErrorCode::UNKNOWN_TOPIC_ID {
+            result.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        }
+    }
+    results.extend(refused.into_iter().map(|name| DeletableTopicResult {
+        name: Some(name.into()),
+        topic_id: TopicId::ZERO,
+        error_code: ErrorCode::INVALID_REQUEST,
+        error_message: group_state_refusal(name).map(|why| why.as_str().into()),
+    }));
+    Ok(results)
 }
 
 /// Returns the effective configs of a topic, or `None` if it does not exist. Queries the

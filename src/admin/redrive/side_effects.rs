@@ -12,6 +12,7 @@ use super::lock::GROUP_PREFIX;
 use super::plan::Target;
 use crate::group_offsets::committed;
 use crate::groups::all_groups;
+use crate::impact::{self, Impact};
 use crate::queues::describe_queue;
 
 /// Each group costs a request, and a cluster can have thousands.
@@ -27,6 +28,12 @@ pub struct SideEffects {
 }
 
 impl Plan {
+    /// Estimates how many letters a redrive would send.
+    pub async fn impact(&self, client: &mut Client) -> Impact {
+        let progress_group = format!("{GROUP_PREFIX}{}", self.group);
+        impact::of_redrive(client, &self.dead_letters.name, &progress_group).await
+    }
+
     /// Describes the side effects, as far as the client is authorized to see them.
     pub async fn side_effects(&self, client: &mut Client) -> SideEffects {
         let mut effects = SideEffects::default();
