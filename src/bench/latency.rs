@@ -96,6 +96,9 @@ pub(super) struct ProducerConnection {
 pub(super) type ResponseCheck = fn(Bytes, i16, i32, &str) -> Result<(), Failure>;
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
+    if !args.topic.confirm(&args.connect)? {
+        return Ok(());
+    }
     if args.acks == 0 {
         return Err(Failure::Usage(
             "--acks 0 gets no responses, so there is no latency to measure".to_owned(),

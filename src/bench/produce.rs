@@ -84,6 +84,9 @@ struct Settings {
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
+    if !args.topic.confirm(&args.connect)? {
+        return Ok(());
+    }
     let connections = args.connections as usize;
     let shares = runtime()?.block_on(async {
         let mut client = args.connect.client().await?;

@@ -7,9 +7,11 @@ use std::time::Duration;
 use std::{io, thread};
 
 use hdrhistogram::Histogram;
+use ottla_admin::consent::Consent;
+use ottla_admin::impact;
 use ottla_admin::topics::delete_topics;
 use ottla_client::{Client, ClientError, Endpoint, OffsetSpec, RETRY_PAUSE};
-use ottla_command::connect::{Failure, config};
+use ottla_command::connect::{Connect, Failure, config};
 use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
@@ -21,6 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::meter::{Worker, histogram};
 
+const DEFAULT_TOPIC: &str = "ottla-bench";
 /// How long to wait for the preferred replicas to become leaders.
 const PREFERRED_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -28,7 +31,7 @@ const PREFERRED_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct TopicArgs {
     /// The topic. It is created if it does not exist.
-    #[arg(long, default_value = "ottla-bench", value_parser = value::topic)]
+    #[arg(long, default_value = DEFAULT_TOPIC, value_parser = value::topic)]
     pub(super) topic: String,
     /// The number of partitions to write to.
     #[arg(short, long, default_value_t = 8, value_parser = value::number(1, i32::MAX))]
@@ -42,9 +45,28 @@ pub(super) struct TopicArgs {
     /// Delete the topic first if it exists.
     #[arg(long)]
     pub(super) fresh: bool,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 impl TopicArgs {
+    /// Shows what `--fresh` deletes, and asks unless it is the benchmark's own topic. Returns
+    /// whether to run the benchmark.
+    pub(super) fn confirm(&self, connect: &Connect) -> Result<bool, Failure> {
+        let consent = self.consent.explicit_if(self.topic == DEFAULT_TOPIC);
+        if self.fresh || consent.dry_run {
+            let deleted = self.fresh.then_some(self.topic.as_str());
+            let assess = async |client: &mut Client| {
+                impact::of_topic_deletion(client, deleted.as_slice()).await
+            };
+            runtime()?.block_on(async {
+                let mut client = consent.connect(connect).await?;
+                consent.review(&mut client, assess).await
+            })?;
+        }
+        Ok(!consent.dry_run)
+    }
+
     /// Creates the topic if it is missing, and waits for its leaders.
     pub(super) async fn ready(
         &self,

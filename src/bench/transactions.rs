@@ -73,6 +73,9 @@ struct TransactionBench {
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
+    if !args.topic.confirm(&args.connect)? {
+        return Ok(());
+    }
     let load = Arc::new(runtime()?.block_on(prepare(args))?);
     let jobs = (0..args.producers)
         .map(|number| (Arc::clone(&load), number))

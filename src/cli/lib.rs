@@ -14,8 +14,8 @@ pub mod completion;
 pub mod config;
 pub mod consume;
 pub mod data_dir;
-mod decoded;
 mod descriptors;
+mod destructive;
 pub mod dev;
 pub mod doctor;
 mod figures;
@@ -51,8 +51,10 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use hints::Hints;
-use ottla_command::connect::{finish, print_text};
+use ottla_command::connect::{Failure, finish};
 use ottla_command::exit::Exit;
+use ottla_command::notice;
+use ottla_command::output::print_text;
 
 /// A distributed event-streaming broker that speaks the Apache Kafka protocol.
 #[derive(Debug, Parser)]
@@ -126,6 +128,7 @@ fn parse(version: &'static str, arguments: &[OsString]) -> Result<(Cli, Hints), 
     let mut command = with_lenient_parsing(Cli::command().version(version));
     let arguments = spellings::translate(&command, arguments);
     let matches = command.try_get_matches_from_mut(arguments)?;
+    destructive::reject_escaped_dry_run(&command, &matches)?;
     Ok((
         Cli::from_arg_matches(&matches)?,
         Hints::of(&command, &matches),
@@ -160,13 +163,13 @@ pub fn run_with_version(
         Err(error) => {
             // clap reports --help and --version as errors that print to stdout. A closed pipe is
             // not a failure.
-            let error = with_escaped_values(error);
-            let _ = error.print();
+            let error = with_escaped_values(destructive::without_escape_tip(error));
+            let printed = error.print();
             if !error.use_stderr() {
-                return Exit::Done.into();
+                return finish(printed.map_err(Failure::stdout)).into();
             }
             if let Some(cause) = ottla_command::value::lookalike(&arguments) {
-                eprintln!("\n{}", ottla_command::value::shown(&cause));
+                notice!("\n{}", ottla_command::value::shown(&cause));
             }
             if is_invalid_config(&error) {
                 return Exit::Failed.into();

@@ -5,7 +5,6 @@ mod check;
 mod compatibility;
 mod copy;
 mod inventory;
-mod names;
 mod source;
 
 use clap::Subcommand;

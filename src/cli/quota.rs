@@ -1,9 +1,11 @@
 //! `ottla quota ...`: manages client quotas.
 
 use clap::{ArgGroup, Subcommand};
+use ottla_admin::consent::Consent;
 use ottla_admin::quotas::{alter, describe, quota, rate};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::exit::Exit;
+use ottla_command::output::{print_json, print_table};
 use ottla_command::{connect, value};
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::describe_client_quotas::{EntityData, EntryData};
@@ -58,6 +60,8 @@ enum Command {
         /// Delete only this quota, named as in `ottla quota list`. May be repeated.
         #[arg(long, value_name = "QUOTA", value_parser = quota)]
         only: Vec<Quota>,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         connect: Connect,
     },
@@ -210,8 +214,9 @@ pub fn run(args: &Args) -> Exit {
             Command::Delete {
                 clients,
                 only,
+                consent,
                 connect,
-            } => delete(clients.entity()?, only, connect).await,
+            } => delete(clients.entity()?, only, *consent, connect).await,
             Command::List {
                 clients,
                 format,
@@ -221,8 +226,13 @@ pub fn run(args: &Args) -> Exit {
     })
 }
 
-async fn delete(entity: Vec<EntityData>, only: &[Quota], connect: &Connect) -> Result<(), Failure> {
-    let mut client = connect.client().await?;
+async fn delete(
+    entity: Vec<EntityData>,
+    only: &[Quota],
+    consent: Consent,
+    connect: &Connect,
+) -> Result<(), Failure> {
+    let mut client = consent.connect(connect).await?;
     let found = describe(&mut client, &entity).await?;
     let set = found
         .into_iter()
@@ -230,6 +240,18 @@ async fn delete(entity: Vec<EntityData>, only: &[Quota], connect: &Connect) -> R
         .flat_map(|entry| entry.values);
     let named =
         set.filter(|set| only.is_empty() || only.iter().any(|quota| set.key == quota.name()));
+    let part = |it: &EntityData| {
+        format!(
+            "{} {}",
+            it.entity_type,
+            it.entity_name.as_deref().unwrap_or("(default)")
+        )
+    };
+    let owner = Vec::from_iter(entity.iter().map(part)).join(", ");
+    let effects: Vec<String> = named
+        .clone()
+        .map(|set| format!("delete the quota {}={} of {owner}", set.key, set.value))
+        .collect();
     let ops: Vec<OpData> = named
         .map(|set| OpData {
             key: set.key,
@@ -242,10 +264,11 @@ async fn delete(entity: Vec<EntityData>, only: &[Quota], connect: &Connect) -> R
             "no such quota is set for exactly this entity".to_owned(),
         ));
     }
+    consent.review_effects(&mut client, effects).await?;
     Ok(alter(
         &mut client,
         AlterClientQuotasEntry { entity, ops },
-        false,
+        consent.dry_run,
         "deleting quotas",
     )
     .await?)

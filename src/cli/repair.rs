@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use ottla_broker::repair::{CorruptLog, RepairError, RepairOptions, RepairReport, repair};
-use ottla_command::connect::{Failure, Format, finish, print_json, print_table, print_text};
+use ottla_command::connect::{Failure, Format, finish};
 use ottla_command::exit::Exit;
 use ottla_command::json::with_deprecated_keys;
-use ottla_command::value;
+use ottla_command::output::{print_json, print_table, print_text};
+use ottla_command::{notice, value};
 use ottla_log::Hole;
 use serde_json::json;
 
@@ -42,6 +43,9 @@ pub struct Args {
     /// Remove the corrupt ranges. Without this flag, only report what would be done.
     #[arg(long)]
     apply: bool,
+    /// Change nothing, which is the default.
+    #[arg(long = "dry-run", conflicts_with = "apply")]
+    _dry_run: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -66,7 +70,7 @@ pub fn run(args: &Args) -> Exit {
             Err(failure) => finish(Err(failure)),
         },
         Err(error) => {
-            eprintln!("ottla: {error}");
+            notice!("ottla: {error}");
             if matches!(error, RepairError::NotFound(_)) {
                 Exit::NotFound
             } else {
@@ -115,7 +119,7 @@ fn print(report: &RepairReport, format: Format) -> Result<(), Failure> {
     report
         .problems
         .iter()
-        .for_each(|problem| eprintln!("ottla: {problem}"));
+        .for_each(|problem| notice!("ottla: {problem}"));
     print_text(&summary(report))
 }
 

@@ -1,7 +1,7 @@
 //! `ottla topic ...`: manages topics, their partitions and their configs.
 
 mod add_partitions;
-pub(crate) mod alter;
+mod alter;
 pub(crate) mod archive;
 mod compact;
 mod compaction;

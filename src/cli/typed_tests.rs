@@ -73,7 +73,7 @@ const STRAY_AFFIXES: [(&str, &str); 8] = [
 ];
 
 /// Returns every leaf command with its subcommand path.
-fn commands(command: &Command, path: &[String]) -> Vec<(Vec<String>, Command)> {
+pub(crate) fn commands(command: &Command, path: &[String]) -> Vec<(Vec<String>, Command)> {
     let inner = command
         .get_subcommands()
         .filter(|inner| inner.get_name() != "help");

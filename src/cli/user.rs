@@ -4,10 +4,13 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use ottla_admin::consent::Consent;
+use ottla_admin::impact;
 use ottla_admin::users::{delete_password, describe, mechanisms, set_password};
-use ottla_client::{read_secret, secret};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_client::{Client, read_secret, secret};
+use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::exit::Exit;
+use ottla_command::output::{print_json, print_product, print_table};
 use ottla_command::{connect, value};
 use ottla_security::scram;
 use serde_json::json;
@@ -29,22 +32,16 @@ enum Command {
     ///
     /// The password is valid for SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN.
     #[command(
-        visible_alias = "create",
         after_help = "Examples:\n  ottla user set ann --new-password-file ann.password\n  ottla \
                       user set ann > ann.password\n  pass show kafka/ann | ottla user set ann \
                       --new-password-file -"
     )]
-    Set {
-        /// The user name.
-        #[arg(value_parser = value::user)]
-        name: String,
-        /// A file with the new password, or - for standard input. If omitted, a password is
-        /// generated and printed once.
-        #[arg(long, value_name = "FILE")]
-        new_password_file: Option<PathBuf>,
-        #[command(flatten)]
-        connect: Connect,
-    },
+    Set(SetArgs),
+    /// Create a user.
+    ///
+    /// Like `ottla user set`, but asks on a terminal before it replaces an existing password.
+    #[command(after_help = "Example:\n  ottla user create ann --new-password-file ann.password")]
+    Create(SetArgs),
     /// Delete a user's password.
     ///
     /// The user's ACLs, quotas and open connections are not affected.
@@ -56,6 +53,8 @@ enum Command {
         /// Do not fail if the user does not exist.
         #[arg(long)]
         if_exists: bool,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         connect: Connect,
     },
@@ -72,20 +71,33 @@ enum Command {
     },
 }
 
+#[derive(Debug, clap::Args)]
+struct SetArgs {
+    /// The user name.
+    #[arg(value_parser = value::user)]
+    name: String,
+    /// A file with the new password, or - for standard input. If omitted, a password is
+    /// generated and printed once.
+    #[arg(long, value_name = "FILE")]
+    new_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    connect: Connect,
+}
+
 /// Runs `ottla user ...`.
 pub fn run(args: &Args) -> Exit {
     connect::run(async {
         match &args.command {
-            Command::Set {
-                name,
-                new_password_file,
-                connect,
-            } => set(name, new_password_file.as_deref(), connect).await,
+            Command::Set(args) => set(args, args.consent.explicit_if(true)).await,
+            Command::Create(args) => set(args, args.consent).await,
             Command::Delete {
                 name,
                 if_exists,
+                consent,
                 connect,
-            } => delete_password(&mut connect.client().await?, name, *if_exists).await,
+            } => delete(name, *if_exists, *consent, connect).await,
             Command::List { format, connect } => list(*format, connect).await,
         }
     })
@@ -110,17 +122,47 @@ fn read_password(file: &Path) -> Result<String, Failure> {
     secret(&bytes).map_err(|why| Failure::Usage(format!("standard input {why}")))
 }
 
-async fn set(name: &str, file: Option<&Path>, connect: &Connect) -> Result<(), Failure> {
+async fn set(args: &SetArgs, consent: Consent) -> Result<(), Failure> {
+    let (name, file) = (&args.name, args.new_password_file.as_deref());
     let password = file
         .map(read_password)
         .transpose()?
         .unwrap_or_else(new_password);
-    set_password(&mut connect.client().await?, name, &password).await?;
-    if file.is_some() {
-        Ok(())
-    } else {
-        print_text(&format!("{password}\n"))
+    let mut client = consent.connect(&args.connect).await?;
+    let assess = async |client: &mut Client| impact::of_password_change(client, name).await;
+    consent.review(&mut client, assess).await?;
+    if consent.dry_run {
+        return Ok(());
     }
+
+    set_password(&mut client, name, &password).await?;
+    if file.is_some() {
+        return Ok(());
+    }
+    print_product(&format!("{password}\n")).map_err(|why| {
+        Failure::Rejected(format!(
+            "the password was set but not printed, so set it again: {why}"
+        ))
+    })
+}
+
+async fn delete(
+    name: &str,
+    if_exists: bool,
+    consent: Consent,
+    connect: &Connect,
+) -> Result<(), Failure> {
+    let mut client = consent.connect(connect).await?;
+    let exists = !describe(&mut client, Some(name)).await?.is_empty();
+    if !exists && !if_exists {
+        return Err(Failure::NotFound(format!("user {name} does not exist")));
+    }
+    let effect = exists.then(|| format!("delete user {name}, which locks out its clients"));
+    consent.review_effects(&mut client, effect).await?;
+    if consent.dry_run || !exists {
+        return Ok(());
+    }
+    delete_password(&mut client, name, if_exists).await
 }
 
 async fn list(format: Format, connect: &Connect) -> Result<(), Failure> {

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use ottla_client::{Connection, RETRY_PAUSE};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_text};
 use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_fetch::OffsetFetchRequestGroup;
@@ -63,6 +64,9 @@ struct Settings {
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     check_offsets(args.offsets, &args.topic)?;
+    if !args.topic.confirm(&args.connect)? {
+        return Ok(());
+    }
     let began = runtime()?.block_on(async {
         let mut client = args.connect.client().await?;
         let settings = Settings {

@@ -10,7 +10,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use ottla_base::sync::Mutex;
 use ottla_client::{Client, Connection, Endpoint};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text, seconds};
+use ottla_command::connect::{Connect, Failure, Format, seconds};
+use ottla_command::output::{print_json, print_text};
 use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::DescribeGroupsRequest;
@@ -66,6 +67,9 @@ pub struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
+    if !args.topic.confirm(&args.connect)? {
+        return Ok(());
+    }
     // "Aa" and "BB" have the same Java hash code, so those two groups share a coordinator for any
     // number of coordinators. "Ab" maps to a different coordinator.
     let name = |tail: &str| format!("bench-{:x}-{tail}", crate::produce::seed());

@@ -81,6 +81,9 @@ struct Job {
 
 pub(super) fn run(load: Workload, args: &Args) -> Result<(), Failure> {
     check_offsets(args.offsets, &args.topic)?;
+    if !args.topic.confirm(&args.connect)? {
+        return Ok(());
+    }
 
     // Use new groups for each run, so that state left by earlier runs does not affect the result.
     let prefix = format!("bench-{:x}", seed());

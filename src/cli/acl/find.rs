@@ -1,5 +1,9 @@
 //! `ottla acl list` and `ottla acl delete`.
 
+use std::collections::BTreeSet;
+
+use ottla_admin::consent::Consent;
+use ottla_admin::impact::{abbreviated, counted};
 use ottla_admin::rules;
 use ottla_admin::rules::Resources;
 use ottla_client::ClientError;
@@ -43,9 +47,8 @@ pub struct DeleteArgs {
     /// Do not fail if no ACL matches.
     #[arg(long)]
     if_exists: bool,
-    /// Only print what would be deleted.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -125,7 +128,7 @@ pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
                 .to_owned(),
         ));
     }
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
     let mut acls = rules::fetch(&mut client).await?;
     acls.retain(|acl| args.filter.matches(acl, true));
     if acls.is_empty() && !args.if_exists {
@@ -134,7 +137,17 @@ pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
         ));
     }
 
-    for some in acls.chunks(DELETE_CHUNK_SIZE).filter(|_| !args.dry_run) {
+    let principals: BTreeSet<_> = acls.iter().map(|acl| &acl.principal).collect();
+    let effect = (!acls.is_empty()).then(|| {
+        let principals = abbreviated(principals.into_iter());
+        format!("delete {} of {principals}", counted(acls.len(), "ACL"))
+    });
+    args.consent.review_effects(&mut client, effect).await?;
+
+    for some in acls
+        .chunks(DELETE_CHUNK_SIZE)
+        .filter(|_| !args.consent.dry_run)
+    {
         let request = DeleteAclsRequest {
             filters: some.iter().map(rules::exact_filter).collect(),
         };

@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use ottla_admin::cluster_status::BROKER_RESOURCE;
-use ottla_admin::configs::{humanize, parse_value, suggest_topic_config};
+use ottla_admin::configs::{config_change, humanize, parse_value, suggest_topic_config};
+use ottla_admin::consent::Consent;
+use ottla_admin::impact::{self, ConfigScope};
 use ottla_base::printable::shown;
-use ottla_command::connect::{Failure, Format, print_json, print_table, print_text};
+use ottla_client::Client;
+use ottla_command::connect::{Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::suggest::closest;
-use ottla_command::value;
+use ottla_command::{notice, value};
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use ottla_state::metadata::configs::{DRAIN, THROTTLE_RATES};
@@ -60,9 +64,8 @@ enum Command {
         /// The configs with their new values.
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = requests::word)]
         configs: Vec<String>,
-        /// Validate the change without applying it.
-        #[arg(long)]
-        dry_run: bool,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         target: Target,
     },
@@ -76,9 +79,8 @@ enum Command {
         /// The configs to delete.
         #[arg(required = true, value_name = "KEY", value_parser = value::name)]
         keys: Vec<String>,
-        /// Validate the change without applying it.
-        #[arg(long)]
-        dry_run: bool,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         target: Target,
     },
@@ -93,7 +95,7 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
         } => get(keys, *format, target).await,
         Command::Set {
             configs,
-            dry_run,
+            consent,
             target,
         } => {
             let mut changes = Vec::new();
@@ -101,15 +103,15 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
                 let value = parse_value(&key, &typed).map_err(Failure::Usage)?;
                 changes.push((key, Some(value)));
             }
-            alter(&changes, *dry_run, target).await
+            alter(&changes, *consent, target).await
         }
         Command::Delete {
             keys,
-            dry_run,
+            consent,
             target,
         } => {
             let changes: Vec<_> = keys.iter().map(|key| (key.clone(), None)).collect();
-            alter(&changes, *dry_run, target).await
+            alter(&changes, *consent, target).await
         }
     }
 }
@@ -244,8 +246,8 @@ async fn get(keys: &[String], format: Format, target: &Target) -> Result<(), Fai
     Ok(())
 }
 
-async fn alter(changes: &[Change], dry_run: bool, target: &Target) -> Result<(), Failure> {
-    let (mut client, brokers) = target.connect().await?;
+async fn alter(changes: &[Change], consent: Consent, target: &Target) -> Result<(), Failure> {
+    let (mut client, brokers) = target.select(consent.connect(&target.connect).await?)?;
     let configs = by_name(&requests::describe(&mut client, BROKER_RESOURCE, &brokers).await?);
     for (name, _) in changes {
         // These configs have commands of their own, which check and explain more.
@@ -261,6 +263,14 @@ async fn alter(changes: &[Change], dry_run: bool, target: &Target) -> Result<(),
             return Err(Failure::Rejected(why));
         }
     }
+
+    let change = |(name, value): &Change| config_change(name, value.as_deref());
+    let altered: Vec<_> = changes.iter().map(change).collect();
+    let assess = async |client: &mut Client| {
+        impact::of_config_change(client, ConfigScope::Brokers(target.id), &altered).await
+    };
+    consent.review(&mut client, assess).await?;
+    let dry_run = consent.dry_run;
     requests::alter(&mut client, (BROKER_RESOURCE, target.id), changes, dry_run).await?;
 
     let (scope, source) = match target.id {
@@ -290,7 +300,7 @@ async fn alter(changes: &[Change], dry_run: bool, target: &Target) -> Result<(),
         print_text(&format!("{}\n", shown(&line)))?;
 
         if let (None, Some(ids)) = (target.id, config.brokers_with(Source::DynamicBroker)) {
-            eprintln!(
+            notice!(
                 "ottla: {name} is overridden on broker {}: remove an override with `ottla broker \
                  config delete {name} --id {}`",
                 id_list(&ids),

@@ -3,19 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::configs::config_change;
 use ottla_admin::outcome::{Outcome, check};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::{Connect, Failure, config};
-use ottla_command::value;
+use ottla_command::{notice, value};
 use ottla_config::lenient;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult,
 };
-use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::incremental_alter_configs::AlterConfigsResource;
 use ottla_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
-
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 /// A name with its new value, or `None` to delete the value.
 pub(super) type Change = (String, Option<String>);
@@ -29,13 +27,17 @@ pub(super) struct Target {
     #[arg(long, value_name = "BROKER", alias = "node-id", value_parser = value::number(0, i32::MAX))]
     pub(super) id: Option<i32>,
     #[command(flatten)]
-    connect: Connect,
+    pub(super) connect: Connect,
 }
 
 impl Target {
     /// Connects, and returns the ids of the selected brokers that are online.
     pub(super) async fn connect(&self) -> Result<(Client, Vec<i32>), Failure> {
-        let client = self.connect.client().await?;
+        self.select(self.connect.client().await?)
+    }
+
+    /// Like [`Target::connect`], with a client that is already connected.
+    pub(super) fn select(&self, client: Client) -> Result<(Client, Vec<i32>), Failure> {
         let online: Vec<i32> = client.brokers().keys().copied().collect();
         match self.id {
             None => Ok((client, online)),
@@ -117,7 +119,7 @@ pub(super) async fn describe(
         });
     }
     for error in errors {
-        eprintln!("ottla: the result is incomplete: {error}");
+        notice!("ottla: the result is incomplete: {error}");
     }
     Ok(described)
 }
@@ -129,11 +131,7 @@ pub(super) async fn alter(
     changes: &[Change],
     validate_only: bool,
 ) -> Result<(), Failure> {
-    let config = |(name, value): &Change| AlterableConfig {
-        name: name.as_str().into(),
-        config_operation: if value.is_some() { SET } else { DELETE },
-        value: value.as_deref().map(Into::into),
-    };
+    let config = |(name, value): &Change| config_change(name, value.as_deref());
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
             resource_type,

@@ -1,12 +1,12 @@
 //! `ottla cluster erase`.
 
-use std::io::{self, IsTerminal};
-
 use clap::ArgGroup;
 use ottla_admin::backups::{BackupCatalog, describe_topics};
+use ottla_admin::consent::Consent;
 use ottla_admin::storage_operation::{ALL_SCOPES, OperationReport, StorageOperation};
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, Format, print_json};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::print_json;
 use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use serde_json::json;
@@ -37,12 +37,8 @@ pub struct Args {
     /// Erase only this topic's objects. With --deleted, it may be a deleted topic.
     #[arg(long, value_name = "TOPIC", value_parser = value::topic)]
     topic: Option<String>,
-    /// Show the objects without erasing them.
-    #[arg(long)]
-    dry_run: bool,
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -51,36 +47,51 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let needs_confirmation = !args.yes && !args.dry_run;
-    if needs_confirmation && !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+    let needs_confirmation = !args.consent.yes && !args.consent.dry_run;
+    if needs_confirmation && !args.consent.is_interactive() {
         let why = "erasing cannot be undone: pass --dry-run to see the objects, or --yes to erase \
                    them";
         return Err(Failure::Usage(why.to_owned()));
     }
 
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
     if let (true, Some(topic)) = (args.deleted, &args.topic) {
         check_live_or_deleted(&mut client, topic).await?;
     }
+    let mut objects = "the objects".to_owned();
     if needs_confirmation {
-        confirm(args, &erase(&mut client, args, true).await?)?;
+        let preview = erase(&mut client, args, true).await?;
+        preview.problems().iter().for_each(|it| print_progress(it));
+        objects = counted_objects(&preview);
     }
+    let kind = match args.unknown {
+        true => "of unknown origin, which may be the only copy of another cluster's records",
+        false => "from which deleted topics, records and restore points can be restored",
+    };
+    let scope = args
+        .topic
+        .as_ref()
+        .map(|it| format!(" (only of topic {it})"));
+    let effect = format!(
+        "permanently erase {objects} {kind}{}",
+        scope.unwrap_or_default()
+    );
+    args.consent.review_effects(&mut client, [effect]).await?;
 
-    let report = erase(&mut client, args, args.dry_run).await?;
+    let report = erase(&mut client, args, args.consent.dry_run).await?;
     let printed = if args.format == Format::Json {
         let mut json = report.json();
         json["objects"] = json!(report.objects());
-        json["dry_run"] = json!(args.dry_run);
+        json["dry_run"] = json!(args.consent.dry_run);
         print_json(&json)
     } else {
-        let verb = if args.dry_run {
+        let verb = if args.consent.dry_run {
             "Would erase"
         } else {
             "Erased"
         };
         print_results(&report, &format!("{verb} {}.\n", counted_objects(&report)))
     };
-    // A closed pipe counts as success, so it must not hide a failure.
     check_problems("there may be more objects to erase", &report.problems()).and(printed)
 }
 
@@ -117,29 +128,6 @@ fn counted_objects(report: &OperationReport) -> String {
     match report.objects() {
         1 => "1 object".to_owned(),
         count => format!("{count} objects"),
-    }
-}
-
-fn confirm(args: &Args, preview: &OperationReport) -> Result<(), Failure> {
-    for problem in preview.problems() {
-        print_progress(&problem);
-    }
-    let effect = match args.unknown {
-        true => "Unknown objects may be the only copy of records that another cluster wrote.",
-        false => "Erased topics, records and restore points can no longer be restored.",
-    };
-    eprint!(
-        "{effect}\nPermanently erase {}? [y/N] ",
-        counted_objects(preview)
-    );
-
-    let (what, mut line) = ("standard input", String::new());
-    io::stdin()
-        .read_line(&mut line)
-        .map_err(|source| Failure::Io { what, source })?;
-    match line.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::Rejected("nothing was erased".to_owned())),
     }
 }
 

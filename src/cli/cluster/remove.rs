@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_admin::cluster_status::describe;
+use ottla_admin::consent::Consent;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::value;
@@ -30,11 +31,13 @@ pub struct Args {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
     if !args.force && is_running(&mut client, args.broker).await? {
         return Err(removal_error(
             args.broker,
@@ -45,6 +48,16 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             ),
         ));
     }
+    let effect = format!(
+        "permanently remove broker {}, if it has no replicas",
+        args.broker
+    );
+    let consent = args.consent.explicit_if(args.force);
+    consent.review_effects(&mut client, [effect]).await?;
+    if consent.dry_run {
+        return Ok(());
+    }
+
     let response = client
         .call_controller(&UnregisterBrokerRequest {
             broker_id: args.broker,

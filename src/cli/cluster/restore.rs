@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::ArgGroup;
+use ottla_admin::consent::Consent;
 use ottla_admin::restores::{Restore, RestoreProgress, RestoreReport};
 use ottla_admin::storage_operation::StorageOperation;
 use ottla_admin::storage_status::{Ownership, ProblemWatcher, fetch_ownership};
 use ottla_base::printable::shown;
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::position::Position;
 use ottla_command::times::format_time;
-use ottla_command::value;
+use ottla_command::{notice, value};
 use ottla_config::lenient;
 use ottla_protocol::messages::admin::{restore_state, storage_scope};
 use serde_json::json;
@@ -70,6 +72,9 @@ pub struct Args {
     /// are skipped permanently.
     #[arg(long)]
     accept_loss: bool,
+    /// Show the effects of --take-over, without reading the backup or changing anything.
+    #[arg(long)]
+    dry_run: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -106,9 +111,25 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         },
     };
 
-    let mut client = args.connect.client().await?;
+    let consent = Consent::given(args.dry_run);
+    let mut client = match args.take_over {
+        true => consent.connect(&args.connect).await?,
+        false => args.connect.client().await?,
+    };
+    let mut effects = Vec::new();
     if args.take_over {
-        eprintln!("ottla: a take-over waits until the previous owner has stopped writing");
+        effects.push("take over the prefix, which ends the previous owner's backups".to_owned());
+        if args.accept_loss {
+            effects.push("permanently skip the offsets that the backup lacks".to_owned());
+        }
+    }
+    let reviewed = consent.review_effects(&mut client, effects).await?;
+    if args.dry_run {
+        return reviewed.finish_dry_run(args.format, false);
+    }
+
+    if args.take_over {
+        notice!("ottla: a take-over waits until the previous owner has stopped writing");
     }
     let start = restore
         .start(&mut client, args.backup, args.accept_loss, print_progress)
@@ -125,7 +146,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let report = wait(&mut client, &restore).await.inspect_err(|failure| {
         let is_cluster = matches!(restore, Restore::Cluster { .. });
         if is_cluster && failure.is_unauthorized() {
-            eprintln!(
+            notice!(
                 "ottla: the restore continues, but it has restored the ACLs: run the \
                  command again as an administrator of the restored cluster"
             );
@@ -158,7 +179,6 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         Restore::Cluster { .. } => Some(fetch_ownership(&mut client).await),
         Restore::Copy { .. } => None,
     };
-    // A closed pipe counts as success, so it must not hide a failure.
     let printed = print(&report, &problems, ownership.as_ref(), args.format);
 
     if let Restore::Copy { name, .. } = &restore {
@@ -214,12 +234,12 @@ async fn wait(client: &mut Client, restore: &Restore) -> Result<RestoreReport, F
         if printed_at.elapsed() >= PROGRESS_INTERVAL {
             match progress {
                 Ok(RestoreProgress { finished, total }) => {
-                    eprintln!("ottla: restored {finished} of {total} partitions");
+                    notice!("ottla: restored {finished} of {total} partitions");
                     for problem in watcher.fetch_new(client).await {
                         print_progress(&problem);
                     }
                 }
-                Err(error) => eprintln!("ottla: {error}"),
+                Err(error) => notice!("ottla: {error}"),
             }
             printed_at = Instant::now();
         }

@@ -4,16 +4,16 @@
 use std::path::PathBuf;
 
 use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin::consent::Consent;
 use ottla_admin::health::Partition;
 use ottla_base::ids::BrokerId;
 use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, unsafe_recover};
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{
-    Connect, Failure, Format, finish, print_json, print_table, print_text,
-};
+use ottla_command::connect::{Connect, Failure, Format, finish};
 use ottla_command::exit::Exit;
 use ottla_command::json::with_deprecated_keys;
-use ottla_command::{connect, value};
+use ottla_command::output::{print_json, print_table, print_text};
+use ottla_command::{connect, notice, value};
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaDeclareBrokerLostRequest};
 use ottla_state::metadata::configs::DECLARE_LOST;
@@ -65,6 +65,9 @@ pub struct Args {
     /// lost.
     #[arg(long)]
     apply: bool,
+    /// Change nothing, which is the default.
+    #[arg(long = "dry-run", conflicts_with = "apply")]
+    _dry_run: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -89,7 +92,7 @@ pub fn run(args: &Args) -> Exit {
             Err(failure) => finish(Err(failure)),
         },
         Err(error) => {
-            eprintln!("ottla: {error}");
+            notice!("ottla: {error}");
             Exit::Failed
         }
     }
@@ -98,9 +101,12 @@ pub fn run(args: &Args) -> Exit {
 /// Declares the brokers lost in a running cluster, after validating that the controller accepts
 /// this for all of them.
 async fn recover_running(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let consent = Consent::given(!args.apply);
+    let mut client = consent.connect(&args.connect).await?;
     declare_lost(&mut client, args, true).await?;
     let health = fetch_health(&mut client).await?;
+    let effect = format!("discard the records that only brokers {:?} have", args.lost);
+    consent.review_effects(&mut client, [effect]).await?;
     if args.apply {
         declare_lost(&mut client, args, false).await?;
     }

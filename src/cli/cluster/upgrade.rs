@@ -1,7 +1,9 @@
 //! `ottla cluster upgrade`.
 
 use ottla_admin::cluster_version::{ClusterVersions, fetch_cluster_versions};
-use ottla_command::connect::{Connect, Failure, print_text};
+use ottla_admin::consent::Consent;
+use ottla_command::connect::{Connect, Failure};
+use ottla_command::output::print_text;
 use ottla_protocol::extension::LEVEL_FEATURE;
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features::FeatureUpdateKey;
@@ -21,12 +23,16 @@ pub struct Args {
     /// directories.
     #[arg(long)]
     apply: bool,
+    /// Change nothing, which is the default.
+    #[arg(long = "dry-run", conflicts_with = "apply")]
+    _dry_run: bool,
     #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let consent = Consent::given(!args.apply);
+    let mut client = consent.connect(&args.connect).await?;
     let Some(ClusterVersions { now, newest }) = fetch_cluster_versions(&mut client).await? else {
         return print_text(
             "The queried broker does not support cluster versions: upgrade all brokers to a newer \
@@ -40,6 +46,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         ));
     }
 
+    let effect = format!("irreversibly raise the cluster version from {now} to {newest}");
+    consent.review_effects(&mut client, [effect]).await?;
     let update = FeatureUpdateKey {
         feature: LEVEL_FEATURE.into(),
         max_version_level: newest,

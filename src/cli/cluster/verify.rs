@@ -1,7 +1,9 @@
 //! `ottla cluster verify`.
 
+use ottla_admin::consent::Consent;
 use ottla_admin::storage_operation::{ALL_SCOPES, StorageOperation};
-use ottla_command::connect::{Connect, Failure, Format, print_json};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::print_json;
 use ottla_command::value;
 
 use super::operation_output::{
@@ -29,6 +31,9 @@ pub struct Args {
     /// Permanently skip the offsets that exist nowhere, so that consumers get past them.
     #[arg(long)]
     accept_loss: bool,
+    /// Show what --accept-loss would apply to, without verifying or changing anything.
+    #[arg(long, requires = "accept_loss")]
+    dry_run: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -37,7 +42,23 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let (mut client, topic) = (args.connect.client().await?, args.topic.as_deref());
+    let consent = Consent::given(args.dry_run);
+    let mut client = match args.accept_loss {
+        true => consent.connect(&args.connect).await?,
+        false => args.connect.client().await?,
+    };
+    let topic = args.topic.as_deref();
+    if args.accept_loss {
+        let effect = format!(
+            "permanently skip the lost offsets of {}, which `ottla cluster verify` lists",
+            topic.unwrap_or("all topics")
+        );
+        let reviewed = consent.review_effects(&mut client, [effect]).await?;
+        if args.dry_run {
+            return reviewed.finish_dry_run(args.format, false);
+        }
+    }
+
     let operation = StorageOperation::Verify {
         is_deep: args.deep,
         accepts_loss: args.accept_loss,
@@ -60,6 +81,5 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     } else {
         print_results(&report, &uncovered_line(&report))
     };
-    // A closed pipe counts as success, so it must not hide a failure.
     outcome.and(printed)
 }

@@ -1,7 +1,11 @@
 //! `ottla group delete`.
 
+use ottla_admin::consent::Consent;
+use ottla_admin::impact;
 use ottla_admin::outcome::{Outcome, check};
-use ottla_command::connect::{Connect, Failure, Format, print_json};
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::print_json;
 use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
@@ -26,11 +30,20 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
+    let groups: Vec<&str> = args.groups.iter().map(String::as_str).collect();
+    let assess = async |client: &mut Client| impact::of_group_deletion(client, &groups).await;
+    let reviewed = args.consent.review(&mut client, assess).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, args.if_exists);
+    }
+
     let (mut outcomes, mut values) = (Vec::new(), Vec::new());
     let mut missing = Vec::new();
     for name in &args.groups {

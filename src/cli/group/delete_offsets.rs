@@ -1,9 +1,12 @@
 //! `ottla group delete-offsets`.
 
+use ottla_admin::consent::Consent;
 use ottla_admin::group_offsets::committed;
+use ottla_admin::impact;
 use ottla_admin::outcome::{Outcome, check};
-use ottla_client::ClientError;
-use ottla_command::connect::{Connect, Failure, Format, print_json};
+use ottla_client::{Client, ClientError};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::print_json;
 use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OffsetDeleteRequest;
@@ -34,12 +37,22 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
-    let offsets = committed(&mut client, &args.group).await?;
+    let mut client = args.consent.connect(&args.connect).await?;
+    let mut offsets = committed(&mut client, &args.group).await?;
+    offsets.retain(|(topic, _), _| args.topics.contains(topic));
+    let assess =
+        async |client: &mut Client| impact::of_offset_deletion(client, &args.group, &offsets).await;
+    let reviewed = args.consent.review(&mut client, assess).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, false);
+    }
+
     let topic = |name: &String| {
         let of_topic = offsets.keys().filter(|(topic, _)| topic == name);
         let partitions = of_topic.map(|(_, partition)| OffsetDeleteRequestPartition {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use ottla_admin::consent::Consent;
 use ottla_admin::group_offsets::{Partition, committed};
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::value;
@@ -29,6 +30,9 @@ pub struct Args {
     /// Commit the offsets instead of only showing them.
     #[arg(long)]
     apply: bool,
+    /// Change nothing, which is the default.
+    #[arg(long = "dry-run", conflicts_with = "apply")]
+    _dry_run: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -77,13 +81,15 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         after.insert((topic, partition), offset);
     }
 
-    let mut client = args.connect.client().await?;
+    let consent = Consent::given(!args.apply);
+    let mut client = consent.connect(&args.connect).await?;
     let before = committed(&mut client, &group).await?;
     apply_or_show(
         &mut client,
         args.format,
         &group,
-        args.apply,
+        consent,
+        None,
         (&before, &after),
     )
     .await

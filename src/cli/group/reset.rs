@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::consent::Consent;
 use ottla_admin::group_offsets::{Partition, active_members, commit, committed, non_empty_group};
 use ottla_admin::groups::all_groups;
+use ottla_admin::impact;
 use ottla_admin::offset_reset::{Target, target_offsets};
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::position::Position;
 use ottla_command::suggest::closest;
 use ottla_command::value;
@@ -51,11 +54,14 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let consent = args.consent.with_apply(args.apply);
+    let mut client = consent.connect(&args.connect).await?;
     let before = committed(&mut client, &args.group).await?;
     let target = args
         .to
@@ -78,25 +84,31 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         &mut client,
         args.format,
         &args.group,
-        args.apply,
+        consent,
+        Some(target),
         (&before, &after),
     )
     .await
 }
 
-/// Commits the new offsets if `applied` is set, and prints the offsets before and after.
+/// Commits the new offsets except in a dry run, and prints the offsets before and after.
 pub(super) async fn apply_or_show(
     client: &mut Client,
     format: Format,
     group: &str,
-    applied: bool,
+    consent: Consent,
+    target: Option<Target>,
     (before, after): (&BTreeMap<Partition, i64>, &BTreeMap<Partition, i64>),
 ) -> Result<(), Failure> {
     let in_the_way = active_members(client, group).await?;
+    let applied = !consent.dry_run;
+    if applied && let Some(members) = &in_the_way {
+        return Err(non_empty_group(group, members).into());
+    }
+    let assess =
+        async |client: &mut Client| impact::of_seek(client, group, target, before, after).await;
+    consent.review(client, assess).await?;
     if applied {
-        if let Some(members) = &in_the_way {
-            return Err(non_empty_group(group, members).into());
-        }
         commit(client, group, after).await?;
     }
 

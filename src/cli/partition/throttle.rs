@@ -2,16 +2,17 @@
 
 use ottla_admin::cluster_status::BROKER_RESOURCE;
 use ottla_admin::configs::parse_value;
+use ottla_admin::configs::{DELETE, SET};
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure, print_text};
+use ottla_command::connect::{Connect, Failure};
 use ottla_command::host::units::in_units;
+use ottla_command::output::print_text;
 use ottla_config::lenient;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_server::throttle::RATES;
 
 use super::selection::id_list;
-use crate::topic::alter::{DELETE, SET};
 
 /// Change or remove the reassignment throttle of all online brokers.
 ///

@@ -1,14 +1,16 @@
 //! `ottla queue config`.
 
+use ottla_admin::configs::config_change;
+use ottla_admin::consent::Consent;
+use ottla_admin::impact;
 use ottla_admin::queues::dead_letters::find_problem;
-use ottla_admin::queues::{alter_group_configs, group_configs};
-use ottla_command::connect::{Connect, Failure, Format, config, print_json, print_table};
-use ottla_command::value;
-use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
+use ottla_admin::queues::{alter_group_configs, group_configs, validate_group_configs};
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format, config};
+use ottla_command::output::{print_json, print_table};
+use ottla_command::{notice, value};
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use serde_json::{Map, json};
-
-use crate::topic::alter::{DELETE, SET};
 
 /// Show or change a group's configs.
 ///
@@ -32,34 +34,41 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
-    let change = |name: &str, config_operation, value: Option<&str>| AlterableConfig {
-        name: name.into(),
-        config_operation,
-        value: value.map(Into::into),
-    };
     let set = args
         .set
         .iter()
-        .map(|(name, value)| change(name, SET, Some(value)));
+        .map(|(name, value)| config_change(name, Some(value)));
     let changes: Vec<_> = set
-        .chain(args.unset.iter().map(|name| change(name, DELETE, None)))
+        .chain(args.unset.iter().map(|name| config_change(name, None)))
         .collect();
     if !changes.is_empty() {
+        let mut client = args.consent.connect(&args.connect).await?;
+        let assess = async |client: &mut Client| {
+            impact::of_group_config_change(client, &args.group, &changes).await
+        };
+        let reviewed = args.consent.review(&mut client, assess).await?;
+        if args.consent.dry_run {
+            validate_group_configs(&mut client, &args.group, changes).await?;
+            return reviewed.finish_dry_run(args.format, false);
+        }
+
         alter_group_configs(&mut client, &args.group, changes).await?;
         if let Some((_, topic)) = args.set.iter().rfind(|(name, _)| name == DEAD_LETTER_TOPIC)
             && !topic.is_empty()
             && let Some(problem) = find_problem(&mut client, &args.group, topic).await
         {
-            eprintln!("ottla: warning: {problem}. Until then, dead letters cannot be written.");
+            notice!("ottla: warning: {problem}. Until then, dead letters cannot be written.");
         }
         return Ok(());
     }
 
+    let mut client = args.connect.client().await?;
     let configs = group_configs(&mut client, &args.group).await?.into_iter();
     if args.format == Format::Json {
         let configs: Map<_, _> = configs

@@ -1,11 +1,16 @@
 //! `ottla queue create`.
 
+use ottla_admin::configs::config_change;
+use ottla_admin::consent::Consent;
+use ottla_admin::impact;
 use ottla_admin::queues::create::{CreatedQueue, NewQueue, create_queue};
 use ottla_admin::queues::risks::{Risk, find_risks};
-use ottla_admin::queues::{BACKOFF, quoted};
+use ottla_admin::queues::{BACKOFF, describe_queue, quoted};
 use ottla_base::printable::shown;
-use ottla_command::connect::{Connect, Failure, Format, config, print_json, print_text};
-use ottla_command::value;
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format, config};
+use ottla_command::output::{print_json, print_text};
+use ottla_command::{notice, value};
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::topic_config::Values;
 use serde_json::{Map, json};
@@ -57,6 +62,8 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
@@ -98,7 +105,28 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         configs: args.group_configs(),
         holds_retention: !args.no_retention_hold,
     };
-    let mut client = args.connect.client().await?;
+    let configs = new.configs.iter();
+    let mut changes: Vec<_> = configs
+        .map(|(name, value)| config_change(name, Some(value)))
+        .collect();
+    let mut client = match changes.is_empty() {
+        true => args.connect.client().await?,
+        false => args.consent.connect(&args.connect).await?,
+    };
+    // Only an existing queue has anything to lose.
+    if !changes.is_empty()
+        && let Err(Failure::NoGroup(_)) = describe_queue(&mut client, &new.group).await
+    {
+        changes.clear();
+    }
+    let assess = async |client: &mut Client| {
+        impact::of_group_config_change(client, &new.group, &changes).await
+    };
+    let reviewed = args.consent.review(&mut client, assess).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, false);
+    }
+
     let created = Box::pin(create_queue(&mut client, &new)).await?;
     let risks = find_risks(&mut client, &new.group, &[&*new.topic].into())
         .await
@@ -110,7 +138,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         .cloned()
         .chain(risks.iter().map(Risk::to_string))
     {
-        eprintln!("ottla: warning: {}", shown(&warning));
+        notice!("ottla: warning: {}", shown(&warning));
     }
     if args.format != Format::Json {
         return print_text(&report(&new, &created));

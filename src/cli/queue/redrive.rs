@@ -1,19 +1,22 @@
 //! `ottla queue redrive`.
 
-use std::io::{self, IsTerminal};
 use std::num::NonZeroU32;
 
+use ottla_admin::consent::Consent;
 use ottla_admin::redrive::{Limits, Plan};
 use ottla_base::printable::shown;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
-use ottla_command::value;
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_text};
+use ottla_command::{notice, value};
 use serde_json::json;
 
 /// Send a queue's dead letters back to the partitions that they came from.
 ///
 /// Other share groups skip these records, but plain consumers see them again. The letters stay in
 /// their topic, and the next redrive continues after them, also after an interruption. A new
-/// redrive takes over from one that is still running.
+/// redrive takes over from one that is still running. On a terminal, the command asks before it
+/// writes to a compacted topic.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ottla queue redrive shipping
@@ -32,9 +35,8 @@ pub struct Args {
     /// Skip the letter at this position of the dead-letter topic. Can be repeated.
     #[arg(long, value_name = "PARTITION:OFFSET", value_parser = position)]
     skip: Vec<(i32, i64)>,
-    /// Do not ask before writing to a compacted topic.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -43,13 +45,16 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
     let plan = Plan::new(&mut client, &args.group, args.to.as_deref()).await?;
     let effects = plan.side_effects(&mut client).await;
     print_warnings(&effects.warnings);
-    let has_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
-    if effects.replaces_values && has_terminal && !args.yes {
-        confirm()?;
+    if effects.replaces_values || args.consent.dry_run {
+        let assess = async |client: &mut Client| plan.impact(client).await;
+        let reviewed = args.consent.review(&mut client, assess).await?;
+        if args.consent.dry_run {
+            return reviewed.finish_dry_run(args.format, false);
+        }
     }
 
     let limits = Limits {
@@ -91,20 +96,6 @@ fn position(text: &str) -> Result<(i32, i64), String> {
 
 fn print_warnings(warnings: &[String]) {
     for warning in warnings {
-        eprintln!("ottla: warning: {}", shown(warning));
-    }
-}
-
-fn confirm() -> Result<(), Failure> {
-    eprint!("Redrive anyway? [y/N] ");
-    let (what, mut line) = ("standard input", String::new());
-    io::stdin()
-        .read_line(&mut line)
-        .map_err(|source| Failure::Io { what, source })?;
-    match line.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::Rejected(
-            "nothing was redriven; --to sends the letters to another topic".to_owned(),
-        )),
+        notice!("ottla: warning: {}", shown(warning));
     }
 }

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::consent::Consent;
 use ottla_admin::group_offsets::Partition;
+use ottla_admin::impact;
 use ottla_admin::offset_reset::{Target, target_offsets};
 use ottla_admin::queues::{describe_queue, reset_queue};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::position::Position;
 use ottla_command::value;
 use serde_json::json;
@@ -45,6 +49,8 @@ pub struct PurgeArgs {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
@@ -57,7 +63,8 @@ pub(super) async fn purge(args: &PurgeArgs) -> Result<(), Failure> {
 }
 
 async fn reset(args: &PurgeArgs, to: Position, may_create: bool) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let consent = args.consent.with_apply(args.apply);
+    let mut client = consent.connect(&args.connect).await?;
     let partitions = match describe_queue(&mut client, &args.group).await {
         Err(Failure::NoGroup(_)) if may_create && !args.topics.is_empty() => Vec::new(),
         queue => queue?.partitions,
@@ -72,7 +79,12 @@ async fn reset(args: &PurgeArgs, to: Position, may_create: bool) -> Result<(), F
             "the group reads no topic; specify one with --topic".to_owned(),
         ));
     }
-    if args.apply {
+    let assess = async |client: &mut Client| {
+        impact::of_seek(client, &args.group, Some(Target::To(to)), &before, &after).await
+    };
+    consent.review(&mut client, assess).await?;
+    let applied = !consent.dry_run;
+    if applied {
         reset_queue(&mut client, &args.group, &after).await?;
     }
 
@@ -80,9 +92,7 @@ async fn reset(args: &PurgeArgs, to: Position, may_create: bool) -> Result<(), F
     if args.format == Format::Json {
         let offset = |(it, after): (&Partition, &i64)| json!({"topic": it.0, "partition": it.1, "before": start_before(it), "after": after});
         let offsets: Vec<_> = after.iter().map(offset).collect();
-        return print_json(
-            &json!({"group": args.group, "applied": args.apply, "offsets": offsets}),
-        );
+        return print_json(&json!({"group": args.group, "applied": applied, "offsets": offsets}));
     }
     let row = |(it, after): (&Partition, &i64)| {
         let before = start_before(it).map_or_else(|| "-".to_owned(), ToString::to_string);
@@ -92,7 +102,7 @@ async fn reset(args: &PurgeArgs, to: Position, may_create: bool) -> Result<(), F
         ["TOPIC", "PARTITION", "BEFORE", "AFTER"],
         &after.iter().map(row).collect::<Vec<_>>(),
     )?;
-    match args.apply {
+    match applied {
         true => Ok(()),
         false => print_text("Nothing was changed; pass --apply to set these offsets.\n"),
     }

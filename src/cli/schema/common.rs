@@ -1,5 +1,6 @@
 //! What the `ottla schema` commands share: the connection, value parsers and output.
 
+use ottla_admin::consent::Consent;
 use ottla_admin::registry::{RegisteredSchema, RegistryError, escape};
 use ottla_admin::registry_command::Retrying;
 use ottla_client::Client;
@@ -15,6 +16,17 @@ pub(super) async fn open(connect: &Connect) -> Result<Retrying<Client>, Failure>
     let inner = Box::pin(connect.client()).await?;
     Ok(Retrying {
         inner,
+        timeout: connect.timeout,
+    })
+}
+
+/// Connects to the cluster's registry for a destructive command.
+pub(super) async fn open_for_change(
+    connect: &Connect,
+    consent: Consent,
+) -> Result<Retrying<Client>, Failure> {
+    Ok(Retrying {
+        inner: consent.connect(connect).await?,
         timeout: connect.timeout,
     })
 }

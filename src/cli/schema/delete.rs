@@ -1,7 +1,11 @@
 //! `ottla schema delete`.
 
+use ottla_admin::consent::Consent;
+use ottla_admin::impact::{self, Impact, counted};
 use ottla_admin::registry::{self, Registry, RegistryError, call, escape};
-use ottla_command::connect::{Connect, Failure, Format, print_json};
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::print_json;
 use serde_json::{Value, json};
 
 use super::common::{self, LATEST, if_found};
@@ -33,11 +37,19 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut registry = common::open(&args.connect).await?;
+    let mut registry = common::open_for_change(&args.connect, args.consent).await?;
+    let assess = async |client: &mut Client| assess(client, args).await;
+    let reviewed = args.consent.review(&mut registry.inner, assess).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, args.if_exists);
+    }
+
     let versions = match delete(&mut registry, args).await {
         Err(RegistryError::Api { status: 404, .. }) if args.if_exists => json!([]),
         deleted => deleted?,
@@ -48,6 +60,45 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         ),
         Format::Table => Ok(()),
     }
+}
+
+/// The effect names the versions, so a registration during the prompt voids the confirmation.
+async fn assess(client: &mut Client, args: &Args) -> Impact {
+    let subject = &args.subject;
+    let (named, found) = match args.version.as_deref() {
+        Some(version) => {
+            let with_deleted = args.permanent && version != LATEST;
+            let found = registry::version(client, subject, version, with_deleted).await;
+            (
+                format!("version {version} of "),
+                found.map(|it| format!("version {} of ", it.version)),
+            )
+        }
+        None => {
+            let target = format!(
+                "/subjects/{}/versions?deleted={}",
+                escape(subject),
+                args.permanent
+            );
+            let found = call::<Vec<i32>>(client, "GET", &target, None).await;
+            (
+                String::new(),
+                found.map(|it| counted(it.len(), "version") + " of "),
+            )
+        }
+    };
+    let Some(versions) = if_found(found).unwrap_or_else(|_| Some(named.clone())) else {
+        let mut impact = impact::of_effects(client, Vec::new()).await;
+        impact.missing.push(format!("{named}subject {subject}"));
+        return impact;
+    };
+    let effect = match args.permanent {
+        true => format!(
+            "permanently delete {versions}subject {subject}, which can make records unreadable"
+        ),
+        false => format!("soft-delete {versions}subject {subject}"),
+    };
+    impact::of_effects(client, vec![effect]).await
 }
 
 /// Returns the numbers of the deleted versions.

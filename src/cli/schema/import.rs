@@ -4,8 +4,12 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use ottla_command::connect::{self, Brokers, Connect, Failure, Format, print_json, print_table};
+use ottla_admin::consent::Consent;
+use ottla_admin::impact::counted;
+use ottla_command::connect::{self, Brokers, Connect, Failure, Format};
 use ottla_command::login::Login;
+use ottla_command::notice;
+use ottla_command::output::{print_json, print_table};
 use ottla_command::value::{self, shown};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::record::Record;
@@ -78,14 +82,15 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut registry = common::open(&args.connect).await?;
+    let consent = Consent::given(args.dry_run);
+    let mut registry = common::open_for_change(&args.connect, consent).await?;
     let (source, mut problems) = match (&args.file, &args.registry_url, &args.from_topic) {
         (Some(path), ..) => read_file(path)?,
         (_, Some(url), _) => (read_registry(args, url).await?, Vec::new()),
         (.., topic) => Box::pin(read_topic(args, topic.as_deref().unwrap_or_default())).await?,
     };
     if source.versions.is_empty() {
-        eprintln!("ottla: the source has no schemas");
+        notice!("ottla: the source has no schemas");
     }
     let target = download::catalog(&mut registry).await?;
     let plan = Plan::new(&source, &target);
@@ -93,6 +98,17 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     problems.extend_from_slice(&plan.skipped);
     let conflicts = plan.skipped.len() + plan.overridden.len();
     let is_refused = conflicts > 0 && !args.force;
+    if !is_refused {
+        let overridden = plan.overridden.iter();
+        let mut effects: Vec<_> = overridden
+            .map(|it| format!("override {}: {}", it.what, it.reason))
+            .collect();
+        if !plan.deletions.is_empty() {
+            let versions = counted(plan.deletions.len(), "version");
+            effects.push(format!("soft-delete {versions}, as in the source"));
+        }
+        consent.review_effects(&mut registry.inner, effects).await?;
+    }
     let changes = if is_refused {
         problems.extend_from_slice(&plan.overridden);
         Ok(Changes::default())
@@ -102,7 +118,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         apply::run(&mut registry, &plan, (&source, &target), &mut problems).await
     };
     for Problem { what, reason } in &problems {
-        eprintln!("ottla: cannot import {}: {}", shown(what), shown(reason));
+        notice!("ottla: cannot import {}: {}", shown(what), shown(reason));
     }
 
     let is_applied = !is_refused && !args.dry_run;
@@ -184,7 +200,7 @@ fn note_modes(plan: &Plan<'_>) {
                 "{} is in {mode} mode; to accept new schemas, run `{command}`",
                 describe_scope(scope)
             );
-            eprintln!("ottla: {}", shown(&note));
+            notice!("ottla: {}", shown(&note));
         }
     }
 }

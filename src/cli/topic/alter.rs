@@ -1,21 +1,19 @@
 //! `ottla topic alter`.
 
+use ottla_admin::configs::{APPEND, SET, SUBTRACT, config_change};
+use ottla_admin::consent::Consent;
+use ottla_admin::impact::{self, ConfigScope};
 use ottla_admin::outcome::{Outcome, check};
-use ottla_client::TOPIC_RESOURCE;
+use ottla_client::{Client, TOPIC_RESOURCE};
 use ottla_command::connect::{Connect, Failure, config};
 use ottla_command::value;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
-/// The SET operation code of IncrementalAlterConfigs (KIP-339). The other operations follow.
-pub(crate) const SET: i8 = 0;
-pub(crate) const DELETE: i8 = 1;
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
-
 /// Change topic configs.
 ///
-/// Configs that are not specified keep their values.
+/// Configs that are not specified keep their values. A change that retains less shows how many
+/// records it affects, and asks on a terminal. A dry run also validates the request.
 #[derive(Debug, clap::Args)]
 #[command(
     visible_alias = "alter-config",
@@ -40,9 +38,8 @@ pub struct Args {
     /// Remove an element from a list config; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = config)]
     subtract: Vec<(String, String)>,
-    /// Validate the request without changing anything.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     connect: Connect,
 }
@@ -56,11 +53,7 @@ impl Args {
                 value: Some(value.as_str().into()),
             }
         };
-        let unset = |name: &String| AlterableConfig {
-            name: name.as_str().into(),
-            config_operation: DELETE,
-            value: None,
-        };
+        let unset = |name: &String| config_change(name, None);
         let changes = self
             .set
             .iter()
@@ -74,7 +67,13 @@ impl Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
+    let topics: Vec<&str> = args.topics.iter().map(String::as_str).collect();
+    let assess = async |client: &mut Client| {
+        impact::of_config_change(client, ConfigScope::Topics(&topics), &args.changes()).await
+    };
+    args.consent.review(&mut client, assess).await?;
+
     let resource = |name: &String| AlterConfigsResource {
         resource_type: TOPIC_RESOURCE,
         resource_name: name.as_str().into(),
@@ -82,7 +81,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     };
     let request = IncrementalAlterConfigsRequest {
         resources: args.topics.iter().map(resource).collect(),
-        validate_only: args.dry_run,
+        validate_only: args.consent.dry_run,
     };
     let response = client.call_controller(&request).await?;
     let outcomes: Vec<_> = response

@@ -1,9 +1,12 @@
 //! `ottla topic compact`.
 
+use ottla_admin::consent::Consent;
+use ottla_admin::impact;
 use ottla_admin::outcome::{Outcome, check};
 use ottla_client::{Client, TOPIC_RESOURCE};
-use ottla_command::connect::{Connect, Failure, Format, print_json};
-use ottla_command::value;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::print_json;
+use ottla_command::{notice, value};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -38,11 +41,20 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
+    client.topic(&args.topic, false).await?;
+    let assess = async |client: &mut Client| impact::of_compaction(client, &args.topic).await;
+    let reviewed = args.consent.review(&mut client, assess).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, false);
+    }
+
     let (mut asked, mut told, mut heard) = (Vec::new(), Instant::now(), Instant::now());
     loop {
         let topic = client.topic(&args.topic, false).await?;
@@ -73,7 +85,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
         if told.elapsed() >= PROGRESS_INTERVAL {
             told = Instant::now();
-            eprintln!(
+            notice!(
                 "{left} of {} partitions remaining; compaction continues even if this command \
                  exits",
                 asked.len()

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::consent::Consent;
+use ottla_admin::impact;
 use ottla_admin::outcome::{Outcome, check};
 use ottla_admin::topic_backup::prepare_deletion;
-use ottla_admin::topics::delete_topics;
+use ottla_admin::topics::delete_topics_by_id;
 use ottla_base::printable::shown;
-use ottla_command::connect::{Connect, Failure, Format, print_json};
-use ottla_command::value;
+use ottla_client::Client;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::print_json;
+use ottla_command::{notice, value};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::delete_topics::DeletableTopicResult;
 use serde_json::json;
@@ -34,22 +38,35 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
     let topics: Vec<&str> = args.topics.iter().map(String::as_str).collect();
+    let assess = async |client: &mut Client| impact::of_topic_deletion(client, &topics).await;
+    let reviewed = args.consent.review(&mut client, assess).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, args.if_exists);
+    }
+
+    // A script means whichever topic has the name, and its broker's metadata may be behind.
+    let ids = match reviewed.was_asked {
+        true => reviewed.impact.topic_ids,
+        false => BTreeMap::new(),
+    };
     let mut notes: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for &topic in &topics {
         notes.insert(topic, prepare_deletion(&mut client, topic).await);
     }
 
-    let responses = delete_topics(&mut client, &topics).await?;
+    let responses = delete_topics_by_id(&mut client, &topics, &ids).await?;
     for deleted in responses.iter().filter(|it| !it.error_code.is_error()) {
         let name = deleted.name.as_deref().unwrap_or_default();
         for note in notes.get(name).into_iter().flatten() {
-            eprintln!("ottla: {}", shown(note));
+            notice!("ottla: {}", shown(note));
         }
     }
 

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::consent::Consent;
+use ottla_admin::impact;
 use ottla_admin::outcome::{Outcome, check};
-use ottla_client::group_by_leader;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_client::{Client, group_by_leader};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use ottla_command::position::Position;
 use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
@@ -41,11 +44,14 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    impact::check_trim_position(args.before)?;
+    let mut client = args.consent.connect(&args.connect).await?;
     let topic = client.topic(&args.topic, false).await?;
     let partitions = match args.partitions.is_empty() {
         true => topic
@@ -55,11 +61,23 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             .collect(),
         false => args.partitions.clone(),
     };
+    // Rejects partitions that do not exist.
+    group_by_leader(&topic, &partitions)?;
     let offsets = args
         .before
         .resolve(&mut client, &topic, &partitions)
         .await?;
 
+    let assess = async |client: &mut Client| {
+        impact::of_trim(client, &args.topic, args.before, &offsets).await
+    };
+    let reviewed = args.consent.review(&mut client, assess).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, false);
+    }
+
+    // The leaders may have changed in the meantime.
+    let topic = client.topic(&args.topic, false).await?;
     let mut results: BTreeMap<i32, (ErrorCode, i64)> = BTreeMap::new();
     for (leader, partitions) in group_by_leader(&topic, &partitions)? {
         let wanted = |index: i32| DeleteRecordsPartition {

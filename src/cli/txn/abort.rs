@@ -1,11 +1,16 @@
 //! `ottla txn abort`.
 
+use std::collections::BTreeSet;
+
+use ottla_admin::consent::Consent;
 use ottla_admin::hanging;
 use ottla_admin::hanging::{HangingTransaction, Scope};
+use ottla_admin::impact::counted;
 use ottla_admin::transactions::{check, with_retries};
 use ottla_client::{Client, ClientError, TransactionCoordinator, group_by_leader};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
-use ottla_command::value;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_text};
+use ottla_command::{notice, value};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 use ottla_protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -38,13 +43,15 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
     match (&args.id, &args.hanging) {
-        (Some(id), _) => abort_ongoing(&mut client, id, args.format).await,
+        (Some(id), _) => abort_ongoing(&mut client, id, args).await,
         (None, Some(topic)) => abort_hanging(&mut client, topic, args).await,
         (None, None) => Err(Failure::Usage(
             "specify a transactional id or --hanging TOPIC".to_owned(),
@@ -52,7 +59,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
 }
 
-async fn abort_ongoing(client: &mut Client, id: &str, format: Format) -> Result<(), Failure> {
+async fn abort_ongoing(client: &mut Client, id: &str, args: &Args) -> Result<(), Failure> {
     let mut coordinator = TransactionCoordinator::of(id);
     let told = coordinator.describe(client).await?;
     let state = told.transaction_state.as_str();
@@ -70,6 +77,16 @@ async fn abort_ongoing(client: &mut Client, id: &str, format: Format) -> Result<
     }
 
     let fences = state == "Ongoing";
+    let effect = fences.then(|| {
+        let partitions = told.topics.iter().map(|it| it.partitions.len()).sum();
+        let partitions = counted(partitions, "partition");
+        format!("fence the producer of {id}, and abort its uncommitted records in {partitions}")
+    });
+    let reviewed = args.consent.review_effects(client, effect).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, false);
+    }
+
     if fences {
         coordinator
             .fence(client, told.transaction_timeout_ms)
@@ -77,7 +94,7 @@ async fn abort_ongoing(client: &mut Client, id: &str, format: Format) -> Result<
     }
 
     let name = value::shown(id);
-    match (format, fences) {
+    match (args.format, fences) {
         (Format::Json, _) => {
             print_json(&json!({"transactional_id": id, "state_before": state, "fenced": fences}))
         }
@@ -92,23 +109,35 @@ async fn abort_ongoing(client: &mut Client, id: &str, format: Format) -> Result<
 }
 
 async fn abort_hanging(client: &mut Client, topic: &str, args: &Args) -> Result<(), Failure> {
-    let mut found = hanging::find(
-        client,
-        Scope {
-            topic: Some(topic),
-            partition: args.partition,
-        },
-    )
-    .await?;
+    let scope = || Scope {
+        topic: Some(topic),
+        partition: args.partition,
+    };
+    let mut found = hanging::find(client, scope()).await?;
     found.retain(|it| {
         args.producer_id
             .is_none_or(|only| only == it.producer.producer_id)
     });
+    let effects = found.iter().map(|it| {
+        let (producer, index) = (it.producer.producer_id, it.start.partition);
+        format!("abort the uncommitted records of producer {producer} in {topic} partition {index}")
+    });
+    let reviewed = args.consent.review_effects(client, effects).await?;
+    if args.consent.dry_run {
+        return reviewed.finish_dry_run(args.format, false);
+    }
+
+    if reviewed.was_asked {
+        // The marker would abort a later transaction of the same producer.
+        let remaining = hanging::find(client, scope()).await?;
+        let starts: BTreeSet<_> = remaining.into_iter().map(|it| it.start).collect();
+        found.retain(|it| starts.contains(&it.start));
+    }
     let (of, mut aborted) = (found.len(), Vec::new());
     for hanging in found {
         match with_retries(client, async |client| write_marker(client, &hanging).await).await {
             Ok(()) => aborted.push(hanging),
-            Err(error) => eprintln!("ottla: {error}"),
+            Err(error) => notice!("ottla: {error}"),
         }
     }
 

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use crate::apis::kit::Server;
 use crate::support::cli::{command, ottla, output_text};
 use crate::support::client::produce;
+use crate::support::terminal::Terminal;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The last version of Produce that does not add its partitions to the transaction.
@@ -88,6 +89,14 @@ fn failure(producer: Child) -> String {
         "{output:?}"
     );
     String::from_utf8(output.stderr).unwrap()
+}
+
+/// Runs a destructive command as a dry run, and then on a terminal where it is not confirmed.
+fn preview_and_decline(server: &Server, line: &str) {
+    let commands = format!("$O {line} --dry-run && ! $O {line}");
+    let mut terminal = Terminal::start(server.address(), &commands);
+    terminal.keyboard.write_all(b"n\n").unwrap();
+    assert!(terminal.finish().contains("not confirmed"));
 }
 
 fn metric(server: &Server, name: &str) -> f64 {
@@ -220,6 +229,7 @@ fn an_ongoing_transaction_is_listed_and_aborting_it_fences_the_producer() {
 
     assert_eq!(run_json(&server, "txn abort idle")["fenced"], false);
     assert_eq!(described(&server, "idle")["producer_epoch"], 0);
+    preview_and_decline(&server, "txn abort busy");
     assert_eq!(run_json(&server, "txn abort busy")["fenced"], true);
     assert!(failure(producer).contains("PRODUCER_FENCED"));
     assert_eq!(read(&server, "--read-committed"), "plain");
@@ -275,6 +285,7 @@ fn hanging_transactions_are_listed_with_reasons_and_aborted_without_affecting_ot
     let abort = |options: &str| {
         run_json(&server, &format!("txn abort --hanging orders {options}"))["aborted"].take()
     };
+    preview_and_decline(&server, "txn abort --hanging orders");
     assert_eq!(abort("--partition 1"), json!([]));
     assert_eq!(abort("--producer-id 999999"), json!([found[0]]));
     assert_eq!(abort(""), json!([found[1], found[2]]));

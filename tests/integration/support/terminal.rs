@@ -30,6 +30,7 @@ impl Terminal {
             .env("TERM", "xterm")
             .env("XDG_CONFIG_HOME", "/nonexistent")
             .env_remove("OTTLA_PROFILE")
+            .env_remove("OTTLA_YES")
             .spawn(pts)
             .unwrap();
         let keyboard = File::from(OwnedFd::from(pty));

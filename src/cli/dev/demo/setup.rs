@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_admin::configs::SET;
 use ottla_admin::queues::{alter_group_configs, group_configs};
 use ottla_admin::registry::{self, RegisteredSchema, RegistryError};
 use ottla_admin::serdes::{Encoder, SchemaCache, SchemaChoice};
@@ -18,7 +19,6 @@ use tokio::time::{Instant, sleep};
 
 use super::catalog::{self, Configs};
 use super::target::DemoTarget;
-use crate::topic::alter::SET;
 
 /// How long retriable errors are retried.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,12 +1,12 @@
 //! Checks ACLs, users and quotas.
 
+use ottla_admin::impact::counted;
 use ottla_security::ADMIN;
 use ottla_state::access::{ENTRIES_MAX, EntityType, Quota, is_plain_name};
 
 use super::findings::{Check, Findings};
 use crate::migrate::compatibility::{has_host_name, why_rejected};
 use crate::migrate::inventory::{Inventory, describe_acl, describe_entity};
-use crate::migrate::names::counted;
 
 pub(super) fn check(inventory: &Inventory, findings: &mut Findings) {
     let counts = [

@@ -1,12 +1,12 @@
 //! Formats the findings as text or JSON.
 
+use ottla_admin::impact::{abbreviated, counted};
 use ottla_base::printable::shown;
 use ottla_command::exit::Exit;
 use serde_json::{Value, json};
 
 use super::findings::{Findings, Severity};
 use crate::migrate::inventory::Inventory;
-use crate::migrate::names::{abbreviated, counted};
 
 const COLUMNS: usize = 100;
 

@@ -1,5 +1,6 @@
 //! Checks the schemas of another registry.
 
+use ottla_admin::impact::counted;
 use ottla_admin::registry::Registry;
 use ottla_command::connect::Failure;
 use ottla_command::host::units::in_units;
@@ -7,7 +8,6 @@ use ottla_state::schemas::REGISTRY_BYTES_MAX;
 
 use super::findings::{Check, Findings};
 use crate::migrate::inventory::Inventory;
-use crate::migrate::names::counted;
 use crate::schema::survey::survey;
 
 const IMPORT: &str = "Run `ottla schema import` before any serializer uses Ottla's registry, or \

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use ottla_admin::impact::counted;
 use ottla_command::host::units::in_units;
 use ottla_protocol::batch::BATCH_BYTES_MAX;
 use ottla_state::metadata::{PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX, REPLICAS_PER_BROKER_MAX};
@@ -10,7 +11,6 @@ use ottla_state::topic_config::{self, tiering};
 use super::findings::{Check, Findings};
 use crate::migrate::compatibility::why_ignored;
 use crate::migrate::inventory::{Configs, Inventory, Topic};
-use crate::migrate::names::counted;
 
 const MESSAGE_BYTES: &str = "max.message.bytes";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";

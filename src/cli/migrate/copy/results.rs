@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
+use ottla_admin::impact::abbreviated;
 use ottla_base::printable::shown;
 use ottla_client::ClientError;
 use ottla_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
-
-use crate::migrate::names::abbreviated;
 
 /// The kinds of definitions, in the order in which they are copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

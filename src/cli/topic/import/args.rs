@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use ottla_admin::consent::Consent;
 use ottla_command::connect::{Connect, Format, config};
 use ottla_command::value;
 
@@ -10,7 +11,7 @@ use ottla_command::value;
 /// Reads a file written by `ottla topic export`. The whole file is validated before anything is
 /// written, and the topics are read back and verified afterwards. Each target topic must either not
 /// exist or never have contained a record. Offsets start at 0, and group offsets are translated
-/// accordingly.
+/// accordingly. A dry run also validates the import against the cluster.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla topic import orders.jsonl\n  ottla topic import \
@@ -47,9 +48,8 @@ pub struct Args {
     /// Resume an interrupted import. The existing records must be a prefix of the export.
     #[arg(long)]
     pub(super) resume: bool,
-    /// Validate the import against the cluster without changing anything.
-    #[arg(long)]
-    pub(super) dry_run: bool,
+    #[command(flatten)]
+    pub(super) consent: Consent,
     /// Only validate the file and list its contents, without contacting a broker.
     #[arg(long, conflicts_with_all = ["dry_run", "resume"])]
     pub(super) check: bool,

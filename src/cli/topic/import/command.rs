@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use indicatif::HumanDuration;
+use ottla_admin::impact;
 use ottla_client::Client;
 use ottla_client::sender::Sender;
-use ottla_command::connect::{Failure, Format, print_json, print_table};
+use ottla_command::connect::{Failure, Format};
 use ottla_command::host::units::now_ms;
+use ottla_command::notice;
+use ottla_command::output::{print_json, print_table};
 use serde_json::{Value, json};
 
 use super::args::Args;
@@ -38,9 +41,18 @@ pub(in crate::topic) async fn run(args: &Args) -> Result<(), Failure> {
         return report(args, &chosen);
     }
 
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
     let plans = Box::pin(prepare(&mut client, args, (&source, &head), &mut chosen)).await?;
-    if !args.dry_run {
+    let assess = async |client: &mut Client| {
+        let mut impact = impact::of_effects(client, Vec::new()).await;
+        // A resumed import replaces only its own temporary configs.
+        for (target, plan) in plans.iter().filter(|it| it.0.exists && !args.resume) {
+            impact.merge(target.impact(client, plan).await);
+        }
+        impact
+    };
+    args.consent.review(&mut client, assess).await?;
+    if !args.consent.dry_run {
         let mut stop = StopSignals::new()?;
         let imported = tokio::select! {
             biased;
@@ -48,7 +60,7 @@ pub(in crate::topic) async fn run(args: &Args) -> Result<(), Failure> {
             imported = Box::pin(import(client, args, (&source, &head), &chosen, &plans)) => imported,
         };
         if imported.is_err() {
-            eprintln!(
+            notice!(
                 "ottla: the import is not complete: run the same command with --resume, or delete \
                  the imported topics. Until then, they may keep their temporary import configs, \
                  with retention disabled"
@@ -135,7 +147,7 @@ async fn prepare(
         check_expiry(args, contents, &plan)?;
         plan.notes
             .iter()
-            .for_each(|note| eprintln!("ottla: topic {} {note}", contents.name));
+            .for_each(|note| notice!("ottla: topic {} {note}", contents.name));
         plans.push((target, plan));
     }
     Ok(plans)
@@ -252,7 +264,7 @@ async fn write(
 }
 
 fn report(args: &Args, chosen: &SelectedTopics) -> Result<(), Failure> {
-    let is_done = !args.check && !args.dry_run;
+    let is_done = !args.check && !args.consent.dry_run;
     let written = |it: &TopicContents| {
         if is_done {
             records(&it.whole) - records(&it.present)

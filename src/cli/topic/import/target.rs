@@ -2,19 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use ottla_admin::configs::config_change;
+use ottla_admin::impact::{self, ConfigScope, Impact};
 use ottla_client::{Client, ClientError, SOURCE_TOPIC, TOPIC_RESOURCE};
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest};
 use ottla_protocol::value::Text;
+use ottla_state::metadata::names::is_internal;
 
 use super::args::Args;
 use super::configs::{self, EffectiveConfig, EffectiveConfigs, Plan};
 use super::contents::TopicContents;
-use crate::topic::alter::{DELETE, SET};
 use crate::topic::archive::Configs;
 use crate::topic::compaction::leaders;
 use crate::topic::retry::retry_step;
@@ -42,6 +45,13 @@ impl Target {
         contents: &TopicContents,
     ) -> Result<Self, Failure> {
         let (name, partitions) = (contents.name.clone(), contents.exported.partitions);
+        // Checked by name, because the import would create a missing topic, and could not remove it.
+        if is_internal(&name) {
+            return Err(import_error(
+                &name,
+                "cannot import into an internal topic".to_owned(),
+            ));
+        }
         let brokers = i16::try_from(client.brokers().len()).unwrap_or(i16::MAX);
         let replicas = args
             .replication_factor
@@ -50,7 +60,7 @@ impl Target {
             Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
                 let before = contents.exported.replication_factor;
                 if args.replication_factor.is_none() && replicas < before {
-                    eprintln!(
+                    notice!(
                         "ottla: topic {name} had {before} replicas, but is imported with \
                          {replicas}: one for each broker"
                     );
@@ -66,12 +76,6 @@ impl Target {
         };
 
         let other = "delete it, or pass --as with another name";
-        if topic.is_internal {
-            return Err(import_error(
-                &name,
-                "cannot import into an internal topic".to_owned(),
-            ));
-        }
         let ranges = scan::ranges(client, &name, false).await?;
         if ranges.values().any(|range| range.start > 0) {
             return Err(import_error(
@@ -135,6 +139,12 @@ impl Target {
             }
             other => other,
         })
+    }
+
+    /// Returns the impact of giving the existing topic its final configs.
+    pub(super) async fn impact(&self, client: &mut Client, plan: &Plan) -> Impact {
+        let changes = changes(&plan.after, &plan.unset);
+        impact::of_config_change(client, ConfigScope::Topics(&[&self.name]), &changes).await
     }
 
     /// Creates the topic or sets its import configs, and returns its metadata once all leaders have
@@ -241,18 +251,10 @@ impl Target {
         unset: &BTreeSet<String>,
         validate_only: bool,
     ) -> Result<(), Failure> {
-        let change = |name: &String, value: Option<&String>| AlterableConfig {
-            name: name.as_str().into(),
-            config_operation: if value.is_some() { SET } else { DELETE },
-            value: value.map(|value| value.as_str().into()),
-        };
-        let set = set.iter().map(|(name, value)| change(name, Some(value)));
         let resource = AlterConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: self.name.as_str().into(),
-            configs: set
-                .chain(unset.iter().map(|name| change(name, None)))
-                .collect(),
+            configs: changes(set, unset),
         };
         let request = IncrementalAlterConfigsRequest {
             resources: vec![resource],
@@ -264,6 +266,14 @@ impl Target {
         }
         Ok(())
     }
+}
+
+fn changes(set: &Configs, unset: &BTreeSet<String>) -> Vec<AlterableConfig> {
+    let set = set
+        .iter()
+        .map(|(name, value)| config_change(name, Some(value)));
+    set.chain(unset.iter().map(|name| config_change(name, None)))
+        .collect()
 }
 
 fn effective_config(
