@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use ottla_client::{ClientError, Login};
 use ottla_command::connect::Failure;
@@ -29,10 +29,11 @@ fn set_cookie(visit: &PageRequest, value: &str, next: &str) -> Response {
     let secure = if visit.has_tls { "; Secure" } else { "" };
     let ends = if value.is_empty() { "; Max-Age=0" } else { "" };
     let cookie = format!(
-        "{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}{ends}",
-        cookie_name(site)
+        "{}={value}; Path={}; HttpOnly; SameSite=Strict{secure}{ends}",
+        cookie_name(site),
+        visit.prefix.cookie_path()
     );
-    ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
+    ([(header::SET_COOKIE, cookie)], visit.prefix.redirect(next)).into_response()
 }
 
 /// Renders the sign-in form, or an explanation of why sign-in is unavailable.

@@ -1,8 +1,9 @@
-// Pages work without this script. It refreshes live sections, makes dialogs modal, and shows form errors inline.
-// All HTML is rendered and escaped by the server. This script never builds HTML from text.
+// Pages work without this script. It refreshes live sections, makes dialogs modal, and shows form errors and
+// confirmations in place. All HTML is rendered and escaped by the server. This script never builds HTML from text.
 "use strict";
 
 const RENEW_MS = 2000;
+const NEEDS_CONFIRMATION = 428;
 const FOCUSABLE = "a, button, input, select, [tabindex]";
 const SCROLLABLE = ".scroll, .sortable thead";
 
@@ -15,6 +16,7 @@ async function load(url, options = {}) {
   const response = await fetch(url, { signal: AbortSignal.timeout(30000), ...options }).catch(unanswered);
   const text = await response.text().catch(unanswered);
   const page = new DOMParser().parseFromString(text, "text/html");
+  if (response.status === NEEDS_CONFIRMATION) return { page };
   // A redirect means that the change succeeded, even if the target page returns an error.
   if (response.ok || response.redirected) return { page, url: response.url };
   throw new Error((page.getElementById("problem") ?? page.querySelector("h1"))?.textContent ?? text);
@@ -74,6 +76,29 @@ async function renew() {
   for (const part of document.querySelectorAll("[data-live]")) replace(part, page.getElementById(part.id));
 }
 
+/** Shows a confirmation page in a dialog, so that canceling it keeps what the user has typed. */
+function showConfirmation(page) {
+  const [outdated, confirmation] = [byId("confirmation"), page.getElementById("confirmation")];
+  if (outdated) {
+    outdated.replaceWith(confirmation);
+  } else {
+    const title = page.querySelector("h1").textContent;
+    const dialog = Object.assign(document.createElement("dialog"), { className: "dialog", ariaLabel: title });
+    const heading = Object.assign(document.createElement("strong"), { className: "dialog-title", textContent: title });
+    dialog.append(heading, confirmation);
+    dialog.addEventListener("close", () => dialog.remove());
+    dialog.addEventListener("click", (event) => {
+      if (!event.target.matches(".cancel")) return;
+      event.preventDefault();
+      dialog.close();
+    });
+    byId("main").append(dialog);
+    dialog.showModal();
+  }
+  // Pressing Enter twice must not confirm.
+  confirmation.querySelector("input:not([type=hidden]), .cancel").focus();
+}
+
 async function submit(event) {
   const form = event.target;
   if (form.method !== "post") return;
@@ -83,7 +108,9 @@ async function submit(event) {
   form.querySelector(".problem")?.remove();
   try {
     const body = new URLSearchParams(new FormData(form, event.submitter));
-    location.assign((await load(form.getAttribute("action"), { method: "POST", body })).url);
+    const { page, url } = await load(form.getAttribute("action"), { method: "POST", body });
+    if (url) location.assign(url);
+    else showConfirmation(page);
   } catch (error) {
     const problem = Object.assign(document.createElement("p"), { className: "problem", role: "alert" });
     problem.textContent = error.message;

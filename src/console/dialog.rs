@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use maud::{Markup, html};
 
-/// Renders a button that opens `body` in a dialog. `class` is empty, `primary` or `danger`.
+/// Renders a button that opens `body` in a dialog. `class` is empty or `primary`.
 ///
 /// Renders nothing if `body` is empty, as a form is for a user who may not submit it. The dialog is
 /// a popover, which browsers open without a script. The script makes it modal.
@@ -19,7 +19,7 @@ pub(super) fn dialog(button: &str, class: &str, body: Markup) -> Markup {
     let id = format!("dialog-{:x}", hasher.finish());
     html! {
         button class={ "button " (class) } type="button" popovertarget=(id) aria-haspopup="dialog" { (button) }
-        dialog id=(id) class=(if class.contains("danger") { "dialog destructive" } else { "dialog" }) popover="auto" closedby="any" aria-label=(button) {
+        dialog.dialog id=(id) popover="auto" closedby="any" aria-label=(button) {
             div.dialog-title {
                 strong { (button) }
                 button.close type="button" popovertarget=(id) popovertargetaction="hide" aria-label="Close" { "×" }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
+use maud::Markup;
 use ottla_client::ClientError;
 use ottla_command::connect::Failure;
 use ottla_command::exit::Exit;
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 
 use crate::auth::LoginHandler;
 use crate::page_request::{PageRequest, PageResponse, PageResult, link};
+use crate::path_prefix::PathPrefix;
 use crate::routes::Route;
 use crate::sessions::{Session, Sessions, secret};
 use crate::{auth, layout, routes};
@@ -107,6 +109,10 @@ impl Dispatcher {
             Ok(access) => access,
             Err(why) => return (StatusCode::FORBIDDEN, why + "\n").into_response(),
         };
+        let prefix = match PathPrefix::from_headers(&head.headers) {
+            Ok(prefix) => prefix,
+            Err(why) => return (StatusCode::BAD_REQUEST, why).into_response(),
+        };
         let is_change = match head.method {
             Method::GET | Method::HEAD => false,
             Method::POST => true,
@@ -141,6 +147,7 @@ impl Dispatcher {
             session,
             access,
             has_tls,
+            prefix,
             path,
             fields: Vec::new(),
         };
@@ -204,7 +211,11 @@ impl Dispatcher {
         }
 
         let Some(route) = routes::find(&visit.path, is_change) else {
-            return layout::problem(visit, StatusCode::NOT_FOUND, "There is no such page.");
+            let why = match visit.prefix.is_start_of(&visit.path) {
+                true => "There is no such page. The proxy must remove its prefix from the path.",
+                false => "There is no such page.",
+            };
+            return layout::problem(visit, StatusCode::NOT_FOUND, why);
         };
         if visit.access < route.needs {
             return match is_change {
@@ -221,7 +232,7 @@ impl Dispatcher {
             self.run_change(visit, route).await
         } else {
             visit
-                .with_client(async |client| (route.run)(visit, client).await)
+                .with_client(async |client| route.run(visit, client).await)
                 .await
         };
         match outcome {
@@ -237,7 +248,7 @@ impl Dispatcher {
             .site
             .connect(visit.session.login.as_ref(), CHANGE_TIMEOUT)
             .await?;
-        (route.run)(visit, &mut client).await
+        route.run(visit, &mut client).await
     }
 
     fn respond(&self, visit: &PageRequest, answer: PageResponse) -> Response {
@@ -266,6 +277,15 @@ impl Dispatcher {
                 &actions,
                 &body,
             ),
+            // An error status keeps a program that posts the form from assuming success.
+            PageResponse::Unconfirmed(body) => layout::page(
+                visit,
+                StatusCode::PRECONDITION_REQUIRED,
+                "Confirm the change",
+                None,
+                &Markup::default(),
+                &body,
+            ),
             PageResponse::Done { notice, next } => {
                 let id = secret();
                 let next = if next.contains('?') {
@@ -275,7 +295,7 @@ impl Dispatcher {
                 };
                 notices.push_front((id, notice));
                 notices.truncate(NOTICES_MAX);
-                Redirect::to(&next).into_response()
+                visit.prefix.redirect(&next).into_response()
             }
             PageResponse::File { name, bytes } => {
                 let kind = (header::CONTENT_TYPE, "application/octet-stream".to_owned());

@@ -118,7 +118,7 @@ pub(super) fn page(
     (
         status,
         [(header::CONTENT_TYPE, "text/html; charset=utf-8")],
-        whole.into_string(),
+        visit.prefix.add_to_page(whole),
     )
         .into_response()
 }

@@ -7,6 +7,8 @@
 mod auth;
 mod binary;
 mod chart;
+mod config_input;
+mod confirmation;
 mod decoding;
 mod dialog;
 mod dispatcher;
@@ -16,6 +18,7 @@ mod layout;
 mod login_limits;
 mod page_request;
 mod pages;
+mod path_prefix;
 mod record_data;
 mod routes;
 mod scan;

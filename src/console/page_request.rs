@@ -11,6 +11,7 @@ use ottla_client::Client;
 use ottla_command::connect::Failure;
 use tokio::time::Instant;
 
+use crate::path_prefix::PathPrefix;
 use crate::sessions::Session;
 use ottla_web::guard::Access;
 use ottla_web::site::Site;
@@ -26,6 +27,8 @@ pub(super) struct PageRequest {
     pub(super) access: Access,
     /// Whether the browser uses TLS, either to this port or to a proxy in front of it.
     pub(super) has_tls: bool,
+    pub(super) prefix: PathPrefix,
+    /// The path without the prefix.
     pub(super) path: String,
     /// The query parameters of a GET request, or the form fields of a POST request.
     pub(super) fields: Vec<(String, String)>,
@@ -44,6 +47,8 @@ pub(super) enum PageResponse {
         actions: Markup,
         body: Markup,
     },
+    /// A change has not run. The page shows this confirmation.
+    Unconfirmed(Markup),
     /// A change succeeded. The browser is redirected to `next`, which shows `notice`.
     Done {
         notice: String,

@@ -12,6 +12,7 @@ pub(super) mod messages;
 pub(super) mod overview;
 pub(super) mod partitions;
 pub(super) mod produce;
+mod produce_schemas;
 pub(super) mod queue_create;
 pub(super) mod queues;
 pub(super) mod quotas;

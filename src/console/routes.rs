@@ -3,6 +3,7 @@
 use futures::future::LocalBoxFuture;
 use ottla_client::Client;
 
+use crate::confirmation::PlanResult;
 use crate::page_request::{PageRequest, PageResult};
 use crate::pages::{
     acls, backups, configs, group, groups, message, messages, overview, partitions, produce,
@@ -15,7 +16,21 @@ use ottla_web::guard::Access::{Full, Look};
 pub(super) struct Route {
     path: &'static str,
     pub(super) needs: Access,
-    pub(super) run: for<'a> fn(&'a PageRequest, &'a mut Client) -> LocalBoxFuture<'a, PageResult>,
+    handler: Handler,
+}
+
+enum Handler {
+    Direct(for<'a> fn(&'a PageRequest, &'a mut Client) -> LocalBoxFuture<'a, PageResult>),
+    Confirmed(for<'a> fn(&'a PageRequest, &'a mut Client) -> LocalBoxFuture<'a, PlanResult<'a>>),
+}
+
+impl Route {
+    pub(super) async fn run(&self, visit: &PageRequest, client: &mut Client) -> PageResult {
+        match self.handler {
+            Handler::Direct(run) => run(visit, client).await,
+            Handler::Confirmed(plan) => plan(visit, client).await?.confirm_or_run(visit).await,
+        }
+    }
 }
 
 macro_rules! route {
@@ -23,11 +38,22 @@ macro_rules! route {
         Route {
             path: $path,
             needs: $needs,
-            run: |visit, client| Box::pin($run(visit, client)),
+            handler: Handler::Direct(|visit, client| Box::pin($run(visit, client))),
         }
     };
     ($path:literal, $run:path) => {
         route!($path, Full, $run)
+    };
+}
+
+/// A route that can delete, skip or replace something.
+macro_rules! confirmed_route {
+    ($path:literal, $plan:path) => {
+        Route {
+            path: $path,
+            needs: Full,
+            handler: Handler::Confirmed(|visit, client| Box::pin($plan(visit, client))),
+        }
     };
 }
 
@@ -69,26 +95,46 @@ static PAGES: &[Route] = &[
 /// The POST routes. They all require the session's CSRF token.
 static CHANGES: &[Route] = &[
     route!("/topics/create", topics::create),
-    route!("/topic/delete", topic::delete),
-    route!("/topic/partitions", topic::add_partitions),
-    route!("/topic/configs", configs::alter),
-    route!("/produce", produce::send),
-    route!("/group/reset", reset::apply),
-    route!("/group/delete", group::delete),
-    route!("/queues/create", queue_create::create),
-    route!("/queue/redrive", queues::redrive),
-    route!("/partitions/move", partitions::reassign),
+    confirmed_route!("/topic/delete", topic::delete),
+    confirmed_route!("/topic/partitions", topic::add_partitions),
+    confirmed_route!("/topic/configs", configs::alter),
+    confirmed_route!("/produce", produce::send),
+    confirmed_route!("/group/reset", reset::apply),
+    confirmed_route!("/group/delete", group::delete),
+    confirmed_route!("/queues/create", queue_create::create),
+    confirmed_route!("/queue/redrive", queues::redrive),
+    confirmed_route!("/partitions/move", partitions::reassign),
     route!("/subject/register", subjects::register),
-    route!("/subject/delete", subjects::delete),
-    route!("/users/set", users::set),
-    route!("/users/delete", users::delete),
-    route!("/acls/add", acls::add),
-    route!("/acls/delete", acls::delete),
-    route!("/quotas/set", quotas::set),
+    confirmed_route!("/subject/delete", subjects::delete),
+    confirmed_route!("/users/set", users::set),
+    confirmed_route!("/users/delete", users::delete),
+    confirmed_route!("/acls/add", acls::add),
+    confirmed_route!("/acls/delete", acls::delete),
+    confirmed_route!("/quotas/set", quotas::set),
 ];
 
 pub(super) fn find(path: &str, is_change: bool) -> Option<&'static Route> {
     if is_change { CHANGES } else { PAGES }
         .iter()
         .find(|route| route.path == path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// These only add something, and never replace what exists.
+    const HARMLESS: [&str; 2] = ["/topics/create", "/subject/register"];
+
+    #[test]
+    fn every_post_route_is_confirmed_or_listed_as_harmless() {
+        for Route { path, handler, .. } in CHANGES {
+            let is_confirmed = matches!(handler, Handler::Confirmed(_));
+            assert_ne!(
+                is_confirmed,
+                HARMLESS.contains(path),
+                "is {path} destructive?"
+            );
+        }
+    }
 }

@@ -12,11 +12,12 @@ use axum::http::{HeaderMap, header};
 use crate::site::Site;
 
 /// Headers that indicate a proxy. A proxy may connect from this machine on behalf of remote users.
-const PROXY_HEADERS: [&str; 6] = [
+const PROXY_HEADERS: [&str; 7] = [
     "forwarded",
     "via",
     "x-forwarded-for",
     "x-forwarded-host",
+    "x-forwarded-prefix",
     "x-forwarded-proto",
     "x-real-ip",
 ];

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 
+from behind_proxy import the_console_works_under_a_path_prefix
 from dev_cluster import PATIENCE, Dev
 from harness.table import eventually, expect
 from playwright.sync_api import expect as see
@@ -40,7 +41,14 @@ def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
     visitor.follow("Users")
     for user in ("ann", MARKUP):
         visitor.press("Create", {"User": user, "Password": "the first password"}, visitor.unfold("Create user"))
-    form = visitor.unfold("Change password", visitor.row("Users", re.compile("^ann")))
+    creation = visitor.unfold("Create user")
+    form = visitor.ask("Create", {"User": "ann", "Password": "a slip"}, creation)
+    see(form).to_contain_text("replace the password of the existing user ann")
+    form.get_by_role("link", name="Cancel").click()
+    see(form).to_have_count(0)
+    see(creation.get_by_label("User", exact=True)).to_have_value("ann")
+    creation.get_by_role("button", name="Close").click()
+    form = visitor.ask("Change password", within=visitor.row("Users", re.compile("^ann")))
     visitor.press("Set the password", {"Password": PASSWORD}, form)
     expect("the users", [row[0] for row in visitor.rows("Users")], [MARKUP, "ann"])
     visitor.inspect("users")
@@ -55,10 +63,10 @@ def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
         [[f"User:{MARKUP}", "Allow", "Read", "Group", MARKUP], ["User:ann", "Allow", "Read", "Topic", "news"]],
     )
     visitor.inspect("rights")
-    form = visitor.unfold("Delete", visitor.row("ACLs", "planted"))
-    form.get_by_role("button", name="Close").click()
-    see(form).to_be_hidden()
-    visitor.press("Delete ACL", within=visitor.unfold("Delete", visitor.row("ACLs", "planted")))
+    form = visitor.ask("Delete", within=visitor.row("ACLs", "planted"))
+    form.get_by_role("link", name="Cancel").click()
+    see(form).to_have_count(0)
+    visitor.press("Delete ACL", within=visitor.ask("Delete", within=visitor.row("ACLs", "planted")))
     expect("the ACLs left", [row[0] for row in visitor.rows("ACLs")], ["User:ann"])
     visitor.follow("Quotas")
     fields = {"User": "ann", "Client id": MARKUP, "Quota": "consumer_byte_rate", "Rate per second": "5000000"}
@@ -68,7 +76,7 @@ def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
     eventually(
         "the command has the quota", lambda: "5000000" in dev.ottla("quota", "list", "--format", "json"), True, PATIENCE
     )
-    visitor.press("Delete quota", within=visitor.unfold("Delete"))
+    visitor.press("Delete quota", within=visitor.ask("Delete"))
     visitor.sees("No quotas found")
     eventually(
         "the command's quotas",
@@ -94,7 +102,7 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         ann.refused("Create", "acl why", {"Name": "hers"}, ann.unfold("Create topic"))
         ann.page.keyboard.press("Escape")
         ann.follow("news")
-        ann.refused("Delete", "acl why", {"Type the topic name": "news"}, ann.unfold("Delete topic"))
+        ann.refused("Delete", "acl why", {"Type the topic name": "news"}, ann.ask("Delete topic"))
         ann.page.keyboard.press("Escape")
         ann.follow("Messages")
         expect("the values", [row[4] for row in ann.rows("Messages")], ["for all"])
@@ -119,7 +127,7 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         ann.press("Sign out ann")
         expect("the status after signing out", ann.open("/messages", topic="news"), 403)
         visitor.follow("Users")
-        visitor.press("Delete user", within=visitor.unfold("Delete", visitor.row("Users", re.compile("^ann"))))
+        visitor.press("Delete user", within=visitor.ask("Delete", within=visitor.row("Users", re.compile("^ann"))))
         ann.refused("Sign in", "rejected these credentials", {"User": "ann", "Password": PASSWORD})
 
 
@@ -127,4 +135,5 @@ STEPS = [
     nothing_is_shown_before_signing_in,
     the_admin_makes_users_rights_and_quotas,
     a_user_sees_and_does_only_what_she_may,
+    the_console_works_under_a_path_prefix,
 ]

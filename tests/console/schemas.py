@@ -53,3 +53,11 @@ def schemas_are_shown_and_decode_records(visitor: Visitor, dev: Dev) -> None:
     visitor.inspect("decoded-message")
     visitor.follow(f"schema {value}")
     expect("the subjects with that id", [row[0] for row in visitor.rows("Subjects")], ["invoices-value"])
+
+    visitor.follow("Topics", "invoices", "Produce")
+    visitor.refused("Produce", "customer", {"Key": "invoice-2", "Value": '{"customer": 7}'})
+    visitor.inspect("produce-schema")
+    visitor.press("Produce", {"Value": '{"customer": "Cy"}'})
+    record = dev.record("invoices", 0, 2)
+    expect("the produced key", record.key(), framed(key, avro_string("invoice-2")))
+    expect("the produced value", record.value(), framed(value, avro_string("Cy") + avro_string("")))

@@ -132,6 +132,14 @@ class Visitor:
         with self.page.expect_navigation():
             (within or self.page).get_by_role("button", name=button, exact=True).click()
 
+    def ask(self, button: str, fields: dict[str, str] | None = None, within: Locator | None = None) -> Locator:
+        """Send a destructive form, and return its confirmation: a dialog, or a page if scripts are off."""
+        self.fill(fields or {}, within)
+        (within or self.main).get_by_role("button", name=button, exact=True).click()
+        confirmation = self.main.locator("#confirmation")
+        see(confirmation).to_be_visible()
+        return confirmation
+
     def refused(
         self, button: str, why: str, fields: dict[str, str] | None = None, within: Locator | None = None
     ) -> None:

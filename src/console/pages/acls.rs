@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use ottla_admin::cluster_status::BROKER_RESOURCE;
+use ottla_admin::impact;
 use ottla_admin::rules;
 use ottla_admin::rules::{creation, exact_filter};
 use ottla_client::{Client, ClientError};
@@ -13,6 +14,7 @@ use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeConfigsRequest};
 use ottla_state::access::{Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceType};
 
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::dialog::dialog;
 use crate::page_request::{PageRequest, PageResult, done, page, page_with_actions};
 use crate::show::{checkbox, choice, input};
@@ -93,7 +95,7 @@ fn columns(visit: &PageRequest) -> Vec<Column<'_, Acl>> {
             .with_cell(name)
             .with_class("double"),
         Column::text("host", "Host", |it: &Acl| &it.host),
-        Column::actions(|acl: &Acl| delete_dialog(visit, acl)),
+        Column::actions(|acl: &Acl| delete_button(visit, acl)),
     ]
 }
 
@@ -118,7 +120,7 @@ async fn is_enforced(client: &mut Client) -> Result<Option<bool>, ClientError> {
         .map(|told| !told.configs.is_empty()))
 }
 
-fn delete_dialog(visit: &PageRequest, acl: &Acl) -> Markup {
+fn delete_button(visit: &PageRequest, acl: &Acl) -> Markup {
     let is_prefix = acl.pattern == Pattern::Prefixed;
     let hidden = [
         ("principal", acl.principal.as_str()),
@@ -129,12 +131,10 @@ fn delete_dialog(visit: &PageRequest, acl: &Acl) -> Markup {
         ("host", &acl.host),
         (if is_prefix { "prefix" } else { "literal" }, "on"),
     ];
-    let controls =
-        html! { p { "Delete this ACL?" } p { code { bdi { (acl) } } } button { "Delete ACL" } };
-    dialog(
-        "Delete",
-        "danger",
-        visit.form("/acls/delete", &hidden, &controls),
+    visit.form(
+        "/acls/delete",
+        &hidden,
+        &html! { button.danger { "Delete" } },
     )
 }
 
@@ -156,7 +156,7 @@ fn acl(visit: &PageRequest) -> Result<Acl, Failure> {
     })
 }
 
-pub(crate) async fn add(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn add<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let typed = acl(visit)?;
     let name = visit.read("name", |name| match name {
         _ if typed.resource_type == ResourceType::Cluster => Ok(CLUSTER_NAME.to_owned()),
@@ -178,41 +178,53 @@ pub(crate) async fn add(visit: &PageRequest, client: &mut Client) -> PageResult 
         ..typed
     };
 
-    for it in client
-        .call_any(&CreateAclsRequest {
-            creations: vec![creation(&acl)],
-        })
-        .await?
-        .results
-    {
-        ClientError::check("adding the ACL", it.error_code, it.error_message.as_deref())?;
-    }
-    done(format!("Added: {acl}"), "/acls".to_owned())
+    let effect = (acl.permission == Permission::Deny)
+        .then(|| format!("override all ACLs that allow this access: {acl}"));
+    let impact = impact::of_effects(client, Vec::from_iter(effect)).await;
+    let confirmation = Confirmation::new("Deny access", "/acls".to_owned(), impact);
+
+    Ok(confirmation.plan(async move {
+        for it in client
+            .call_any(&CreateAclsRequest {
+                creations: vec![creation(&acl)],
+            })
+            .await?
+            .results
+        {
+            ClientError::check("adding the ACL", it.error_code, it.error_message.as_deref())?;
+        }
+        done(format!("Added: {acl}"), "/acls".to_owned())
+    }))
 }
 
-pub(crate) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn delete<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let acl = acl(visit)?;
-    for result in client
-        .call_any(&DeleteAclsRequest {
-            filters: vec![exact_filter(&acl)],
-        })
-        .await?
-        .filter_results
-    {
-        ClientError::check(
-            "deleting the ACL",
-            result.error_code,
-            result.error_message.as_deref(),
-        )?;
-        let deleted = result
-            .matching_acls
-            .first()
-            .ok_or_else(|| Failure::NotFound("This ACL does not exist.".to_owned()))?;
-        ClientError::check(
-            "deleting the ACL",
-            deleted.error_code,
-            deleted.error_message.as_deref(),
-        )?;
-    }
-    done(format!("Deleted: {acl}"), "/acls".to_owned())
+    let impact = impact::of_effects(client, vec![format!("delete this ACL: {acl}")]).await;
+    let confirmation = Confirmation::new("Delete ACL", "/acls".to_owned(), impact);
+
+    Ok(confirmation.plan(async move {
+        for result in client
+            .call_any(&DeleteAclsRequest {
+                filters: vec![exact_filter(&acl)],
+            })
+            .await?
+            .filter_results
+        {
+            ClientError::check(
+                "deleting the ACL",
+                result.error_code,
+                result.error_message.as_deref(),
+            )?;
+            let deleted = result
+                .matching_acls
+                .first()
+                .ok_or_else(|| Failure::NotFound("This ACL does not exist.".to_owned()))?;
+            ClientError::check(
+                "deleting the ACL",
+                deleted.error_code,
+                deleted.error_message.as_deref(),
+            )?;
+        }
+        done(format!("Deleted: {acl}"), "/acls".to_owned())
+    }))
 }

@@ -6,6 +6,7 @@ use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult as
 use ottla_state::topic_config::{self, ConfigType, Source, Validator};
 use ottla_web::guard::Access;
 
+use crate::config_input;
 use crate::page_request::PageRequest;
 use crate::show::{choice, with_code};
 
@@ -133,7 +134,7 @@ fn editor(visit: &PageRequest, entry: &Entry, editing: &Editing, shown: &Markup)
     let name = entry.name.as_str();
     let rejected = editing.rejected.as_ref().filter(|it| it.config == name);
     let value = entry.value.as_deref().unwrap_or_default();
-    let current = humanize(name, value).unwrap_or_else(|| value.to_owned());
+    let current = config_input::editable(name, value);
     let typed = rejected.and_then(|it| it.typed).unwrap_or(&current);
     let controls = html! {
         @if let Some(options) = options(name).filter(|all| all.contains(&typed)) {

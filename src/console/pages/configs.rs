@@ -2,27 +2,25 @@
 
 use maud::html;
 use ottla_admin::cluster_status::BROKER_RESOURCE;
-use ottla_admin::configs::{parse_value, suggest_topic_config};
+use ottla_admin::configs::{config_change, suggest_topic_config};
+use ottla_admin::impact::{self, ConfigScope};
 use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
 use ottla_command::connect::Failure;
 use ottla_command::value;
-use ottla_config::lenient;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult as Entry,
 };
-use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::incremental_alter_configs::AlterConfigsResource;
 use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
 };
 
 use super::config_table::{Editing, RejectedEdit, config_table, readable};
 use super::tabs::{Tab, requested_topic, topic_page};
+use crate::config_input;
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::page_request::{PageRequest, PageResponse, PageResult, done, link, page};
-
-/// The operation codes of IncrementalAlterConfigs.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 fn request(resource_type: i8, name: &str) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource {
@@ -86,7 +84,7 @@ pub(crate) async fn of_broker(visit: &PageRequest, client: &mut Client) -> PageR
     )
 }
 
-pub(crate) async fn alter(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn alter<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let (topic, name) = (
         visit.read("topic", value::topic)?,
         visit.read("config", value::name)?,
@@ -100,54 +98,61 @@ pub(crate) async fn alter(visit: &PageRequest, client: &mut Client) -> PageResul
     }
 
     let typed = (!visit.has("unset")).then(|| visit.field("value"));
-    let why = match apply(client, &topic, &name, typed).await {
-        Ok(notice) => return done(notice, link("/topic/configs", &[("topic", &topic)])),
-        Err(Failure::Usage(why)) => why,
-        Err(Failure::Client(error)) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
-            error.to_string()
-        }
-        Err(failure) => return Err(failure),
-    };
+    let value = typed.map(|it| config_input::parse(&name, it)).transpose();
+    let changes: Vec<_> = value
+        .iter()
+        .map(|it| config_change(&name, it.as_deref()))
+        .collect();
+    let impact = impact::of_config_change(client, ConfigScope::Topics(&[&topic]), &changes).await;
+    let next = link("/topic/configs", &[("topic", &topic)]);
+    let confirmation = Confirmation::new("Change the config", next.clone(), impact);
 
-    // Show the page again with the input in its row, for a browser without JavaScript.
-    let rejected = RejectedEdit {
-        config: &name,
-        typed,
-        why: &why,
-    };
-    match topic_configs(visit, client, Some(rejected)).await {
-        Ok(PageResponse::Page {
-            title,
-            actions,
-            body,
-        }) => Ok(PageResponse::Rejected {
-            title,
-            actions,
-            body,
-        }),
-        _ => Err(Failure::Usage(why)),
-    }
+    Ok(confirmation.plan(async move {
+        let outcome = match value {
+            Ok(value) => apply(client, &topic, &name, value).await,
+            Err(why) => Err(Failure::Usage(why)),
+        };
+        let why = match outcome {
+            Ok(notice) => return done(notice, next),
+            Err(Failure::Usage(why)) => why,
+            Err(Failure::Client(error)) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
+                error.to_string()
+            }
+            Err(failure) => return Err(failure),
+        };
+
+        // Show the page again with the input in its row, for a browser without JavaScript.
+        let rejected = RejectedEdit {
+            config: &name,
+            typed,
+            why: &why,
+        };
+        match topic_configs(visit, client, Some(rejected)).await {
+            Ok(PageResponse::Page {
+                title,
+                actions,
+                body,
+            }) => Ok(PageResponse::Rejected {
+                title,
+                actions,
+                body,
+            }),
+            _ => Err(Failure::Usage(why)),
+        }
+    }))
 }
 
-/// Sets a config to the typed value, or resets it. Returns the confirmation message.
+/// Sets a config to a value, or resets it. Returns the notice.
 async fn apply(
     client: &mut Client,
     topic: &str,
     name: &str,
-    typed: Option<&str>,
+    value: Option<String>,
 ) -> Result<String, Failure> {
-    let parse = |typed: &str| parse_value(name, lenient::unquoted(typed.trim()));
-    let value = typed.map(parse).transpose().map_err(Failure::Usage)?;
-    let config_operation = if value.is_some() { SET } else { DELETE };
-    let configs = vec![AlterableConfig {
-        name: name.into(),
-        config_operation,
-        value: value.as_deref().map(Into::into),
-    }];
     let resource = AlterConfigsResource {
         resource_type: TOPIC_RESOURCE,
         resource_name: topic.into(),
-        configs,
+        configs: vec![config_change(name, value.as_deref())],
     };
     let request = IncrementalAlterConfigsRequest {
         resources: vec![resource],

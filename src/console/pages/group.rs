@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 use ottla_admin::group_description::{Assignment, Member, describe_group};
 use ottla_admin::group_offsets::{Partition, committed};
+use ottla_admin::impact;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_command::host::units::now_ms;
@@ -13,13 +14,11 @@ use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_state::metadata::names::OFFSETS_TOPIC;
 
 use crate::chart;
-use crate::dialog::dialog;
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::lag::{ClusterQuery, PartitionBounds};
 use crate::page_request::{PageRequest, PageResult, done, link, page_with_actions};
 use crate::show;
-use crate::show::{
-    count, count_if_known, counted, group_state, input, list, rounded, stat, topic_link,
-};
+use crate::show::{count, count_if_known, counted, group_state, list, rounded, stat, topic_link};
 use crate::table::{Column, Table};
 
 const MEMBERS_MAX: usize = 100;
@@ -90,14 +89,9 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
 }
 
 fn actions(visit: &PageRequest, name: &str) -> Markup {
-    let delete = html! {
-        p { "This deletes the group " strong { bdi { (name) } } " and its committed offsets, and cannot be undone. The group must have no members." }
-        (input("Type the group name to confirm", "confirm", "", ""))
-        button { "Delete" }
-    };
     html! {
         a.button href=(link("/group/reset", &[("group", name)])) { "Reset offsets" }
-        (dialog("Delete group", "danger", visit.form("/group/delete", &[("group", name)], &delete)))
+        (visit.form("/group/delete", &[("group", name)], &html! { button.danger { "Delete group" } }))
     }
 }
 
@@ -226,29 +220,32 @@ fn members(all: &[Member]) -> Markup {
     }
 }
 
-pub(crate) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn delete<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let name = visit.field("group");
-    if visit.field("confirm").trim() != name.trim() {
-        return Err(Failure::Usage(format!(
-            "Nothing was deleted: type {name} to confirm."
-        )));
-    }
-    let coordinator = client.coordinator(name).await?;
-    for it in client
-        .call_broker(
-            coordinator,
-            &DeleteGroupsRequest {
-                groups_names: vec![name.into()],
-            },
-        )
-        .await?
-        .results
-    {
-        ClientError::check(
-            &format!("deleting group {name}"),
-            it.error_code,
-            it.error_message.as_deref(),
-        )?;
-    }
-    done(format!("Group {name} was deleted."), "/groups".to_owned())
+    let impact = impact::of_group_deletion(client, &[name]).await;
+    let details = html! { p { "This cannot be undone. The group must have no members." } };
+    let confirmation = Confirmation::new("Delete", link("/group", &[("group", name)]), impact)
+        .with_details(details)
+        .with_typed_name("group", name);
+
+    Ok(confirmation.plan(async move {
+        let coordinator = client.coordinator(name).await?;
+        for it in client
+            .call_broker(
+                coordinator,
+                &DeleteGroupsRequest {
+                    groups_names: vec![name.into()],
+                },
+            )
+            .await?
+            .results
+        {
+            ClientError::check(
+                &format!("deleting group {name}"),
+                it.error_code,
+                it.error_message.as_deref(),
+            )?;
+        }
+        done(format!("Group {name} was deleted."), "/groups".to_owned())
+    }))
 }

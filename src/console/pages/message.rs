@@ -36,6 +36,8 @@ async fn fetch_record(
         filter: Filter::default(),
         keeps_last: false,
         decodes,
+        is_exact: visit.field("view") == "exact",
+        memory: visit.site.budget.clone(),
         bytes_max,
         budget: (Duration::from_secs(2), usize::MAX),
     };
@@ -73,7 +75,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
         }
         div.single-record { (details(name_of(&topic), &it, view)) }
     };
-    topic_page_without_activity(visit, client, &topic, Tab::Messages, &body).await
+    topic_page_without_activity(visit, &topic, Tab::Messages, &body)
 }
 
 pub(crate) async fn download(visit: &PageRequest, client: &mut Client) -> PageResult {

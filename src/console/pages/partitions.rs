@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use ottla_admin::cluster_status::fetch_detailed_health;
 use ottla_admin::health::{Health, Partition};
+use ottla_admin::impact;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_command::value;
@@ -12,7 +13,8 @@ use ottla_protocol::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
 };
 
-use super::tabs::timeout_ms;
+use super::tabs::{requested_topic, timeout_ms};
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::page_request::{PageRequest, PageResult, done, link, page};
 use crate::show::{count, counted, input, list, sentence, state, table};
 
@@ -82,7 +84,7 @@ pub(super) fn unhealthy_partitions(health: &Health, named_max: usize) -> Markup 
     }
 }
 
-pub(crate) async fn reassign(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn reassign<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let (topic, partition_index) = (
         visit.read("topic", value::topic)?,
         visit.required_number("partition")?,
@@ -107,34 +109,53 @@ pub(crate) async fn reassign(visit: &PageRequest, client: &mut Client) -> PageRe
         ),
     };
 
-    let partitions = vec![ReassignablePartition {
-        partition_index,
-        replicas,
-    }];
-    let topics = vec![ReassignableTopic {
-        name: topic.as_str().into(),
-        partitions,
-    }];
-    let request = AlterPartitionReassignmentsRequest {
-        timeout_ms: timeout_ms(client),
-        topics,
-        ..Default::default()
-    };
-    let (response, what) = (
-        client.call_controller(&request).await?,
-        format!("reassigning partition {partition_index} of {topic}"),
-    );
-    ClientError::check(
-        &what,
-        response.error_code,
-        response.error_message.as_deref(),
-    )?;
-    for it in response
-        .responses
+    // Reassigning does not require the permission to describe the topic.
+    let (_, metadata) = requested_topic(visit, client).await.unwrap_or_default();
+    let current = metadata
+        .partitions
         .iter()
-        .flat_map(|topic| &topic.partitions)
-    {
-        ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
-    }
-    done(notice, "/partitions".to_owned())
+        .find(|it| it.partition_index == partition_index);
+    let before = current.map_or(0, |it| it.replica_nodes.len());
+    let effect = replicas.as_ref().filter(|it| it.len() < before).map(|it| {
+        let (after, brokers) = (it.len(), list(it));
+        format!(
+            "reduce partition {partition_index} of {topic} from {before} replicas to {after}, on \
+             broker {brokers}"
+        )
+    });
+    let impact = impact::of_effects(client, Vec::from_iter(effect)).await;
+    let confirmation = Confirmation::new("Reassign", "/partitions".to_owned(), impact);
+
+    Ok(confirmation.plan(async move {
+        let partitions = vec![ReassignablePartition {
+            partition_index,
+            replicas,
+        }];
+        let topics = vec![ReassignableTopic {
+            name: topic.as_str().into(),
+            partitions,
+        }];
+        let request = AlterPartitionReassignmentsRequest {
+            timeout_ms: timeout_ms(client),
+            topics,
+            ..Default::default()
+        };
+        let (response, what) = (
+            client.call_controller(&request).await?,
+            format!("reassigning partition {partition_index} of {topic}"),
+        );
+        ClientError::check(
+            &what,
+            response.error_code,
+            response.error_message.as_deref(),
+        )?;
+        for it in response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+        {
+            ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
+        }
+        done(notice, "/partitions".to_owned())
+    }))
 }

@@ -1,7 +1,8 @@
 //! The form that creates a queue.
 
 use maud::{Markup, html};
-use ottla_admin::configs::parse_value;
+use ottla_admin::configs::config_change;
+use ottla_admin::impact;
 use ottla_admin::queues::BACKOFF;
 use ottla_admin::queues::create::{NewQueue, create_queue};
 use ottla_client::Client;
@@ -10,8 +11,10 @@ use ottla_command::value;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::topic_config::Values;
 
+use crate::config_input;
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::dialog::dialog;
-use crate::page_request::{PageRequest, PageResult, done, link};
+use crate::page_request::{PageRequest, done, link};
 use crate::show::{checkbox, input, sentence};
 
 pub(super) fn create_dialog(visit: &PageRequest) -> Markup {
@@ -41,7 +44,7 @@ fn requested_queue(visit: &PageRequest) -> Result<NewQueue, Failure> {
     })?;
     let mut configs = Values::new();
     if !visit.field("backoff").trim().is_empty() {
-        let backoff = visit.read("backoff", |it| parse_value(BACKOFF, it))?;
+        let backoff = visit.read("backoff", |it| config_input::parse(BACKOFF, it))?;
         configs.insert(BACKOFF.to_owned(), backoff);
     }
     if visit.has("no_dead_letter") {
@@ -56,13 +59,24 @@ fn requested_queue(visit: &PageRequest) -> Result<NewQueue, Failure> {
     })
 }
 
-pub(crate) async fn create(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn create<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let new = requested_queue(visit)?;
-    let created = create_queue(client, &new).await?;
-    let mut notices = vec![match created.existed {
-        true => format!("Queue {} already reads topic {}.", new.group, new.topic),
-        false => format!("Queue {} was created.", new.group),
-    }];
-    notices.extend(created.warnings.iter().map(|it| sentence(it)));
-    done(notices.join(" "), link("/queue", &[("group", &new.group)]))
+    // The form also changes the configs of a queue that exists.
+    let changes: Vec<_> = new
+        .configs
+        .iter()
+        .map(|(name, value)| config_change(name, Some(value)))
+        .collect();
+    let impact = impact::of_group_config_change(client, &new.group, &changes).await;
+    let confirmation = Confirmation::new("Change the queue", "/queues".to_owned(), impact);
+
+    Ok(confirmation.plan(async move {
+        let created = create_queue(client, &new).await?;
+        let mut notices = vec![match created.existed {
+            true => format!("Queue {} already reads topic {}.", new.group, new.topic),
+            false => format!("Queue {} was created.", new.group),
+        }];
+        notices.extend(created.warnings.iter().map(|it| sentence(it)));
+        done(notices.join(" "), link("/queue", &[("group", &new.group)]))
+    }))
 }

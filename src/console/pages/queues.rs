@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use ottla_admin::configs::humanize;
+use ottla_admin::impact;
 use ottla_admin::queues::accounting::{Accounting, NOT_COUNTED};
 use ottla_admin::queues::risks::{Risks, find_risks};
 use ottla_admin::queues::survey::retention_warning;
@@ -16,7 +17,7 @@ use tokio::time::{Duration, Instant};
 
 use super::group::check_creates_nothing;
 use super::queue_create::create_dialog;
-use crate::dialog::dialog;
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::lag::ClusterQuery;
 use crate::page_request::{PageRequest, PageResult, done, link, page_with_actions};
 use crate::show;
@@ -230,32 +231,40 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
             (Table::fixed("Configs", setting_columns).render(&settings, "All configs have their default values."))
         }
     };
-    let redrive = html! {
-        p { "This sends the new dead letters back to their partitions, where plain consumers also see them again." }
-        p { "In a compacted topic, each one replaces any newer value of its key." }
-        button.primary { "Redrive" }
-    };
+    let redrive = html! { button { "Redrive dead letters" } };
     let actions = html! {
-        @if dead_letter_topic.is_some() { (dialog("Redrive dead letters", "", visit.form("/queue/redrive", &[("group", name)], &redrive))) }
+        @if dead_letter_topic.is_some() { (visit.form("/queue/redrive", &[("group", name)], &redrive)) }
     };
     page_with_actions(format!("Queue {name}"), actions, body)
 }
 
-pub(crate) async fn redrive(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn redrive<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let name = visit.field("group");
-    let outcome = redrive_letters(client, name, Some(Instant::now() + REDRIVE_TIME)).await?;
-    let mut notice = format!("Sent back {}.", counted(outcome.sent, "dead letter"));
-    if outcome.skipped > 0 {
-        notice += &format!(
-            " Skipped {} without contents or from other topics.",
-            count(outcome.skipped)
-        );
-    }
-    for warning in &outcome.warnings {
-        notice += &format!(" Warning: {warning}.");
-    }
-    if outcome.has_more {
-        notice += " More remain: redrive again.";
-    }
-    done(notice, link("/queue", &[("group", name)]))
+    let effect = format!(
+        "send the new dead letters of queue {name} back to their partitions, where plain consumers \
+         also see them again"
+    );
+    let mut impact = impact::of_effects(client, vec![effect]).await;
+    let warning = "in a compacted topic, each one replaces any newer value of its key";
+    impact.warnings.push(warning.to_owned());
+    let next = link("/queue", &[("group", name)]);
+    let confirmation = Confirmation::new("Redrive", next.clone(), impact);
+
+    Ok(confirmation.plan(async move {
+        let outcome = redrive_letters(client, name, Some(Instant::now() + REDRIVE_TIME)).await?;
+        let mut notice = format!("Sent back {}.", counted(outcome.sent, "dead letter"));
+        if outcome.skipped > 0 {
+            notice += &format!(
+                " Skipped {} without contents or from other topics.",
+                count(outcome.skipped)
+            );
+        }
+        for warning in &outcome.warnings {
+            notice += &format!(" Warning: {warning}.");
+        }
+        if outcome.has_more {
+            notice += " More remain: redrive again.";
+        }
+        done(notice, next)
+    }))
 }

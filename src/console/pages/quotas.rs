@@ -1,6 +1,7 @@
 //! The page for listing, setting and deleting client quotas.
 
 use maud::{Markup, html};
+use ottla_admin::impact;
 use ottla_admin::quotas::{alter, describe, quota, rate};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
@@ -8,6 +9,7 @@ use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpDa
 use ottla_protocol::messages::describe_client_quotas::{EntityData, EntryData};
 use ottla_state::access::{EntityType, Quota};
 
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::dialog::dialog;
 use crate::page_request::{PageRequest, PageResult, done, page_with_actions};
 use crate::show::{choice, count, input};
@@ -62,7 +64,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
             |it: &Row| Some(it.rate),
             format_rate,
         ),
-        Column::actions(|row: &Row| delete_dialog(visit, row)),
+        Column::actions(|row: &Row| delete_button(visit, row)),
     ];
     let table = Table::sortable("Quotas", visit, columns);
     table.sort(&mut all);
@@ -95,28 +97,18 @@ fn format_rate(rate: f64) -> String {
     }
 }
 
-fn delete_dialog(visit: &PageRequest, row: &Row) -> Markup {
-    let parts = || KINDS.iter().zip(&row.names);
+fn delete_button(visit: &PageRequest, row: &Row) -> Markup {
+    let parts = KINDS.iter().zip(&row.names);
     let mut hidden = vec![("quota", row.quota.as_str()), ("delete", "on")];
-    hidden.extend(parts().map(|((kind, _), name)| (kind.name(), name.as_str())));
-    let controls = html! {
-        p {
-            "Delete " code { (row.quota) } " for "
-            @for (at, ((_, label), name)) in parts().filter(|it| !it.1.is_empty()).enumerate() {
-                @if at > 0 { " and " } (label.to_lowercase()) " " strong { bdi { (name) } }
-            }
-            "?"
-        }
-        button { "Delete quota" }
-    };
-    dialog(
-        "Delete",
-        "danger",
-        visit.form("/quotas/set", &hidden, &controls),
+    hidden.extend(parts.map(|((kind, _), name)| (kind.name(), name.as_str())));
+    visit.form(
+        "/quotas/set",
+        &hidden,
+        &html! { button.danger { "Delete" } },
     )
 }
 
-pub(crate) async fn set(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn set<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let (quota, remove) = (visit.read("quota", quota)?, visit.has("delete"));
     let part = |(kind, _): (EntityType, &str)| {
         // Do not trim the name when deleting: it comes from the listing and must match exactly.
@@ -148,15 +140,26 @@ pub(crate) async fn set(visit: &PageRequest, client: &mut Client) -> PageResult 
         value,
         remove,
     }];
-    alter(
-        client,
-        AlterClientQuotasEntry { entity, ops },
-        false,
-        "setting the quota",
-    )
-    .await?;
-    done(
-        format!("The quota was {}.", if remove { "deleted" } else { "set" }),
-        "/quotas".to_owned(),
-    )
+    let describe = |it: &EntityData| {
+        let name = it.entity_name.as_deref().unwrap_or(DEFAULT);
+        format!("{} {name}", it.entity_type)
+    };
+    let owner = Vec::from_iter(entity.iter().map(describe)).join(" and ");
+    let effect = remove.then(|| format!("delete the quota {} of {owner}", quota.name()));
+    let impact = impact::of_effects(client, Vec::from_iter(effect)).await;
+    let confirmation = Confirmation::new("Delete quota", "/quotas".to_owned(), impact);
+
+    Ok(confirmation.plan(async move {
+        alter(
+            client,
+            AlterClientQuotasEntry { entity, ops },
+            false,
+            "setting the quota",
+        )
+        .await?;
+        done(
+            format!("The quota was {}.", if remove { "deleted" } else { "set" }),
+            "/quotas".to_owned(),
+        )
+    }))
 }

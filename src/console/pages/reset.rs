@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use ottla_admin::group_offsets::{Partition, active_members, commit, committed, non_empty_group};
+use ottla_admin::impact;
 use ottla_admin::offset_reset::{Target, target_offsets};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
@@ -12,6 +13,7 @@ use ottla_command::value;
 use ottla_config::lenient;
 
 use super::group::check_creates_nothing;
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::page_request::{PageRequest, PageResult, done, link, page};
 use crate::show;
 use crate::show::{count, counted, group_link, input, table, topic_link};
@@ -70,12 +72,28 @@ async fn preview(visit: &PageRequest, client: &mut Client, group: &str) -> Resul
         ));
     }
 
+    let in_the_way = active_members(client, group).await?;
+    let confirmation = confirmation(client, group, Some(target), &before, &after).await;
+    Ok(html! {
+        h2 { "Preview" }
+        @if let Some(members) = in_the_way { p.warning { "Stop " (members) " first: while a group has members, only its members can commit offsets." } }
+        (confirmation.render(visit, &[("group", group), ("offsets", &encode_offsets(&after))]))
+    })
+}
+
+async fn confirmation(
+    client: &mut Client,
+    group: &str,
+    target: Option<Target>,
+    before: &Offsets,
+    after: &Offsets,
+) -> Confirmation {
     let rows = html! {
-        @for (key @ (topic, partition), after) in &after {
+        @for (key @ (topic, partition), after) in after {
             tr {
                 td { (topic_link(topic)) } td.num { (partition) }
                 td.num { (before.get(key).map_or_else(|| "none".to_owned(), count)) } td.num { (count(after)) }
-                td { @match before.get(key).map(|before| after - before) {
+                td { @match before.get(key).map(|before| after.saturating_sub(*before)) {
                     None => {}
                     Some(0) => "unchanged",
                     Some(back @ ..0) => { "reads " (count(-back)) " again" }
@@ -84,13 +102,14 @@ async fn preview(visit: &PageRequest, client: &mut Client, group: &str) -> Resul
             }
         }
     };
-    let in_the_way = active_members(client, group).await?;
-    Ok(html! {
-        h2 { "Preview" }
-        (table("Preview", &["Topic", "#Partition", "#Before", "#After", "Effect"], &rows, ""))
-        @if let Some(members) = in_the_way { p.warning { "Stop " (members) " first: while a group has members, only its members can commit offsets." } }
-        (visit.form("/group/reset", &[("group", group), ("offsets", &encode_offsets(&after))], &html! { button.primary { "Set these offsets" } }))
-    })
+    let columns = ["Topic", "#Partition", "#Before", "#After", "Effect"];
+    let impact = impact::of_seek(client, group, target, before, after).await;
+    Confirmation::new(
+        "Set these offsets",
+        link("/group", &[("group", group)]),
+        impact,
+    )
+    .with_details(table("Preview", &columns, &rows, ""))
 }
 
 /// Encodes offsets as space-separated `topic:partition:offset` entries. Topic names cannot contain
@@ -117,17 +136,22 @@ fn parse_offsets(text: &str) -> Result<Offsets, String> {
         .ok_or_else(|| "expected the offsets from a preview".to_owned())
 }
 
-pub(crate) async fn apply(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn apply<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let (group, offsets) = (visit.field("group"), visit.read("offsets", parse_offsets)?);
     if let Some(members) = active_members(client, group).await? {
         return Err(non_empty_group(group, &members).into());
     }
-    commit(client, group, &offsets).await?;
-    done(
-        format!(
-            "The group's offsets were reset in {}.",
-            counted(offsets.len(), "partition")
-        ),
-        link("/group", &[("group", group)]),
-    )
+    let before = committed(client, group).await?;
+    let confirmation = confirmation(client, group, None, &before, &offsets).await;
+
+    Ok(confirmation.plan(async move {
+        commit(client, group, &offsets).await?;
+        done(
+            format!(
+                "The group's offsets were reset in {}.",
+                counted(offsets.len(), "partition")
+            ),
+            link("/group", &[("group", group)]),
+        )
+    }))
 }

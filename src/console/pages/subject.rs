@@ -12,7 +12,6 @@ use super::subjects::{
     ROWS_TIME, deleted_tag, error_page, id_link, latest_version, register_dialog,
     requested_subject, subject_link,
 };
-use crate::dialog::dialog;
 use crate::page_request::{PageRequest, PageResponse, PageResult, link, page, page_with_actions};
 use crate::show::{UNKNOWN, counted, input, table, time};
 
@@ -95,19 +94,9 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     let actions = html! {
         // The form contains the whole schema, so it has the same size limit.
         @if shown.len() == text.len() { (register_dialog(visit, "New version", &it)) }
-        @if !it.deleted { (delete_dialog(visit, &it.subject)) }
+        @if !it.deleted { (visit.form("/subject/delete", &[("subject", &it.subject)], &html! { button.danger { "Delete subject" } })) }
     };
     page_with_actions(title, actions, body)
-}
-
-fn delete_dialog(visit: &PageRequest, subject: &str) -> Markup {
-    let controls = html! {
-        p { "This soft-deletes all versions of " strong { bdi { (subject) } } ". Existing records can still be read, because their schemas remain available by id." }
-        (input("Type the subject name to confirm", "confirm", "", ""))
-        button { "Delete" }
-    };
-    let form = visit.form("/subject/delete", &[("subject", subject)], &controls);
-    dialog("Delete subject", "danger", form)
 }
 
 fn text_block(label: &str, text: &Markup) -> Markup {

@@ -2,6 +2,7 @@
 //! the forms that register a schema and delete a subject.
 
 use maud::{Markup, html};
+use ottla_admin::impact;
 use ottla_admin::registry::{self, Reference, RegisteredSchema, RegistryError, escape};
 use ottla_admin::schema_diff::pretty;
 use ottla_client::{Client, ClientError};
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::{Duration, Instant};
 
 use super::tabs::{Tab, requested_topic, topic_page};
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::dialog::dialog;
 use crate::page_request::{PageRequest, PageResult, done, link, page, page_with_actions};
 use crate::show::{UNKNOWN, checkbox, choice, counted, input, time};
@@ -20,7 +22,7 @@ use crate::table::{Column, Table};
 /// How long a table's rows are fetched. Each takes a request, which returns a whole schema.
 pub(super) const ROWS_TIME: Duration = Duration::from_secs(3);
 /// The registry's error codes for a cluster version, and for a broker, without a registry.
-const NOT_ENABLED: [u32; 2] = [42205, 501];
+pub(super) const NOT_ENABLED: [u32; 2] = [42205, 501];
 
 pub(crate) async fn list(visit: &PageRequest, client: &mut Client) -> PageResult {
     let id: Option<i32> = visit.number("id")?;
@@ -207,21 +209,39 @@ pub(crate) async fn register(visit: &PageRequest, client: &mut Client) -> PageRe
 }
 
 /// Soft-deletes a subject. Its schemas stay available by id, so existing records remain readable.
-pub(crate) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn delete<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let subject = requested_subject(visit)?;
-    if visit.field("confirm").trim() != subject.trim() {
-        return Err(Failure::Usage(format!(
-            "Nothing was deleted: type {subject} to confirm."
-        )));
-    }
     let target = format!("/subjects/{}", escape(subject));
-    registry::call::<Value>(client, "DELETE", &target, None)
-        .await
-        .map_err(|error| failure("deleting the subject", error))?;
-    done(
-        format!("Subject {subject} was soft-deleted."),
-        "/schemas".to_owned(),
-    )
+    let listing = format!("{target}/versions");
+    let versions = match registry::call::<Vec<i32>>(client, "GET", &listing, None).await {
+        Ok(all) => {
+            let latest = all.last().unwrap_or(&0);
+            format!("{}, up to version {latest}", counted(all.len(), "version"))
+        }
+        Err(RegistryError::Api {
+            status: 404,
+            message,
+            ..
+        }) => return Err(Failure::NotFound(message)),
+        Err(_) => "an unknown number of versions".to_owned(),
+    };
+    let effect = format!("soft-delete subject {subject} with {versions}");
+    let impact = impact::of_effects(client, vec![effect]).await;
+    let details = html! { p { "Existing records can still be read, because their schemas remain available by id." } };
+    let confirmation =
+        Confirmation::new("Delete", link("/subject", &[("subject", subject)]), impact)
+            .with_details(details)
+            .with_typed_name("subject", subject);
+
+    Ok(confirmation.plan(async move {
+        registry::call::<Value>(client, "DELETE", &target, None)
+            .await
+            .map_err(|error| failure("deleting the subject", error))?;
+        done(
+            format!("Subject {subject} was soft-deleted."),
+            "/schemas".to_owned(),
+        )
+    }))
 }
 
 /// Returns the page for a failed registry request. A cluster without a registry is not a failure:
@@ -235,7 +255,7 @@ pub(super) fn error_page(title: &str, error: RegistryError) -> PageResult {
     }
 }
 
-fn failure(what: &str, error: RegistryError) -> Failure {
+pub(super) fn failure(what: &str, error: RegistryError) -> Failure {
     let (status, message) = match error {
         RegistryError::Failed(failure) => return failure,
         RegistryError::Api {

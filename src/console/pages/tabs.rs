@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use ottla_admin::topic_backup::{deletion_note, fetch_keep_deleted_ms};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_command::value;
@@ -15,7 +14,7 @@ use super::topic_activity;
 use crate::dialog::dialog;
 use crate::lag::name_of;
 use crate::page_request::{PageRequest, PageResult, link, page_with_actions};
-use crate::show::{counted, input, sentence};
+use crate::show::{counted, input};
 
 /// How long a page waits for the topic's size and rates. The script fetches them again later.
 const ACTIVITY_TIMEOUT: Duration = Duration::from_millis(200);
@@ -48,23 +47,21 @@ pub(super) async fn topic_page(
     body: &Markup,
 ) -> PageResult {
     let activity = topic_activity::render(client, topic, ACTIVITY_TIMEOUT).await;
-    frame(visit, client, topic, tab, &activity, body).await
+    frame(visit, topic, tab, &activity, body)
 }
 
 /// Returns a page about a single record or form, which needs the space that the activity takes.
-pub(super) async fn topic_page_without_activity(
+pub(super) fn topic_page_without_activity(
     visit: &PageRequest,
-    client: &mut Client,
     topic: &MetadataResponseTopic,
     tab: Tab,
     body: &Markup,
 ) -> PageResult {
-    frame(visit, client, topic, tab, &html! {}, body).await
+    frame(visit, topic, tab, &html! {}, body)
 }
 
-async fn frame(
+fn frame(
     visit: &PageRequest,
-    client: &mut Client,
     topic: &MetadataResponseTopic,
     current: Tab,
     activity: &Markup,
@@ -81,46 +78,24 @@ async fn frame(
         (body)
     };
     let actions = match visit.access {
-        Access::Full => buttons(
-            visit,
-            topic,
-            current,
-            fetch_keep_deleted_ms(client, name).await,
-        ),
+        Access::Full => buttons(visit, topic, current),
         _ => html! {},
     };
     page_with_actions(format!("Topic {name}"), actions, whole)
 }
 
-fn buttons(
-    visit: &PageRequest,
-    topic: &MetadataResponseTopic,
-    current: Tab,
-    keep_deleted_ms: Option<i64>,
-) -> Markup {
+fn buttons(visit: &PageRequest, topic: &MetadataResponseTopic, current: Tab) -> Markup {
     let (name, partitions) = (name_of(topic), topic.partitions.len());
     let hidden = [("topic", name)];
     let add = html! {
-        p.warning {
-            "The topic has " (counted(partitions, "partition")) ". "
-            "Adding partitions changes which partition each key maps to, and cannot be undone."
-        }
+        p { "The topic has " (counted(partitions, "partition")) "." }
         (input("Total partitions", "partitions", "", &(partitions + 1).to_string()))
         button.primary { "Add" }
-    };
-    let backup = match keep_deleted_ms {
-        Some(ms) => sentence(&deletion_note(name, ms)),
-        None => "It cannot be undone.".to_owned(),
-    };
-    let delete = html! {
-        p.warning { "This deletes " strong { (name) } " and all its records. " (backup) }
-        (input("Type the topic name to confirm", "confirm", "", ""))
-        button { "Delete" }
     };
     html! {
         @if current != Tab::Produce { a.button.primary href=(link("/produce", &hidden)) { "Produce" } }
         (dialog("Add partitions", "", visit.form("/topic/partitions", &hidden, &add)))
-        (dialog("Delete topic", "danger", visit.form("/topic/delete", &hidden, &delete)))
+        (visit.form("/topic/delete", &hidden, &html! { button.danger { "Delete topic" } }))
     }
 }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use maud::html;
-use ottla_admin::topic_backup::prepare_deletion;
-use ottla_admin::topics::delete_topics;
+use ottla_admin::impact;
+use ottla_admin::topic_backup::{deletion_note, fetch_keep_deleted_ms, prepare_deletion};
+use ottla_admin::topics::{check_expandable, delete_topics_by_id};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_command::value;
@@ -16,6 +17,7 @@ use ottla_web::guard::Access;
 
 use super::tabs::{Tab, requested_topic, timeout_ms, topic_page};
 use super::{messages, topic_activity};
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::lag::{ClusterQuery, PartitionBounds};
 use crate::page_request::{PageRequest, PageResult, done, link, page};
 use crate::show;
@@ -175,51 +177,75 @@ async fn sizes(
         .collect()
 }
 
-pub(crate) async fn add_partitions(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let (name, count) = (
-        visit.read("topic", value::topic)?,
-        visit.required_number("partitions")?,
-    );
-    let topics = vec![CreatePartitionsTopic {
-        name: name.as_str().into(),
-        count,
-        assignments: None,
-    }];
-    let request = CreatePartitionsRequest {
-        topics,
-        timeout_ms: timeout_ms(client),
-        validate_only: false,
-    };
-    for it in client.call_controller(&request).await?.results {
-        ClientError::check(
-            &format!("adding partitions to topic {name}"),
-            it.error_code,
-            it.error_message.as_deref(),
-        )?;
-    }
-    done(
-        format!("Topic {name} now has {count} partitions."),
-        link("/topic/partitions", &[("topic", &name)]),
-    )
+pub(crate) async fn add_partitions<'a>(
+    visit: &'a PageRequest,
+    client: &'a mut Client,
+) -> PlanResult<'a> {
+    let count: i32 = visit.required_number("partitions")?;
+    let (name, topic) = requested_topic(visit, client).await?;
+    check_expandable(&name)?;
+    let before = topic.partitions.len();
+    // The broker rejects any other count.
+    let grows = usize::try_from(count).is_ok_and(|it| it > before);
+    let effect = grows.then(|| {
+        format!(
+            "grow topic {name} from {before} to {count} partitions, which changes the partition \
+             that each key maps to and cannot be undone"
+        )
+    });
+    let impact = impact::of_effects(client, Vec::from_iter(effect)).await;
+    let next = link("/topic/partitions", &[("topic", &name)]);
+    let confirmation = Confirmation::new("Add", next.clone(), impact);
+
+    Ok(confirmation.plan(async move {
+        let topics = vec![CreatePartitionsTopic {
+            name: name.as_str().into(),
+            count,
+            assignments: None,
+        }];
+        let request = CreatePartitionsRequest {
+            topics,
+            timeout_ms: timeout_ms(client),
+            validate_only: false,
+        };
+        for it in client.call_controller(&request).await?.results {
+            ClientError::check(
+                &format!("adding partitions to topic {name}"),
+                it.error_code,
+                it.error_message.as_deref(),
+            )?;
+        }
+        done(format!("Topic {name} now has {count} partitions."), next)
+    }))
 }
 
-pub(crate) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn delete<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let name = visit.read("topic", value::topic)?;
-    if visit.field("confirm").trim() != name {
-        return Err(Failure::Usage(format!(
-            "Nothing was deleted: type {name} to confirm."
-        )));
+    let mut impact = impact::of_topic_deletion(client, &[&name]).await;
+    if impact.effects.is_empty() {
+        return Err(Failure::NotFound(format!("Topic {name} does not exist.")));
     }
-    let notes = prepare_deletion(client, &name).await;
-    for it in delete_topics(client, &[&name]).await? {
-        ClientError::check(
-            &format!("deleting topic {name}"),
-            it.error_code,
-            it.error_message.as_deref(),
-        )?;
-    }
+    let backup = match fetch_keep_deleted_ms(client, &name).await {
+        Some(ms) => deletion_note(&name, ms),
+        None => "the deletion cannot be undone".to_owned(),
+    };
+    impact.warnings.push(backup);
+    let ids = impact.topic_ids.clone();
+    let confirmation = Confirmation::new("Delete", link("/topic", &[("topic", &name)]), impact)
+        .with_typed_name("topic", &name);
 
-    let mut notice = vec![format!("Topic {name} was deleted.")];
-    notice.extend(notes.iter().map(|note| show::sentence(note)));
-    done(notice.join(" "), "/topics".to_owned())
+    Ok(confirmation.plan(async move {
+        let notes = prepare_deletion(client, &name).await;
+        for it in delete_topics_by_id(client, &[&name], &ids).await? {
+            ClientError::check(
+                &format!("deleting topic {name}"),
+                it.error_code,
+                it.error_message.as_deref(),
+            )?;
+        }
+
+        let mut notice = vec![format!("Topic {name} was deleted.")];
+        notice.extend(notes.iter().map(|note| show::sentence(note)));
+        done(notice.join(" "), "/topics".to_owned())
+    }))
 }

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use ottla_admin::activity::{self, TopicActivity, Traffic};
 use ottla_admin::cluster_status::topic_names;
-use ottla_admin::configs::{humanize, parse_value, suggest_topic_config};
+use ottla_admin::configs::{humanize, suggest_topic_config};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_command::value;
-use ottla_config::lenient;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -19,6 +18,7 @@ use ottla_protocol::value::Text;
 use ottla_state::metadata::names::is_internal;
 
 use super::tabs::timeout_ms;
+use crate::config_input;
 use crate::dialog::dialog;
 use crate::lag::{ClusterQuery, Offsets, name_of};
 use crate::page_request::{PageRequest, PageResult, done, link, page_with_actions};
@@ -345,7 +345,7 @@ fn parse_configs(text: &str) -> Result<Vec<(String, String)>, String> {
                 "{name} is not a topic config. Did you mean {known}?"
             ));
         }
-        let value = parse_value(&name, lenient::unquoted(typed.trim()))?;
+        let value = config_input::parse(&name, typed)?;
         Ok((name, value))
     };
     let lines = text.lines().filter(|line| !line.trim().is_empty());
@@ -357,7 +357,7 @@ fn requested_configs(visit: &PageRequest) -> Result<Vec<CreatableTopicConfig>, F
     let mut typed = visit.read("configs", parse_configs)?;
     let retention = visit.field("retention").trim();
     if !retention.is_empty() {
-        let value = parse_value(RETENTION, retention).map_err(Failure::Usage)?;
+        let value = config_input::parse(RETENTION, retention).map_err(Failure::Usage)?;
         typed.push((RETENTION.to_owned(), value));
     }
     if visit.has("compacted") {

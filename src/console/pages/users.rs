@@ -1,11 +1,13 @@
 //! The page for managing users who authenticate with a password.
 
 use maud::{Markup, html};
+use ottla_admin::impact;
 use ottla_admin::users::{delete_password, describe, mechanisms, set_password};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
 use ottla_command::value;
 
+use crate::confirmation::{Confirmation, PlanResult};
 use crate::dialog::dialog;
 use crate::page_request::{PageRequest, PageResult, done, link, page_with_actions};
 use crate::show::input;
@@ -37,7 +39,6 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     };
     let create = html! {
         (input("User", "user", "", "")) (password_input())
-        p.quiet { "If the user exists, this replaces the password." }
         button.primary { "Create" }
     };
     let create = dialog(
@@ -53,33 +54,41 @@ fn password_input() -> Markup {
 }
 
 fn row_actions(visit: &PageRequest, user: &str) -> Markup {
-    let (hidden, name) = ([("user", user)], html! { strong { bdi { (user) } } });
-    let change = html! { p { "Set a new password for " (name) "." } (password_input()) button.primary { "Set the password" } };
-    let delete = html! {
-        p { (name) " will no longer be able to authenticate. The user's ACLs and quotas are kept." }
-        button { "Delete user" }
-    };
+    let hidden = [("user", user)];
     html! {
         a.button href=(link("/acls", &[("find", &format!("User:{user}"))])) { "View ACLs" }
-        (dialog("Change password", "", visit.form("/users/set", &hidden, &change)))
-        (dialog("Delete", "danger", visit.form("/users/delete", &hidden, &delete)))
+        (visit.form("/users/set", &hidden, &html! { button { "Change password" } }))
+        (visit.form("/users/delete", &hidden, &html! { button.danger { "Delete" } }))
     }
 }
 
-pub(crate) async fn set(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn set<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let (name, password) = (visit.read("user", value::user)?, visit.field("password"));
-    if password.is_empty() {
-        return Err(Failure::Usage("password: must not be empty".to_owned()));
-    }
-    set_password(client, &name, password).await?;
-    done(
-        format!("The password of user {name} was set."),
-        "/users".to_owned(),
-    )
+    let impact = impact::of_password_change(client, &name).await;
+    let confirmation = Confirmation::new("Set the password", "/users".to_owned(), impact)
+        .with_details(password_input());
+
+    Ok(confirmation.plan(async move {
+        if password.is_empty() {
+            return Err(Failure::Usage("password: must not be empty".to_owned()));
+        }
+        set_password(client, &name, password).await?;
+        done(
+            format!("The password of user {name} was set."),
+            "/users".to_owned(),
+        )
+    }))
 }
 
-pub(crate) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
+pub(crate) async fn delete<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let name = visit.read("user", value::user)?;
-    delete_password(client, &name, false).await?;
-    done(format!("User {name} was deleted."), "/users".to_owned())
+    let effect = format!("delete user {name}, whose clients can then no longer authenticate");
+    let impact = impact::of_effects(client, vec![effect]).await;
+    let confirmation = Confirmation::new("Delete user", "/users".to_owned(), impact)
+        .with_details(html! { p { "The user's ACLs and quotas are kept." } });
+
+    Ok(confirmation.plan(async move {
+        delete_password(client, &name, false).await?;
+        done(format!("User {name} was deleted."), "/users".to_owned())
+    }))
 }
