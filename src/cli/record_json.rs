@@ -11,6 +11,7 @@ use std::io::{self, Write};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ottla_input::json::problem;
 use ottla_protocol::record::{Header, Record};
 use serde::de::IgnoredAny;
 use serde::ser::SerializeMap;
@@ -235,40 +236,4 @@ fn decode(name: &str, base64: &str) -> Result<Bytes, String> {
         .decode(base64)
         .map(Bytes::from)
         .map_err(|error| wrong(error).trim_end_matches('.').to_owned())
-}
-
-/// Phrases in serde's error messages, each with its replacement in JSON terminology.
-const JSON_TERMS: [(&str, &str); 9] = [
-    ("invalid type: map", "invalid type: object"),
-    ("invalid type: sequence", "invalid type: array"),
-    ("expected a sequence", "expected an array"),
-    ("expected i64", "expected an integer of at most 64 bits"),
-    ("expected i32", "expected an integer of at most 32 bits"),
-    (
-        "key must be a string",
-        "a field name must be in double quotes",
-    ),
-    ("unexpected end of hex escape", UNPAIRED_SURROGATE),
-    ("lone leading surrogate in hex escape", UNPAIRED_SURROGATE),
-    ("invalid unicode code point", "the text is not valid UTF-8"),
-];
-const UNPAIRED_SURROGATE: &str =
-    "a \\u escape is an unpaired surrogate, which is not valid Unicode";
-
-/// Returns the parser's message without its line and column, which are relative to the value rather
-/// than to the whole input.
-pub(super) fn problem(error: &serde_json::Error) -> String {
-    /// The length limit of the message, which may quote an arbitrarily long value.
-    const CHARACTERS_MAX: usize = 300;
-    let message = error.to_string();
-    let place = format!(" at line {} column {}", error.line(), error.column());
-    let message: String = message
-        .strip_suffix(&place)
-        .unwrap_or(&message)
-        .chars()
-        .take(CHARACTERS_MAX)
-        .collect();
-    ottla_command::value::shown(&JSON_TERMS.iter().fold(message, |message, (serde, json)| {
-        message.replace(serde, json)
-    }))
 }

@@ -6,12 +6,13 @@ use std::io::Read;
 
 use ottla_command::connect::Failure;
 use ottla_command::value;
+use ottla_input::decoded::{DecodingReader, strip_line_ending};
+use ottla_input::json;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::Record;
 use serde::Deserialize;
 
 use super::lines::{Checksum, ExportHeader, LINE_MAX_BYTES, Line, MARK, VERSION};
-use crate::decoded::{DecodingReader, strip_line_ending};
 use crate::record_json;
 use crate::record_json::ParsedRecord;
 
@@ -53,7 +54,7 @@ impl Reader {
         let mut reader = Self {
             head: ExportHeader::default(),
             name: name.to_owned(),
-            text: DecodingReader::new(input, None, "the file is corrupt"),
+            text: DecodingReader::new(input, "the file is corrupt"),
             line: Vec::new(),
             number: 1,
             checksum: Checksum::new(),
@@ -198,7 +199,7 @@ impl Reader {
         }
         serde_json::from_slice(&self.line)
             .map(Some)
-            .map_err(|error| self.corruption_message(&record_json::problem(&error)))
+            .map_err(|error| self.corruption_message(&json::problem(&error)))
     }
 
     fn read_rest(&mut self) -> Result<(), String> {

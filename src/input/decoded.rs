@@ -8,6 +8,10 @@ use std::io::{self, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
+use crate::options::{Frontend, Options};
+
+/// The maximum length of a line, row or value, far above the record size that brokers accept.
+pub const LINE_MAX_BYTES: usize = 128 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The magic bytes of files that users mistake for text, each with advice on converting the file.
@@ -37,11 +41,12 @@ const UNSUPPORTED_FORMATS: [(&[u8], &str); 6] = [
 const MAGIC_BYTES: usize = 4;
 
 /// A reader that decodes its input to UTF-8. Its error messages start with the line number.
-pub(super) struct DecodingReader<R> {
+pub struct DecodingReader<R> {
     input: R,
     named: &'static Encoding,
     /// The advice to append to errors about invalid bytes.
-    advice: &'static str,
+    advice: String,
+    frontend: Frontend,
     /// `None` until the first bytes have been read.
     decoder: Option<Decoder>,
     is_ascii_so_far: bool,
@@ -57,11 +62,27 @@ pub(super) struct DecodingReader<R> {
 }
 
 impl<R: Read> DecodingReader<R> {
-    pub(super) fn new(input: R, named: Option<&'static Encoding>, advice: &'static str) -> Self {
+    /// Creates a reader for input whose encoding the user can name.
+    pub fn with_options(input: R, options: &Options) -> Self {
+        let advice = format!(
+            "specify the input's encoding, like {} or {}",
+            options.frontend.option("encoding windows-1252"),
+            options.frontend.option("encoding utf-16le")
+        );
+        Self {
+            named: options.encoding.unwrap_or(UTF_8),
+            frontend: options.frontend,
+            ..Self::new(input, &advice)
+        }
+    }
+
+    /// Creates a reader for Unicode text. `advice` follows an error about invalid bytes.
+    pub fn new(input: R, advice: &str) -> Self {
         Self {
             input,
-            named: named.unwrap_or(UTF_8),
-            advice,
+            named: UTF_8,
+            advice: advice.to_owned(),
+            frontend: Frontend::default(),
             decoder: None,
             is_ascii_so_far: true,
             raw: vec![0; CHUNK_BYTES],
@@ -75,18 +96,18 @@ impl<R: Read> DecodingReader<R> {
     }
 
     /// Returns the 1-based line number of the next byte. LF, CR LF and CR each end a line.
-    pub(super) fn line(&self) -> u64 {
+    pub fn line(&self) -> u64 {
         self.line
     }
 
     /// Returns the number of characters consumed on the current line.
-    pub(super) fn column(&self) -> u64 {
+    pub fn column(&self) -> u64 {
         self.column
     }
 
     /// Returns the buffered text that has not been consumed. The result is empty at the end of the
     /// input.
-    pub(super) fn fill(&mut self) -> Result<&[u8], String> {
+    pub fn fill(&mut self) -> Result<&[u8], String> {
         while self.taken == self.text.len() {
             match &self.end {
                 Some(Ok(())) => break,
@@ -102,12 +123,12 @@ impl<R: Read> DecodingReader<R> {
     }
 
     /// Returns the next byte without consuming it.
-    pub(super) fn peek(&mut self) -> Result<Option<u8>, String> {
+    pub fn peek(&mut self) -> Result<Option<u8>, String> {
         Ok(self.fill()?.first().copied())
     }
 
     /// Consumes bytes that [`DecodingReader::fill`] has returned.
-    pub(super) fn consume(&mut self, bytes: usize) {
+    pub fn consume(&mut self, bytes: usize) {
         for byte in &self.text[self.taken..self.taken + bytes] {
             match byte {
                 b'\n' if self.is_after_cr => {}
@@ -122,7 +143,7 @@ impl<R: Read> DecodingReader<R> {
 
     /// Appends the next line and its line ending to `out`. Returns false at the end of the input,
     /// and an error if `out` would exceed `max` bytes.
-    pub(super) fn read_line(&mut self, out: &mut Vec<u8>, max: usize) -> Result<bool, String> {
+    pub fn read_line(&mut self, out: &mut Vec<u8>, max: usize) -> Result<bool, String> {
         let (before, line) = (out.len(), self.line);
         loop {
             let text = self.fill()?;
@@ -170,8 +191,9 @@ impl<R: Read> DecodingReader<R> {
             self.is_ascii_so_far = false;
             if is_utf_8(raw) {
                 return Err(format!(
-                    "the text is UTF-8, not {}: leave out --encoding",
-                    encoding.name()
+                    "the text is UTF-8, not {}: leave out {}",
+                    encoding.name(),
+                    self.frontend.option("encoding")
                 ));
             }
         }
@@ -229,6 +251,22 @@ impl<R: Read> DecodingReader<R> {
     }
 }
 
+/// Converts a whole text that has a named encoding or is marked as UTF-16. Returns `None` for any
+/// other, which needs no copy.
+///
+/// # Errors
+/// Names the line of an invalid byte.
+pub fn to_utf_8(input: &[u8], options: &Options) -> Result<Option<String>, String> {
+    if options.encoding.is_none() && Encoding::for_bom(input).is_none_or(|it| it.0 == UTF_8) {
+        return Ok(None);
+    }
+    let (mut reader, mut text) = (DecodingReader::with_options(input, options), Vec::new());
+    while reader.read_line(&mut text, LINE_MAX_BYTES)? {}
+    String::from_utf8(text)
+        .map(Some)
+        .map_err(|error| error.to_string())
+}
+
 /// Returns whether a chunk is valid UTF-8 with at least one non-ASCII character. The chunk may end
 /// in the middle of a character.
 fn is_utf_8(raw: &[u8]) -> bool {
@@ -265,7 +303,7 @@ fn first_misdecoded(text: &[u8], encoding: &'static Encoding) -> Option<(usize, 
 }
 
 /// Strips the line ending from a line.
-pub(super) fn strip_line_ending(line: &[u8]) -> &[u8] {
+pub fn strip_line_ending(line: &[u8]) -> &[u8] {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     line.strip_suffix(b"\r").unwrap_or(line)
 }

@@ -5,8 +5,8 @@
 
 use std::io::Read;
 
-use super::lines::LINE_MAX_BYTES;
-use crate::decoded::{DecodingReader, strip_line_ending};
+use crate::decoded::{DecodingReader, LINE_MAX_BYTES, strip_line_ending};
+use crate::options::{Frontend, Options};
 
 /// The maximum number of cells per row, far above spreadsheet and database limits. It bounds memory
 /// use, because even empty cells take memory.
@@ -14,12 +14,14 @@ const CELLS_MAX: usize = 100_000;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 #[derive(Debug, Default)]
-pub(super) struct Row {
+pub(crate) struct Row {
     /// The line number at which the row starts.
-    pub(super) line: u64,
-    pub(super) cells: Vec<String>,
+    pub(crate) line: u64,
+    pub(crate) cells: Vec<String>,
     /// The distinct separator characters found in the row.
-    pub(super) separators: Vec<u8>,
+    pub(crate) separators: Vec<char>,
+    /// Whether a cell kept its quotes because a space precedes them.
+    pub(crate) has_literal_quotes: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,10 +32,14 @@ enum State {
     Closed,
 }
 
-pub(super) struct Rows<R> {
+pub(crate) struct Rows<R> {
     text: DecodingReader<R>,
     /// Whether to trim the spaces around a cell, outside its quotes.
     trims: bool,
+    has_gateway_rules: bool,
+    frontend: Frontend,
+    /// Whether a line of spaces is a row rather than a blank line.
+    pub(crate) keeps_spaces: bool,
     /// The lines of the next row that have been read so far.
     lines: Vec<u8>,
     /// The line number at which the next row starts.
@@ -41,25 +47,29 @@ pub(super) struct Rows<R> {
 }
 
 impl<R: Read> Rows<R> {
-    pub(super) fn new(text: DecodingReader<R>, trims: bool) -> Self {
+    pub(crate) fn new(input: R, options: &Options) -> Self {
         Self {
-            text,
-            trims,
+            text: DecodingReader::with_options(input, options),
+            trims: options.trims,
+            has_gateway_rules: options.has_gateway_rules,
+            frontend: options.frontend,
+            keeps_spaces: false,
             lines: Vec::new(),
             line: 0,
         }
     }
 
     /// Consumes one line without parsing it. Returns the line, or `None` at the end of the input.
-    pub(super) fn skip_line(&mut self) -> Result<Option<Vec<u8>>, String> {
+    pub(crate) fn skip_line(&mut self) -> Result<Option<Vec<u8>>, String> {
         let is_there =
             !self.lines.is_empty() || self.text.read_line(&mut self.lines, LINE_MAX_BYTES)?;
         Ok(is_there.then(|| strip_line_ending(&std::mem::take(&mut self.lines)).to_vec()))
     }
 
     /// Returns the next non-blank line without consuming it.
-    pub(super) fn peek_line(&mut self) -> Result<Option<&[u8]>, String> {
-        while self.lines.iter().all(|byte| b" \r\n".contains(byte)) {
+    pub(crate) fn peek_line(&mut self) -> Result<Option<&[u8]>, String> {
+        let blank: &[u8] = if self.keeps_spaces { b"\r\n" } else { b" \r\n" };
+        while self.lines.iter().all(|byte| blank.contains(byte)) {
             self.lines.clear();
             self.line = self.text.line();
             if !self.text.read_line(&mut self.lines, LINE_MAX_BYTES)? {
@@ -74,8 +84,8 @@ impl<R: Read> Rows<R> {
         Ok(Some(strip_line_ending(&self.lines)))
     }
 
-    /// Parses the next row. Any byte in `separators` ends a cell.
-    pub(super) fn next(&mut self, separators: &[u8]) -> Result<Option<Row>, String> {
+    /// Parses the next row. Any character in `separators` ends a cell.
+    pub(crate) fn next(&mut self, separators: &[char]) -> Result<Option<Row>, String> {
         if self.peek_line()?.is_none() {
             return Ok(None);
         }
@@ -86,6 +96,16 @@ impl<R: Read> Rows<R> {
         let (mut cell, mut state, mut at, mut line) = (Vec::new(), State::Plain, 0, self.line);
         loop {
             let byte = self.lines.get(at).copied();
+            if !matches!(state, State::Quoted(_))
+                && let Some(separator) = leading(&self.lines[at..], separators)
+            {
+                self.add(&mut row, std::mem::take(&mut cell), state)?;
+                (state, at) = (State::Plain, at + separator.len_utf8());
+                if !row.separators.contains(&separator) {
+                    row.separators.push(separator);
+                }
+                continue;
+            }
             at += 1;
             match (state, byte) {
                 (State::Quoted(opened), None) => {
@@ -99,24 +119,23 @@ impl<R: Read> Rows<R> {
                 (State::Quoted(_), Some(b'"')) => state = State::Closed,
                 (State::Quoted(_), Some(byte)) => cell.push(byte),
                 (_, None | Some(b'\r' | b'\n')) => break,
-                (_, Some(byte)) if separators.contains(&byte) => {
-                    self.add(&mut row, std::mem::take(&mut cell), state)?;
-                    state = State::Plain;
-                    if !row.separators.contains(&byte) {
-                        row.separators.push(byte);
-                    }
-                }
                 (State::Closed, Some(b' ')) if self.trims => {}
-                (State::Closed, Some(byte)) => return Err(after_quote(&row, line, byte)),
+                (State::Closed, Some(byte)) => {
+                    return Err(after_quote(&row, line, byte, self.frontend));
+                }
                 (State::Plain, Some(b'"')) if cell.iter().rev().all(|byte| *byte == b' ') => {
-                    if !cell.is_empty() && !self.trims {
-                        let number = row.cells.len() + 1;
+                    if cell.is_empty() || self.trims {
+                        cell.clear();
+                        state = State::Quoted(line);
+                    } else if self.has_gateway_rules {
+                        cell.push(b'"');
+                        row.has_literal_quotes = true;
+                    } else {
+                        let (number, trim) = (row.cells.len() + 1, self.frontend.option("trim"));
                         return Err(format!(
-                            "line {line}: cell {number} has a space before its quote: pass --trim"
+                            "line {line}: cell {number} has a space before its quote: pass {trim}"
                         ));
                     }
-                    cell.clear();
-                    state = State::Quoted(line);
                 }
                 (State::Plain, Some(byte)) => cell.push(byte),
             }
@@ -144,7 +163,7 @@ impl<R: Read> Rows<R> {
                 row.line
             ));
         }
-        let cell = String::from_utf8(cell).expect("UTF-8 split at ASCII bytes stays valid");
+        let cell = String::from_utf8(cell).expect("UTF-8 split at characters stays valid");
         row.cells.push(if self.trims && state == State::Plain {
             cell.trim().to_owned()
         } else {
@@ -154,11 +173,21 @@ impl<R: Read> Rows<R> {
     }
 }
 
-fn after_quote(row: &Row, line: u64, byte: u8) -> String {
+/// Returns the separator with which `text` starts.
+fn leading(text: &[u8], separators: &[char]) -> Option<char> {
+    let first = *text.first()?;
+    separators.iter().copied().find(|it| match it.is_ascii() {
+        true => *it == char::from(first),
+        false => text.starts_with(it.encode_utf8(&mut [0; 4]).as_bytes()),
+    })
+}
+
+fn after_quote(row: &Row, line: u64, byte: u8, frontend: Frontend) -> String {
     let advice = match byte {
-        b' ' => {
-            "a quote inside a quoted cell must be doubled; use --trim to drop spaces around cells"
-        }
+        b' ' => &format!(
+            "a quote inside a quoted cell must be doubled; use {} to drop spaces around cells",
+            frontend.option("trim")
+        ),
         b',' | b';' | b'\t' | b'|' => "that character is not the separator of this input",
         _ => "a quote inside a quoted cell must be doubled",
     };
