@@ -27,7 +27,9 @@ use super::shape::InputFormat;
                   customers.json\n  ottla produce customers --csv --key-field id --encoding \
                   windows-1252 < customers.csv\n  ottla produce orders --schema orders-value \
                   < orders.jsonl\n  ottla produce orders --csv --schema orders-value --key-field id \
-                  --key-schema orders-key < orders.csv\n\nRecords without a key are distributed \
+                  --key-schema orders-key < orders.csv\n  ottla produce orders --csv --schema orders-value \
+                  --decimal-comma --date-format %d.%m.%Y --dry-run < orders.csv\n\n\
+                  Records without a key are distributed \
                   round-robin, one batch per partition. Keyed records are partitioned like in the \
                   Java client.\nExit codes: 0 all acknowledged, 1 rejected or malformed input, 2 \
                   invalid arguments, 3 no broker responded, 4 no such topic, partition or schema."

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_admin::registry::Registry;
 use ottla_admin::registry_command::Retrying;
-use ottla_admin::serdes::{Encoder, SchemaCache, SchemaChoice};
+use ottla_admin::serdes::{Part, SchemaCache, SchemaChoice};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
-use ottla_command::value::{self, shown};
-use ottla_schema::Input;
-use ottla_schema::framing::{KEY_HEADER, VALUE_HEADER};
-use ottla_schema::json::Json;
+use ottla_command::value;
+use ottla_input::Converter;
 use reqwest::Url;
 
 use super::shape::InputFormat;
@@ -24,7 +21,7 @@ use crate::schema::{subject, version};
 pub(super) struct SchemaArgs {
     /// Encode each value with this subject's schema. Lines and JSON values must be JSON that
     /// matches it, and CSV cells are converted to the types of their fields.
-    #[arg(long, value_name = "SUBJECT", value_parser = subject, conflicts_with = "dry_run")]
+    #[arg(long, value_name = "SUBJECT", value_parser = subject)]
     schema: Option<String>,
     /// The version of --schema (default: the latest).
     #[arg(long, value_name = "VERSION", value_parser = version, requires = "schema")]
@@ -34,7 +31,7 @@ pub(super) struct SchemaArgs {
     message: Option<String>,
     /// Encode each key with this subject's schema. A key is JSON, or a string without quotes. With
     /// --key-field, the schema may also be a record with that one field.
-    #[arg(long, value_name = "SUBJECT", value_parser = subject, conflicts_with = "dry_run")]
+    #[arg(long, value_name = "SUBJECT", value_parser = subject)]
     key_schema: Option<String>,
     /// The version of --key-schema (default: the latest).
     #[arg(long, value_name = "VERSION", value_parser = version, requires = "key_schema")]
@@ -49,24 +46,19 @@ pub(super) struct SchemaArgs {
     registry_login: RegistryLogin,
 }
 
-/// The schemas that keys and values are encoded with. Without one, that part stays as it is.
-#[derive(Clone, Default)]
-pub(super) struct Encoders {
-    key: Option<Encoder>,
-    value: Option<Encoder>,
-    key_field: Option<String>,
-    is_csv: bool,
-}
-
 impl SchemaArgs {
+    pub(super) const fn has_schema(&self) -> bool {
+        self.schema.is_some() || self.key_schema.is_some()
+    }
+
     /// Fetches the schemas, and hands the client back.
-    pub(super) async fn encoders(
+    pub(super) async fn converter(
         &self,
         client: Client,
         shape: &InputFormat,
         timeout: Duration,
-    ) -> Result<(Client, Encoders), Failure> {
-        if self.registry_url.is_some() && self.schema.is_none() && self.key_schema.is_none() {
+    ) -> Result<(Client, Converter), Failure> {
+        if self.registry_url.is_some() && !self.has_schema() {
             return Err(Failure::Usage(
                 "--schema-registry needs --schema or --key-schema".to_owned(),
             ));
@@ -82,20 +74,16 @@ impl SchemaArgs {
             None => &mut own,
         };
 
-        let mut encoders = Encoders {
-            key_field: shape.key_field.clone(),
-            is_csv: shape.csv,
-            ..Encoders::default()
-        };
+        let (mut key, mut value) = (None, None);
         let parts = [
             (
-                &mut encoders.key,
+                &mut key,
                 &self.key_schema,
                 &self.key_schema_version,
                 &self.key_message,
             ),
             (
-                &mut encoders.value,
+                &mut value,
                 &self.schema,
                 &self.schema_version,
                 &self.message,
@@ -110,99 +98,25 @@ impl SchemaArgs {
                     .await?,
             );
         }
-        Ok((own.inner, encoders))
+        Ok((own.inner, Converter::new(shape.options(), key, value)))
     }
 }
 
-fn text_of(bytes: &[u8]) -> Result<&str, String> {
-    str::from_utf8(bytes).map_err(|_| "it is not UTF-8".to_owned())
-}
+/// Encodes a record whose key is text and whose value is JSON. Nulls stay null. The caller adds the
+/// line to the error.
+pub(super) fn encode(
+    converter: &mut Converter,
+    mut record: ParsedRecord,
+) -> Result<ParsedRecord, String> {
+    let key = record.key.map(|key| converter.text_key(key));
+    record.key = key.transpose().map_err(|error| error.to_string())?;
+    let value = record.value.map(|value| converter.json(Part::Value, value));
+    record.value = value.transpose().map_err(|error| error.to_string())?;
 
-impl Encoders {
-    pub(super) fn encodes_values(&self) -> bool {
-        self.value.is_some()
+    for part in [Part::Key, Part::Value] {
+        if let Some(name) = converter.outdated_header(part) {
+            record.headers.retain(|it| it.key != name);
+        }
     }
-
-    /// Encodes a record's key and value. Nulls stay null. The caller adds the line to the error.
-    pub(super) fn encode(&self, mut record: ParsedRecord) -> Result<ParsedRecord, String> {
-        if let Some(key) = record.key.take() {
-            record.key = Some(self.encode_key(key)?);
-        }
-        if let (Some(encoder), Some(value)) = (&self.value, &record.value) {
-            let input = if self.is_csv {
-                Input::Text
-            } else {
-                Input::Json
-            };
-            let encoded = text_of(value).and_then(|text| {
-                let json =
-                    Json::parse(text).map_err(|it| it.to_string().replacen("line 1, ", "", 1))?;
-                encoder.encode(&json, input).map_err(|it| it.to_string())
-            });
-            let mismatch = |why: String| {
-                format!(
-                    "the value does not match schema {}: {}",
-                    encoder.id,
-                    shown(&why)
-                )
-            };
-            record.value = Some(encoded.map_err(mismatch)?.into());
-        }
-        // Consumers would prefer the schema that such a header names to the new one.
-        for (name, encoder) in [(KEY_HEADER, &self.key), (VALUE_HEADER, &self.value)] {
-            if encoder.is_some() {
-                record.headers.retain(|it| it.key != name);
-            }
-        }
-        Ok(record)
-    }
-
-    /// Encodes a key as the first of these that the schema accepts: JSON, a string, and a record
-    /// with only the key field.
-    pub(super) fn encode_key(&self, key: Bytes) -> Result<Bytes, String> {
-        let Some(encoder) = &self.key else {
-            return Ok(key);
-        };
-        let mismatch = |why: String| {
-            format!(
-                "the key does not match schema {}: {}",
-                encoder.id,
-                shown(&why)
-            )
-        };
-        let text = text_of(&key).map_err(mismatch)?;
-        // A field's text is its value, even if it looks like a JSON string, object or null.
-        let is_meant = |json: &Json| {
-            self.key_field.is_none() || matches!(json, Json::Number(_) | Json::Bool(_))
-        };
-        let json = Json::parse(text).ok().filter(is_meant);
-        // An object or array that does not match is a mistake, and not a string key.
-        let is_scalar = !matches!(json, Some(Json::Object(_) | Json::Array(_)));
-        let string = Json::String(text.to_owned());
-        let row = self
-            .key_field
-            .as_ref()
-            .map(|name| Json::Object(vec![(name.clone(), string.clone())]));
-        let readings = [
-            (json, Input::Json),
-            (is_scalar.then_some(string), Input::Json),
-            (row, Input::Text),
-        ];
-
-        let mut errors = Vec::new();
-        for (json, input) in readings
-            .into_iter()
-            .filter_map(|(json, input)| Some((json?, input)))
-        {
-            match encoder.encode(&json, input) {
-                Ok(encoded) => return Ok(encoded.into()),
-                Err(error) => errors.push(error),
-            }
-        }
-        let error = errors
-            .iter()
-            .find(|it| !it.path.is_empty())
-            .or(errors.first());
-        Err(mismatch(error.map(ToString::to_string).unwrap_or_default()))
-    }
+    Ok(record)
 }

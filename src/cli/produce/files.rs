@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use ottla_command::connect::Failure;
+use ottla_input::decoded::LINE_MAX_BYTES;
 
-use super::lines::LINE_MAX_BYTES;
 use crate::input_file::{InputFile, stdin};
 
 /// A file that becomes one record.

@@ -1,14 +1,13 @@
 //! Reads standard input on a detached thread, because a read from a terminal cannot be canceled.
 
-use std::io::{self, BufWriter, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Read};
 
 use bytes::Bytes;
 use ottla_command::connect::Failure;
-use serde_json::json;
+use ottla_input::Converter;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::encoding::Encoders;
 use super::shape::InputFormat;
 use super::structured;
 use crate::input_file::{InputFile, stdin};
@@ -51,7 +50,7 @@ impl Input {
     pub(super) fn check(
         &self,
         shape: &InputFormat,
-        encoders: &Encoders,
+        converter: &Converter,
     ) -> Result<Option<i32>, Failure> {
         let Some(file) = &self.file else {
             return Ok(None);
@@ -60,10 +59,17 @@ impl Input {
         let input = self
             .progress("checking")
             .reading(file.rewound().map_err(unreadable)?);
-        structured::read(input, shape, encoders, |_, record| {
-            highest = highest.max(record.partition);
-            Ok(())
-        })?;
+        // The pass that writes prints the warnings.
+        structured::read(
+            input,
+            shape,
+            converter.clone(),
+            |_| {},
+            |_, record| {
+                highest = highest.max(record.partition);
+                Ok(())
+            },
+        )?;
         file.rewound().map_err(unreadable)?;
         Ok(highest)
     }
@@ -102,7 +108,7 @@ pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
 /// number.
 pub(super) fn records(
     shape: InputFormat,
-    encoders: Encoders,
+    converter: Converter,
     progress: Progress,
 ) -> mpsc::Receiver<Result<(u64, ParsedRecord), Failure>> {
     let (sender, receiver) = mpsc::channel(RECORDS_WAITING);
@@ -116,15 +122,12 @@ pub(super) fn records(
                 .blocking_send(Ok((line, record)))
                 .map_err(|_| Failure::Stopped)
         };
-        match structured::read(
-            progress.reading(io::stdin().lock()),
-            &shape,
-            &encoders,
-            send,
-        ) {
-            Ok(notes) => notes.iter().for_each(|note| progress.note(note)),
+        let (input, warn) = (progress.reading(io::stdin().lock()), |note: &str| {
+            progress.note(note)
+        });
+        if let Err(failure) = structured::read(input, &shape, converter, warn, send) {
             // The receiver is closed if the command has already failed for another reason.
-            Err(failure) => drop(sender.blocking_send(Err(failure))),
+            drop(sender.blocking_send(Err(failure)));
         }
     });
     receiver
@@ -137,28 +140,4 @@ fn bytes_of(record: &ParsedRecord) -> usize {
         .iter()
         .map(|header| size_of_val(header) + header.key.len() + of(&header.value));
     of(&record.key) + of(&record.value) + headers.sum::<usize>()
-}
-
-/// Prints the key and value of each record, for `--dry-run`. `key` is the default for records
-/// without a key.
-pub(super) fn preview(shape: &InputFormat, key: Option<&str>) -> Result<(), Failure> {
-    let mut out = BufWriter::new(io::stdout().lock());
-    let notes = structured::read(
-        io::stdin().lock(),
-        shape,
-        &Encoders::default(),
-        |_, record| {
-            let [own, value] = [&record.key, &record.value]
-                .map(|bytes| bytes.as_deref().map(String::from_utf8_lossy));
-            writeln!(
-                out,
-                "{}",
-                json!({"key": own.as_deref().or(key), "value": value})
-            )
-            .map_err(Failure::stdout)
-        },
-    );
-    out.flush().map_err(Failure::stdout)?;
-    notes?.iter().for_each(|note| eprintln!("ottla: {note}"));
-    Ok(())
 }

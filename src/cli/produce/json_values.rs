@@ -5,12 +5,10 @@ use std::io::{self, Read};
 
 use ottla_command::value::shown;
 use ottla_config::lenient;
+use ottla_input::decoded::{DecodingReader, LINE_MAX_BYTES};
+use ottla_input::json::{common_mistake, problem};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-
-use super::lines::LINE_MAX_BYTES;
-use crate::decoded::DecodingReader;
-use crate::record_json::problem;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -130,15 +128,19 @@ impl<R: Read> JsonValues<R> {
         let mut wrong = copy.split_off(copy.len().saturating_sub(1));
         let follows_comma = copy.iter().rfind(|byte| !is_space(**byte)) == Some(&b',');
         // serde_json does not report a trailing comma as such when it is only skipping a value.
-        let why = if follows_comma && matches!(wrong[..], [b'}' | b']']) {
+        let is_trailing_comma = follows_comma && matches!(wrong[..], [b'}' | b']']);
+        let why = if is_trailing_comma {
             "trailing comma".to_owned()
         } else {
             problem(&error)
         };
-        wrong.extend(self.text.fill().unwrap_or_default().iter().take(3));
+        wrong.extend(self.text.fill().unwrap_or_default().iter().take(20));
+        let mut cause = lookalike(&wrong);
+        if cause.is_empty() && !is_trailing_comma {
+            cause = common_mistake(&[&copy[..], &wrong].concat(), copy.len());
+        }
         Err(format!(
-            "line {last_line}, column {column}: {why}{begun}{}",
-            lookalike(&wrong)
+            "line {last_line}, column {column}: {why}{begun}{cause}"
         ))
     }
 

@@ -2,9 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_command::connect::Failure;
-
-/// The maximum line length, far above the record size that brokers accept.
-pub(super) const LINE_MAX_BYTES: usize = 128 << 20;
+use ottla_input::decoded::LINE_MAX_BYTES;
 
 /// Buffers input bytes until they are returned as lines.
 #[derive(Debug, Default)]

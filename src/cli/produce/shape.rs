@@ -1,10 +1,11 @@
 //! The arguments of `ottla produce` that control how JSON and CSV input is parsed.
 
-use encoding_rs::{Encoding, UTF_8};
+use encoding_rs::Encoding;
 use ottla_command::connect::Failure;
-use ottla_command::escape::unescape;
 use ottla_command::value;
-use ottla_config::lenient;
+use ottla_input::options::{Options, encoding, json_encoding, separator};
+use ottla_schema::JsonEncoding;
+use ottla_schema::text::{DateFormat, TextOptions};
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "JSON and CSV")]
@@ -27,28 +28,46 @@ pub(super) struct InputFormat {
     /// With --json: use the current time instead of each record's original timestamp.
     #[arg(long)]
     pub(super) new_timestamps: bool,
-    /// With --json-values or --csv: the field or column to use as the key. It also remains in the
-    /// value.
+    /// With --json-values or --csv: the field or column to use as the key, like id or customer.id.
+    /// It also remains in the value.
     #[arg(long, visible_alias = "key-column", value_name = "NAME", value_parser = value::name, conflicts_with = "key")]
-    pub(super) key_field: Option<String>,
+    key_field: Option<String>,
     /// The encoding of input without a byte-order mark, like windows-1252, utf-16le or shift_jis
     /// (default: UTF-8).
     #[arg(long, value_name = "NAME", value_parser = encoding)]
-    pub(super) encoding: Option<&'static Encoding>,
+    encoding: Option<&'static Encoding>,
     /// With --csv: the separator, as one character or `tab`. By default it is read from a `sep=`
     /// line or detected in the header (comma, semicolon, pipe or tab).
     #[arg(long, visible_alias = "delimiter", value_name = "CHARACTER", value_parser = separator)]
-    pub(super) separator: Option<u8>,
+    separator: Option<char>,
     /// With --csv: the column names, for input without a header.
     #[arg(long, value_delimiter = ',', value_name = "NAME,...", value_parser = value::name)]
-    pub(super) columns: Vec<String>,
+    columns: Vec<String>,
     /// With --csv: skip this many leading lines, such as a title.
     #[arg(long, value_name = "COUNT", value_parser = value::number(0, u32::MAX))]
-    pub(super) skip_lines: Option<u32>,
+    skip_lines: Option<u32>,
     /// With --csv: trim the spaces around cells, outside their quotes.
     #[arg(long)]
-    pub(super) trim: bool,
-    /// Print the key and value of each record parsed from JSON or CSV, without contacting a broker.
+    trim: bool,
+    /// With --csv: a cell that means null, like NULL or N/A; may be repeated.
+    #[arg(long, value_name = "TEXT")]
+    null: Vec<String>,
+    /// With --csv and a schema: numbers are written like 1.234,5.
+    #[arg(long)]
+    decimal_comma: bool,
+    /// With --csv and a schema: the notation of dates and timestamps, like %d.%m.%Y or %m/%d/%Y.
+    #[arg(long, value_name = "FORMAT")]
+    date_format: Option<DateFormat>,
+    /// With --csv and a schema: a number in a date or time field counts that type's units, like
+    /// days since 1970.
+    #[arg(long)]
+    time_counts: bool,
+    /// With an Avro schema: a string in a decimal field spells a number (plain), or has one
+    /// character for each byte (avro).
+    #[arg(long, value_name = "ENCODING", value_parser = json_encoding)]
+    json_encoding: Option<JsonEncoding>,
+    /// Print the key and value of each record as they would be stored, and write nothing. A broker
+    /// is contacted only with a schema.
     #[arg(long)]
     pub(super) dry_run: bool,
 }
@@ -59,10 +78,34 @@ impl InputFormat {
         self.json || self.json_values || self.csv
     }
 
+    pub(super) fn options(&self) -> Options {
+        Options {
+            encoding: self.encoding,
+            key_field: self.key_field.clone(),
+            separator: self.separator,
+            columns: self.columns.clone(),
+            skip_lines: self.skip_lines.unwrap_or(0),
+            trims: self.trim,
+            text: TextOptions {
+                has_decimal_comma: self.decimal_comma,
+                date_format: self.date_format.clone(),
+                null_markers: self.null.clone(),
+                has_time_counts: self.time_counts,
+            },
+            json: self.json_encoding.unwrap_or_default(),
+            ..Options::default()
+        }
+    }
+
     /// Rejects flags that have no effect with the selected input format.
-    pub(super) fn check(&self) -> Result<(), Failure> {
+    pub(super) fn check(&self, has_schema: bool) -> Result<(), Failure> {
         let (json, csv) = ((self.json, "--json"), (self.csv, "--csv"));
         let any = (self.is_structured(), "--json, --json-values or --csv");
+        let schema = (has_schema, "--schema or --key-schema");
+        let cells = (
+            self.csv && has_schema,
+            "--csv, and --schema or --key-schema",
+        );
         let flags = [
             ("--keep-partitions", self.keep_partitions, json),
             ("--new-timestamps", self.new_timestamps, json),
@@ -76,7 +119,11 @@ impl InputFormat {
             ("--columns", !self.columns.is_empty(), csv),
             ("--skip-lines", self.skip_lines.is_some(), csv),
             ("--trim", self.trim, csv),
-            ("--dry-run", self.dry_run, any),
+            ("--null", !self.null.is_empty(), csv),
+            ("--decimal-comma", self.decimal_comma, cells),
+            ("--date-format", self.date_format.is_some(), cells),
+            ("--time-counts", self.time_counts, cells),
+            ("--json-encoding", self.json_encoding.is_some(), schema),
         ];
         let idle = flags
             .into_iter()
@@ -84,48 +131,5 @@ impl InputFormat {
         idle.map_or(Ok(()), |(flag, _, (_, needed))| {
             Err(Failure::Usage(format!("{flag} needs {needed}")))
         })
-    }
-}
-
-fn encoding(text: &str) -> Result<&'static Encoding, String> {
-    let name = lenient::normalize_dashes(text).to_lowercase();
-    let label = match name.as_str() {
-        // encoding_rs uses the WHATWG labels, in which ASCII is an alias of Windows-1252.
-        "ascii" | "us-ascii" | "utf-8-sig" => return Ok(UTF_8),
-        "latin-1" => "latin1",
-        "utf16" => "utf-16",
-        "cp932" => "shift_jis",
-        "macroman" | "mac-roman" => "macintosh",
-        other => other,
-    };
-    Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(|| {
-        "expected an encoding like utf-8, utf-16le, windows-1252, iso-8859-15 or shift_jis; \
-         convert others with iconv"
-            .to_owned()
-    })
-}
-
-fn separator(text: &str) -> Result<u8, String> {
-    // Do not trim a one-character value, which may itself be a tab or a space.
-    let text = if text.len() == 1 {
-        text
-    } else {
-        lenient::unquoted(text)
-    };
-    let words = [
-        ("tab", b'\t'),
-        ("comma", b','),
-        ("semicolon", b';'),
-        ("pipe", b'|'),
-        ("space", b' '),
-    ];
-    match unescape(text)[..] {
-        [byte]
-            if byte.is_ascii() && !byte.is_ascii_alphanumeric() && !b"\"\r\n\0".contains(&byte) =>
-        {
-            Ok(byte)
-        }
-        _ => value::find_word(words.into_iter(), text)
-            .map_err(|_| "expected one character like , ; | or the word tab".to_owned()),
     }
 }

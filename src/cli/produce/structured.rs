@@ -2,52 +2,48 @@
 
 use std::io::Read;
 
+use ottla_admin::serdes::Part;
 use ottla_command::connect::Failure;
+use ottla_input::decoded::DecodingReader;
+use ottla_input::notes::Notes;
+use ottla_input::table::Table;
+use ottla_input::{ConvertError, Converter};
 
-use super::csv_table::Table;
-use super::encoding::Encoders;
-use super::json_key;
+use super::encoding::encode;
 use super::json_values::{JsonValues, compact};
 use super::shape::InputFormat;
-use crate::decoded::DecodingReader;
 use crate::record_json;
 use crate::record_json::ParsedRecord;
 
-const ENCODING: &str =
-    "specify the input's encoding, like --encoding windows-1252 or --encoding utf-16le";
 const OWN_JSON: &str = "--json expects the output of `ottla consume --format json`; use \
                         --json-values for any other JSON";
 
-/// Calls `take` with each record and its line number, stopping at the first error. Returns warnings
-/// about the input.
+/// Calls `take` with each record and its line number, stopping at the first error. Calls `warn` as
+/// soon as there is a warning, because the input may never end.
 pub(super) fn read(
     input: impl Read,
     shape: &InputFormat,
-    encoders: &Encoders,
+    mut converter: Converter,
+    warn: impl Fn(&str),
     mut take: impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
-) -> Result<Vec<String>, Failure> {
-    let text = DecodingReader::new(input, shape.encoding, ENCODING);
-    let (mut records, mut without_key) = (0_u64, 0_u64);
-    let mut count = |line, record: ParsedRecord| {
-        records += 1;
-        without_key += u64::from(record.key.is_none());
+) -> Result<(), Failure> {
+    let mut is_empty = true;
+    let mut pass_on = |notes: &mut Notes, line, record| {
+        is_empty = false;
+        notes.take().iter().for_each(|note| warn(note));
         take(line, record)
     };
-    let mut notes = if shape.csv {
-        csv(text, shape, encoders, &mut count)?
+    if shape.csv {
+        csv(input, &mut converter, &mut pass_on)?;
     } else {
-        json(text, shape, encoders, &mut count)?
-    };
+        json(input, shape, &mut converter, &mut pass_on)?;
+    }
 
-    if records == 0 {
-        notes.push("the input has no records".to_owned());
+    converter.finish().iter().for_each(|note| warn(note));
+    if is_empty {
+        warn("the input has no records");
     }
-    if let Some(field) = shape.key_field.as_ref().filter(|_| without_key > 0) {
-        notes.push(format!(
-            "records without a key because `{field}` is empty: {without_key} of {records}"
-        ));
-    }
-    Ok(notes)
+    Ok(())
 }
 
 pub(super) fn input_error(problem: String) -> Failure {
@@ -58,37 +54,48 @@ pub(super) fn input_error(problem: String) -> Failure {
 }
 
 fn csv(
-    text: DecodingReader<impl Read>,
-    shape: &InputFormat,
-    encoders: &Encoders,
-    take: &mut impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
-) -> Result<Vec<String>, Failure> {
-    let Some(mut table) = Table::open(text, shape).map_err(input_error)? else {
-        return Ok(Vec::new());
+    input: impl Read,
+    converter: &mut Converter,
+    take: &mut impl FnMut(&mut Notes, u64, ParsedRecord) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let opened = Table::open(input, converter.options().clone(), &mut converter.notes);
+    let Some(mut table) = opened.map_err(input_error)? else {
+        return Ok(());
     };
-    while let Some((line, record)) = table.next().map_err(input_error)? {
-        let record = encoders
-            .encode(record)
+    while let Some(row) = table.next_row(&mut converter.notes).map_err(input_error)? {
+        let line = row.line;
+        let (key, value) = converter
+            .row(row)
             .map_err(|problem| input_error(format!("line {line}: {problem}")))?;
-        take(line, record)?;
+        let record = ParsedRecord {
+            key,
+            value: Some(value),
+            ..ParsedRecord::default()
+        };
+        take(&mut converter.notes, line, record)?;
     }
-    Ok(table.take_notes())
+    Ok(())
 }
 
 fn json(
-    text: DecodingReader<impl Read>,
+    input: impl Read,
     shape: &InputFormat,
-    encoders: &Encoders,
-    take: &mut impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
-) -> Result<Vec<String>, Failure> {
-    let mut values = JsonValues::new(text);
+    converter: &mut Converter,
+    take: &mut impl FnMut(&mut Notes, u64, ParsedRecord) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut values = JsonValues::new(DecodingReader::with_options(input, converter.options()));
+    let keeps_values = shape.json_values && converter.encoder(Part::Value).is_none();
     let (mut number, mut note) = (0_u64, None);
     while let Some((line, json)) = values.next().map_err(input_error)? {
         number += 1;
+        converter.notes.place = Some(match values.is_array() {
+            true => ("element", number),
+            false => ("line", line),
+        });
         let record = if shape.json {
-            parse_consumed_record(&json, shape)
+            parse_consumed_record(&json, shape).and_then(|record| encode(converter, record))
         } else {
-            parse_json_value(json, shape)
+            convert_json_value(json, converter).map_err(|error| error.to_string())
         };
         let element = || {
             if values.is_array() {
@@ -98,18 +105,19 @@ fn json(
             }
         };
         let record = record
-            .and_then(|record| encoders.encode(record))
             .map_err(|problem| input_error(format!("line {line}{}: {problem}", element())))?;
-        note =
-            if number == 1 && shape.json_values && !encoders.encodes_values() && !values.is_array()
-            {
-                wrapped_array_hint(&record)
-            } else {
-                None
-            };
-        take(line, record)?;
+        note = if number == 1 && keeps_values && !values.is_array() {
+            wrapped_array_hint(&record)
+        } else {
+            None
+        };
+        take(&mut converter.notes, line, record)?;
     }
-    Ok(note.map(str::to_owned).into_iter().collect())
+    if let Some(note) = note {
+        converter.notes.place = None;
+        converter.notes.add(note);
+    }
+    Ok(())
 }
 
 fn parse_consumed_record(json: &[u8], shape: &InputFormat) -> Result<ParsedRecord, String> {
@@ -123,17 +131,14 @@ fn parse_consumed_record(json: &[u8], shape: &InputFormat) -> Result<ParsedRecor
     Ok(record)
 }
 
-fn parse_json_value(mut json: Vec<u8>, shape: &InputFormat) -> Result<ParsedRecord, String> {
+fn convert_json_value(
+    mut json: Vec<u8>,
+    converter: &mut Converter,
+) -> Result<ParsedRecord, ConvertError> {
     compact(&mut json);
-    let key = shape
-        .key_field
-        .as_ref()
-        .map(|field| json_key::key(&json, field))
-        .transpose()?
-        .flatten();
     Ok(ParsedRecord {
-        key,
-        value: Some(json.into()),
+        key: converter.field_key(&json)?,
+        value: Some(converter.json(Part::Value, json.into())?),
         ..ParsedRecord::default()
     })
 }

@@ -3,6 +3,7 @@
 use ottla_admin::cluster_status::topic_names;
 use ottla_client::Client;
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 use ottla_command::suggest::closest;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -26,7 +27,7 @@ pub(super) async fn find_or_create(
     let hint = closest(name, known.iter().map(|it| &**it)).map_or_else(String::new, |similar| {
         format!("; did you mean `{similar}`? `ottla topic delete {name}` removes the new topic")
     });
-    eprintln!("ottla: created topic {name}, which did not exist{hint}");
+    notice!("ottla: created topic {name}, which did not exist{hint}");
     Ok(topic)
 }
 

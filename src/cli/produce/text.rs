@@ -3,6 +3,7 @@
 
 use bytes::{Buf, Bytes};
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 
 const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
@@ -29,7 +30,7 @@ impl LineNormalizer {
             }
             self.has_cr = is_ended && line.ends_with(b"\r");
             if self.has_cr {
-                eprintln!("ottla: lines end in CR LF: the CR is not written (--raw writes it)");
+                notice!("ottla: lines end in CR LF: the CR is not written (--raw writes it)");
             }
         }
         if self.has_cr && is_ended && line.ends_with(b"\r") {
