@@ -4,6 +4,7 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use ottla_admin::registry::RegistryError;
+use ottla_admin::serdes::Shortage;
 use ottla_client::ClientError;
 use ottla_command::connect::Failure;
 use ottla_protocol::error_code::ErrorCode;
@@ -57,6 +58,13 @@ impl ApiError {
     pub(crate) fn with(mut self, name: &str, value: Value) -> Self {
         self.details.insert(name.to_owned(), value);
         self
+    }
+
+    pub(crate) fn with_warnings(self, warnings: Vec<String>) -> Self {
+        match warnings.is_empty() {
+            true => self,
+            false => self.with("warnings", warnings.into()),
+        }
     }
 
     pub(crate) fn status(&self) -> StatusCode {
@@ -172,6 +180,15 @@ impl From<RegistryError> for ApiError {
             RegistryError::Api { message, .. } => {
                 Self::new(INVALID_SCHEMA, format!("Schema registry: {message}"))
             }
+        }
+    }
+}
+
+impl From<Shortage> for ApiError {
+    fn from(shortage: Shortage) -> Self {
+        match shortage.is_retriable() {
+            true => Self::new(UNAVAILABLE, shortage.to_string()),
+            false => Self::new(TOO_LARGE, shortage.to_string()),
         }
     }
 }

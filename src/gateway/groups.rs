@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::error::{ApiError, ApiResult, BAD_REQUEST};
-use crate::request::{Request, check_group, check_topic, reply};
+use crate::request::{Request, check_group, check_topic, reply, with_warnings};
 
 /// The maximum number of offsets in one request.
 const OFFSETS_MAX: usize = 10_000;
@@ -61,5 +61,7 @@ pub(crate) async fn put(request: &Request, group: &str) -> ApiResult<Response> {
     let mut session = request.session().await?;
     group_offsets::commit(&mut session.client, check_group(group)?, &wanted).await?;
     session.give_back();
-    reply(&json!({ "offsets": offsets }))
+    let repeated = "a partition is repeated, and only its last offset is committed";
+    let warnings = Vec::from_iter((wanted.len() < offsets.len()).then(|| repeated.to_owned()));
+    reply(&with_warnings(json!({ "offsets": offsets }), warnings))
 }

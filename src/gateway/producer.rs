@@ -41,7 +41,7 @@ pub(crate) struct OutgoingRecord {
 
 impl OutgoingRecord {
     /// Returns an upper bound on the record's size in a batch.
-    fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self.headers.iter().flat_map(|it| it.iter());
         32 + size(&self.key)
@@ -70,6 +70,10 @@ impl OutgoingRecords {
         }
         self.records.push(record);
         Ok(())
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &OutgoingRecord> {
+        self.records.iter()
     }
 
     pub(crate) fn len(&self) -> usize {

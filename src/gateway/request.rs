@@ -1,6 +1,6 @@
 //! An authenticated request, as the handlers see it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,14 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use ottla_base::clock::Clock;
 use ottla_client::{Client, Connection};
+use ottla_input::json::syntax_error;
+use ottla_input::notes::Notes;
 use ottla_state::metadata::names::check_name;
 use ottla_web::auth::Authorization;
 use ottla_web::body::{BodyLimits, Reservation};
-use ottla_web::target::Target;
+use ottla_web::target::{PARAMETERS_MAX, Target};
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::error::{ApiError, ApiResult};
@@ -57,8 +60,23 @@ pub(crate) fn json_response(body: impl Into<Bytes>) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body.into()).into_response()
 }
 
-pub(crate) fn reply(value: &serde_json::Value) -> ApiResult<Response> {
+pub(crate) fn reply(value: &Value) -> ApiResult<Response> {
     Ok(json_response(value.to_string()))
+}
+
+/// Adds `warnings` to a response only if there are any, because some clients reject unknown fields.
+pub(crate) fn with_warnings(mut response: Value, warnings: Vec<String>) -> Value {
+    if !warnings.is_empty() {
+        response["warnings"] = warnings.into();
+    }
+    response
+}
+
+pub(crate) fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8], code: u32) -> ApiResult<T> {
+    serde_json::from_slice(body).map_err(|error| {
+        let why = syntax_error(body, &error);
+        ApiError::new(code, format!("The request body is not valid: {why}."))
+    })
 }
 
 pub(crate) fn check_topic(name: &str) -> ApiResult<&str> {
@@ -88,6 +106,11 @@ impl Request {
 
     /// Rejects unknown query parameters, because a misspelled one would be ignored silently.
     pub(crate) fn accept_parameters(&self, known: &[&str]) -> ApiResult<()> {
+        if self.target.is_truncated {
+            return Err(ApiError::bad_request(format!(
+                "A request may have {PARAMETERS_MAX} parameters. Send longer lists in the body."
+            )));
+        }
         let Some(name) = self.target.names().find(|it| !known.contains(it)) else {
             return Ok(());
         };
@@ -99,6 +122,20 @@ impl Request {
         Err(ApiError::bad_request(format!(
             "Unknown parameter {name:?}. This request accepts: {known}."
         )))
+    }
+
+    /// Warns about each parameter that is repeated with another value, unless it is one of `lists`.
+    pub(crate) fn note_repeated_parameters(&self, lists: &[&str]) -> Notes {
+        let mut notes = Notes::default();
+        for name in BTreeSet::from_iter(self.target.names().filter(|it| !lists.contains(it))) {
+            let first = self.target.get(name);
+            if self.target.all(name).any(|it| Some(it) != first) {
+                notes.add(&format!(
+                    "the parameter {name} is repeated, and only its first value is used"
+                ));
+            }
+        }
+        notes
     }
 
     pub(crate) fn number<T: TryFrom<i64>>(
@@ -149,8 +186,6 @@ impl Request {
     }
 
     pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self, code: u32) -> ApiResult<T> {
-        serde_json::from_slice(&self.body).map_err(|error| {
-            ApiError::new(code, format!("The request body is not valid: {error}."))
-        })
+        parse_body(&self.body, code)
     }
 }

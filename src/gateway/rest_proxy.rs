@@ -4,20 +4,24 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use ottla_admin::registry::{self, RegisteredSchema, escape};
-use ottla_admin::serdes::{Encoder, SchemaChoice};
+use ottla_admin::serdes::{Encoder, Part, SchemaChoice};
 use ottla_client::OffsetSpec;
+use ottla_input::Converter;
+use ottla_input::json::{members, problem};
+use ottla_input::notes::Notes;
+use ottla_input::options::{Frontend, Options};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponsePartition;
-use ottla_schema::Input;
+use ottla_schema::JsonEncoding;
 use ottla_web::body::media_type;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
+use crate::convert::{IMPLICIT_TOMBSTONE, decode_base64, encode, refusal, take_turns};
 use crate::error::{ApiError, ApiResult, INVALID, INVALID_SCHEMA, PARTITION_NOT_FOUND};
-use crate::produce::{YIELD_EVERY, at, decode_base64, encode, parse_tree};
 use crate::producer::{self, OutgoingRecord, OutgoingRecords};
-use crate::request::{Request, check_topic};
+use crate::request::{Request, check_topic, with_warnings};
 use crate::topics;
 
 const KEY_SCHEMA_MISSING: u32 = 42201;
@@ -143,13 +147,87 @@ struct ProduceBody<'a> {
     records: Vec<&'a RawValue>,
 }
 
-#[derive(Deserialize)]
+impl ProduceBody<'_> {
+    /// Reports the fields and parameters that have no effect.
+    fn unused(&self, request: &Request, format: Embedded) -> ApiResult<Notes> {
+        const FIELDS: [&str; 5] = [
+            "key_schema",
+            "key_schema_id",
+            "value_schema",
+            "value_schema_id",
+            "records",
+        ];
+        if request.flag("dry_run")? {
+            return Err(ApiError::bad_request(
+                "Only /v1/topics/TOPIC/records has the parameter dry_run. Nothing was written.",
+            ));
+        }
+        let mut notes = Notes::default();
+        for name in request.target.names() {
+            notes.add(&format!("the parameter `{name}` has no effect"));
+        }
+        members(&request.body, |name, _| {
+            if !FIELDS.contains(&name) {
+                notes.add(&format!("the field `{name:.100}` has no effect"));
+            }
+        })
+        .map_err(|why| ApiError::new(INVALID, format!("The request body is not valid: {why}.")))?;
+
+        let schemas = [
+            ("key", &self.key_schema, self.key_schema_id),
+            ("value", &self.value_schema, self.value_schema_id),
+        ];
+        for (part, text, id) in schemas {
+            match (format, text, id) {
+                (Embedded::Schema(_), Some(_), Some(_)) => notes.add(&format!("{part}_schema_id overrides {part}_schema")),
+                (Embedded::Schema(_), ..) | (_, None, None) => {}
+                _ => notes.add(&format!(
+                    "{part}_schema and {part}_schema_id have no effect unless the Content-Type names avro, jsonschema or protobuf"
+                )),
+            }
+        }
+        Ok(notes)
+    }
+}
+
+/// A record, with its key and value as JSON text.
 struct RecordBody<'a> {
-    #[serde(borrow)]
-    key: Option<&'a RawValue>,
-    #[serde(borrow)]
-    value: Option<&'a RawValue>,
+    key: Option<&'a str>,
+    value: Option<&'a str>,
     partition: Option<i32>,
+}
+
+impl<'a> RecordBody<'a> {
+    fn parse(text: &'a str, notes: &mut Notes) -> Result<Self, String> {
+        const FIELDS: [&str; 3] = ["key", "value", "partition"];
+        let (mut known, mut unknown, mut repeated) = ([None; 3], None, None);
+        members(text.as_bytes(), |name, json| {
+            let Some(at) = FIELDS.iter().position(|it| *it == name) else {
+                notes.add(&format!("the field `{name:.100}` is not stored: this API has only key, value and partition"));
+                unknown = Some(name.to_owned());
+                return;
+            };
+            repeated = known[at].replace(json).map(|_| FIELDS[at]).or(repeated);
+        })?;
+        let [key, value, partition] = known;
+        match (repeated, value, unknown) {
+            (Some(name), ..) => return Err(format!("duplicate field `{name}`")),
+            // A misspelled value would delete its key from a compacted topic.
+            (_, None, Some(name)) => {
+                return Err(format!(
+                    "it has the unknown field `{name:.100}`, but no `value` (null is a tombstone)"
+                ));
+            }
+            (_, None, None) => notes.add(IMPLICIT_TOMBSTONE),
+            _ => {}
+        }
+        Ok(Self {
+            key: key.filter(|it| *it != "null"),
+            value: value.filter(|it| *it != "null"),
+            partition: serde_json::from_str(partition.unwrap_or("null"))
+                .map_err(|error| format!("{}, in `partition`", problem(&error)))?,
+        })
+    }
 }
 
 /// Returns the encoder for a request's keys or values. A schema that comes as text is registered.
@@ -190,21 +268,20 @@ async fn encoder(
     Ok(Some(encoder))
 }
 
-fn convert(
+async fn convert(
     request: &Request,
     format: Embedded,
-    (part, encoder): (&str, Option<&Encoder>),
-    json: Option<&RawValue>,
+    converter: &mut Converter,
+    (part, json): (Part, Option<&str>),
 ) -> ApiResult<Option<Bytes>> {
-    let Some(json) = json.map(RawValue::get) else {
+    let Some(json) = json else {
         return Ok(None);
     };
-    Ok(Some(match (format, encoder) {
-        (Embedded::Schema(_), Some(encoder)) => {
-            encode(encoder, part, &parse_tree(json)?, Input::Json)?
-        }
+    let (name, text) = (part.name(), request.body.slice_ref(json.as_bytes()));
+    Ok(Some(match (format, converter.encoder(part)) {
+        (Embedded::Schema(_), Some(_)) => encode(request, converter, part, text).await?,
         (Embedded::Schema(_), None) => {
-            let code = if part == "key" {
+            let code = if part == Part::Key {
                 KEY_SCHEMA_MISSING
             } else {
                 VALUE_SCHEMA_MISSING
@@ -212,21 +289,52 @@ fn convert(
             return Err(ApiError::new(
                 code,
                 format!(
-                    "it has a {part}, but the request has neither {part}_schema nor {part}_schema_id"
+                    "it has a {name}, but the request has neither {name}_schema nor {name}_schema_id"
                 ),
             ));
         }
-        (Embedded::Json, _) => request.body.slice_ref(json.as_bytes()),
-        (Embedded::Unnamed, _) if !json.starts_with('"') => request.body.slice_ref(json.as_bytes()),
+        (Embedded::Json, _) => text,
+        (Embedded::Unnamed, _) if !json.starts_with('"') => text,
         (Embedded::Binary | Embedded::Unnamed, _) => {
             let bytes = serde_json::from_str::<String>(json)
                 .ok()
                 .and_then(|it| decode_base64(&it).ok());
             bytes.ok_or_else(|| {
-                ApiError::new(INVALID, format!("the {part} must be a base64 string"))
+                ApiError::new(INVALID, format!("the {name} must be a base64 string"))
             })?
         }
     }))
+}
+
+async fn convert_all(
+    request: &Request,
+    format: Embedded,
+    converter: &mut Converter,
+    partition: Option<i32>,
+    texts: &[&RawValue],
+) -> ApiResult<OutgoingRecords> {
+    let mut records = OutgoingRecords::default();
+    for (index, text) in (0..).zip(texts) {
+        converter.notes.place = Some(("record", index));
+        let record = RecordBody::parse(text.get(), &mut converter.notes)
+            .map_err(|why| ApiError::new(INVALID, why))?;
+        if partition
+            .zip(record.partition)
+            .is_some_and(|(path, own)| path != own)
+        {
+            converter
+                .notes
+                .add("the partition in the path overrides its own");
+        }
+        records.push(OutgoingRecord {
+            partition: partition.or(record.partition),
+            key: convert(request, format, converter, (Part::Key, record.key)).await?,
+            value: convert(request, format, converter, (Part::Value, record.value)).await?,
+            ..OutgoingRecord::default()
+        })?;
+        take_turns(index).await;
+    }
+    Ok(records)
 }
 
 pub(crate) async fn produce(
@@ -245,6 +353,7 @@ pub(crate) async fn produce(
         return Err(ApiError::new(INVALID, "The request has no records."));
     }
     check_topic(topic)?;
+    let notes = body.unused(request, format)?;
     let keys = encoder(
         request,
         &format!("{topic}-key"),
@@ -260,28 +369,24 @@ pub(crate) async fn produce(
     )
     .await?;
 
-    let mut records = OutgoingRecords::default();
-    for (index, text) in body.records.iter().enumerate() {
-        let mut push = || {
-            let record: RecordBody<'_> = serde_json::from_str(text.get())
-                .map_err(|error| ApiError::new(INVALID, error.to_string()))?;
-            records.push(OutgoingRecord {
-                partition: partition.or(record.partition),
-                key: convert(request, format, ("key", keys.as_ref()), record.key)?,
-                value: convert(request, format, ("value", values.as_ref()), record.value)?,
-                ..OutgoingRecord::default()
-            })
-        };
-        push().map_err(|error| at("Record", index, &error))?;
-        if index % YIELD_EVERY == YIELD_EVERY - 1 {
-            tokio::task::yield_now().await;
-        }
-    }
+    let [key_id, value_id] = [&keys, &values].map(|it| it.as_ref().map(|it| it.id));
+    let options = Options {
+        frontend: Frontend::RestProxy,
+        json: JsonEncoding::Avro,
+        ..Options::default()
+    };
+    let mut converter = Converter::new(options, keys, values);
+    converter.notes = notes;
+    let records = convert_all(request, format, &mut converter, partition, &body.records).await;
+    let records = records.map_err(|error| refusal(&mut converter, &error))?;
+    let warnings = converter.finish();
+    // The schemas count against the budget that the broker needs to validate these records.
+    drop(converter);
 
     let (written, outcome) = producer::write(request, topic, true, &records).await;
     let failure = outcome.as_ref().err();
     if let Some(error) = failure.filter(|_| written.is_empty()) {
-        return Err(error.clone());
+        return Err(error.clone().with_warnings(warnings));
     }
     // Each record repeats the code, but only the response's own message gives the reason.
     let code = failure.map(|it| {
@@ -303,9 +408,12 @@ pub(crate) async fn produce(
     }
     // Shippers look only at the status, so it is 200 only if every record is durable.
     match outcome {
-        Ok(()) => reply(
-            &json!({ "offsets": offsets, "key_schema_id": keys.map(|it| it.id), "value_schema_id": values.map(|it| it.id) }),
-        ),
-        Err(error) => Err(error.with("offsets", offsets.into())),
+        Ok(()) => reply(&with_warnings(
+            json!({ "offsets": offsets, "key_schema_id": key_id, "value_schema_id": value_id }),
+            warnings,
+        )),
+        Err(error) => Err(error
+            .with_warnings(warnings)
+            .with("offsets", offsets.into())),
     }
 }

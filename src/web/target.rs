@@ -5,13 +5,15 @@ use std::str::FromStr;
 use percent_encoding::percent_decode_str;
 
 /// The maximum number of query parameters that are read.
-const PARAMETERS_MAX: usize = 100;
+pub const PARAMETERS_MAX: usize = 100;
 
 /// A decoded path and query.
 #[derive(Clone, Debug, Default)]
 pub struct Target {
     /// The path segments. Empty ones are left out.
     pub segments: Vec<String>,
+    /// Whether the query has more than [`PARAMETERS_MAX`] parameters.
+    pub is_truncated: bool,
     parameters: Vec<(String, String)>,
 }
 
@@ -22,10 +24,11 @@ impl Target {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let decode = |segment| Some(percent_decode_str(segment).decode_utf8().ok()?.into_owned());
         let segments = path.split('/').filter(|it| !it.is_empty()).map(decode);
-        let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
+        let mut parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
         Some(Self {
             segments: segments.collect::<Option<_>>()?,
-            parameters: parameters.take(PARAMETERS_MAX).collect(),
+            parameters: parameters.by_ref().take(PARAMETERS_MAX).collect(),
+            is_truncated: parameters.next().is_some(),
         })
     }
 

@@ -2,6 +2,8 @@
 
 mod bad_input;
 mod client;
+mod decoding;
+mod gateway_fields;
 mod gateway_produce;
 mod gateway_queues;
 mod gateway_read;
@@ -14,4 +16,5 @@ mod registry_formats;
 mod registry_settings;
 mod released;
 mod rest_proxy;
+mod tables;
 mod validation;

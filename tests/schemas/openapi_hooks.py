@@ -17,6 +17,9 @@ TOPICS = ("orders", "orders", "openapi.empty", "openapi.missing")
 QUEUE, CONSUMER_GROUP = "workers", "openapi.consumers"
 SETTLEMENTS = ("acknowledge", "release", "reject", "renew")
 STARTS = ("from", "offset", "time")
+# Each of these is refused with most bodies or values.
+INPUT_OPTIONS = ("columns", "skip_lines", "trim", "null", "encoding")
+SCHEMA_OPTIONS = ("decimal_comma", "date_format", "time_counts", "json_encoding", "key_schema_version")
 WAIT_MS_MAX = 60_000
 REQUESTS = itertools.count()
 
@@ -61,6 +64,8 @@ def make_plausible(case: schemathesis.Case, operation: str) -> None:
     query = case.query or {}
     for name in [it for it in STARTS if it in query][1:]:
         del query[name]
+    for name in INPUT_OPTIONS + SCHEMA_OPTIONS:
+        query.pop(name, None)
     for name in {"schema", "key_schema"} & set(query):
         query[name] = "openapi-value"
     if "schema_version" in query:

@@ -15,7 +15,7 @@ use super::receipt::{Receipt, new_holder};
 use crate::dispatcher::BUDGET_BYTES;
 use crate::error::{ApiError, ApiResult, KAFKA_ERROR, UNAVAILABLE};
 use crate::pool::{Lease, Pooled};
-use crate::render::{self, Decoder};
+use crate::render::{self, Decoder, Decoding};
 use crate::request::{Request, check_group, check_topic, json_response};
 use crate::topics;
 
@@ -30,11 +30,16 @@ impl Pooled for ShareConsumer {
 }
 
 pub(crate) async fn receive(request: &Request, group: &str, topic: &str) -> ApiResult<Response> {
-    request.accept_parameters(&["limit", "wait_ms", "decode"])?;
+    request.accept_parameters(&["limit", "wait_ms", "decode", "exact"])?;
     let limit = request.number("limit", 1..=LIMIT_MAX)?.unwrap_or(1);
+    let mut notes = request.note_repeated_parameters(&[]);
+    if !matches!(request.body.trim_ascii(), b"" | b"{}") {
+        notes.add("the body has no effect: pass options such as limit and wait_ms as parameters");
+    }
     let responder = Responder {
+        warnings: notes.finish(),
         topic: topic.to_owned(),
-        decodes: request.flag("decode")?,
+        decoding: Decoding::of(request)?,
         limits: Arc::clone(&request.limits),
     };
     let deadline = Instant::now() + request.wait()?;
@@ -85,8 +90,9 @@ pub(crate) async fn receive(request: &Request, group: &str, topic: &str) -> ApiR
 
 /// Builds the response to one request.
 struct Responder {
+    warnings: Vec<String>,
     topic: String,
-    decodes: bool,
+    decoding: Option<Decoding>,
     limits: Arc<BodyLimits>,
 }
 
@@ -100,7 +106,11 @@ impl Responder {
         respond: oneshot::Sender<ApiResult<Bytes>>,
     ) -> &'a [AcquiredRecord] {
         let lock_ms = consumer.lock_duration().as_millis();
-        let mut out = format!(r#"{{"lock_ms":{lock_ms},"records":["#);
+        let mut out = format!(r#"{{"lock_ms":{lock_ms},"#);
+        if !self.warnings.is_empty() {
+            let _ = write!(out, r#""warnings":{},"#, serde_json::json!(self.warnings));
+        }
+        out.push_str(r#""records":["#);
         let (mut reservation, mut count, began) = (Reservation::default(), 0, Instant::now());
         for record in records {
             let length = out.len();
@@ -153,19 +163,14 @@ impl Responder {
         let _ = write!(out, r#"{{"receipt":"{receipt}","deliveries":{deliveries},"#);
 
         let schemas = Arc::clone(&consumer.schemas);
-        let decoder = Decoder {
+        let decoder = self.decoding.map(|decoding| Decoder {
             client: consumer.client(),
             schemas: &schemas,
             topic,
+            decoding,
             began,
-        };
-        render::members(
-            out,
-            partition,
-            &acquired.record,
-            self.decodes.then_some(decoder),
-        )
-        .await?;
+        });
+        render::members(out, partition, &acquired.record, decoder).await?;
         out.push('}');
         Ok(())
     }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::receipt::Receipt;
 use crate::error::{ApiError, ApiResult, BAD_REQUEST, CONFLICT};
 use crate::pool::KAFKA_TIMEOUT;
-use crate::request::{Request, Session, check_group, reply};
+use crate::request::{Request, Session, check_group, reply, with_warnings};
 
 const RECEIPTS_MAX: usize = 1_000;
 const DELAY_MS_MAX: i64 = 366 * 24 * 3_600_000;
@@ -25,6 +25,8 @@ struct SettleBody {
     receipts: Vec<String>,
     delay_ms: Option<i64>,
     reason: Option<String>,
+    #[serde(skip)]
+    warnings: Vec<String>,
 }
 
 impl SettleBody {
@@ -47,6 +49,16 @@ impl SettleBody {
         };
         body.receipts
             .extend(request.target.all("receipt").map(str::to_owned));
+        let mut notes = request.note_repeated_parameters(&["receipt"]);
+        for (name, is_in_body) in [
+            ("delay_ms", body.delay_ms.is_some()),
+            ("reason", body.reason.is_some()),
+        ] {
+            if is_in_body && request.target.get(name).is_some() {
+                notes.add(&format!("the parameter {name} overrides the field {name}"));
+            }
+        }
+        body.warnings = notes.finish();
         body.delay_ms = request
             .number("delay_ms", 0..=DELAY_MS_MAX)?
             .or(body.delay_ms);
@@ -136,7 +148,7 @@ pub(crate) async fn settle(
             outcomes.insert(*receipt, outcome(&result, index, batch.len()));
         }
     }
-    respond(&receipts, &outcomes)
+    respond(&receipts, &outcomes, body.warnings)
 }
 
 /// Returns the [`delivery_outcome`] of one of a request's `count` deliveries.
@@ -172,6 +184,7 @@ fn not_held() -> ApiError {
 fn respond<'a>(
     receipts: &[Receipt<'a>],
     outcomes: &BTreeMap<Receipt<'a>, ApiResult<i8>>,
+    warnings: Vec<String>,
 ) -> ApiResult<Response> {
     let result = |receipt: &Receipt<'a>| {
         let (name, mut result) = match &outcomes[receipt] {
@@ -191,7 +204,10 @@ fn respond<'a>(
     let failed: Vec<_> = failed.map(|it| it.0.to_string()).collect();
     let count = receipts.len() - failed.len();
     if failed.is_empty() {
-        return reply(&json!({ "count": count, "results": results }));
+        return reply(&with_warnings(
+            json!({ "count": count, "results": results }),
+            warnings,
+        ));
     }
 
     // A server error takes precedence, because it tells the worker to try again.
@@ -199,6 +215,7 @@ fn respond<'a>(
     let error = errors.max_by_key(|it| it.status()).cloned();
     Err(error
         .unwrap_or_else(not_held)
+        .with_warnings(warnings)
         .with("count", count.into())
         .with("failed", failed.into())
         .with("results", results))
