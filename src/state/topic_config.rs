@@ -14,7 +14,11 @@ pub mod tiering;
 use std::collections::BTreeMap;
 
 use ottla_protocol::batch::BATCH_BYTES_MAX;
-pub use schema_rules::{SchemaRule, SchemaRules, SubjectStrategy, is_schema_config};
+pub(crate) use schema_rules::LOGICAL_VALIDATION;
+pub use schema_rules::{
+    SchemaRule, SchemaRules, SubjectStrategy, is_schema_config, schema_context,
+    validates_logical_types,
+};
 pub use table::DEFINITIONS;
 pub use tiering::Tiering;
 

@@ -6,7 +6,7 @@ use super::cluster_version::ClusterVersion;
 use super::error::{ControllerError, ErrorKind};
 use super::state::ClusterMetadata;
 use crate::schemas::SchemaStore;
-use crate::topic_config::{Values, is_schema_config};
+use crate::topic_config::{LOGICAL_VALIDATION, Values, is_schema_config};
 
 impl ClusterMetadata {
     /// Returns the schema registry. Clone it to work with it after releasing the lock.
@@ -47,7 +47,12 @@ impl ClusterMetadata {
         if !values.keys().any(|name| is_schema_config(name)) {
             return Ok(());
         }
-        self.check_schemas_enabled()
-            .map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))
+        let enabled = match values.contains_key(LOGICAL_VALIDATION) {
+            true => self
+                .level
+                .require(ClusterVersion::SCHEMA_EXTENSIONS, LOGICAL_VALIDATION),
+            false => self.check_schemas_enabled(),
+        };
+        enabled.map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))
     }
 }

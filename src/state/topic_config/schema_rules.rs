@@ -1,5 +1,10 @@
 //! The topic configs that turn on schema validation.
 
+use std::collections::BTreeMap;
+
+pub(crate) const LOGICAL_VALIDATION: &str = "ottla.schema.logical.type.validation";
+const CONTEXT_NAME: &str = "confluent.schema.validation.context.name";
+
 /// How the subject of a record's key or value is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubjectStrategy {
@@ -38,9 +43,34 @@ pub fn is_schema_config(name: &str) -> bool {
         "confluent.",
         "redpanda.",
         "ottla.key.schema.",
+        "ottla.schema.",
         "ottla.value.schema.",
     ];
     prefixes.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Returns whether payload validation checks Avro's logical types, given a topic's overrides.
+#[must_use]
+pub fn validates_logical_types(topic: &BTreeMap<String, String>) -> bool {
+    let value = topic.get(LOGICAL_VALIDATION);
+    value.is_none_or(|it| it.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Returns the context that a topic's overrides name, and whether its keys or values are validated
+/// in it.
+#[must_use]
+pub fn schema_context(topic: &BTreeMap<String, String>, is_key: bool) -> Option<(String, bool)> {
+    let context = context_named(topic.get(CONTEXT_NAME)?.trim());
+    let rules = SchemaRules::resolve(|name| topic.get(name).map_or("", |it| it.trim()));
+    let rule = rules.and_then(|it| if is_key { it.key } else { it.value });
+    Some((context, rule.is_some()))
+}
+
+fn context_named(name: &str) -> String {
+    match name {
+        "default" => ".".to_owned(),
+        name => format!(".{}", name.trim_start_matches('.')),
+    }
 }
 
 impl SchemaRules {
@@ -70,14 +100,10 @@ impl SchemaRules {
             })
         };
         let (key, value) = (rule("key"), rule("value"));
-        let context = match text("confluent.schema.validation.context.name") {
-            "default" => "",
-            name => name.trim_start_matches('.'),
-        };
         (key.is_some() || value.is_some()).then(|| Self {
             key,
             value,
-            context: format!(".{context}"),
+            context: context_named(text(CONTEXT_NAME)),
         })
     }
 }

@@ -328,6 +328,14 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "Whether retention.ms keeps the records that a share group has not finished. \
               retention.bytes still applies.",
     },
+    Definition {
+        default: "true",
+        ..schema_flag(
+            "ottla.schema.logical.type.validation",
+            "Whether payload validation also checks the values of Avro's logical types, such as \
+             UUIDs, times of day and the precision of decimals.",
+        )
+    },
     schema_flag(
         "ottla.value.schema.payload.validation",
         "Whether each value must name a schema of its subject and decode under it.",

@@ -625,6 +625,7 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     differs("durability-config", "*[confluent.*]*", "absent", "*"),
     differs("durability-config", "*[redpanda.*]*", "absent", "*"),
+    differs("durability-config", "*[ottla.schema.*]*", "absent", "*"),
     differs(
         "durability-config",
         "*[ottla.*.schema.payload.validation]*",
