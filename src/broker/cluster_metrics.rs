@@ -25,6 +25,7 @@ pub(super) struct ClusterMetricsCollector {
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) partitions: ScanCache<ClusterStats>,
+    pub(super) schema_memory: ottla_budget::MemoryBudget,
 }
 
 impl ClusterMetricsCollector {
@@ -33,6 +34,9 @@ impl ClusterMetricsCollector {
         let node = &self.node;
         let shards = node.peers().shard_busy_times();
         self.metrics.contention.update(shards);
+        let (usage, shown) = (self.schema_memory.usage(), &self.metrics.schema_memory);
+        shown.show_use(usage.cached_bytes, usage.reserved_bytes);
+        shown.show_refusals(usage.busy_refusals, usage.size_refusals);
         let (brokers, topics, partitions) = self.controller.read(|controller| {
             let brokers: Vec<BrokerId> = controller.brokers().map(|(id, _)| id).collect();
             (

@@ -159,8 +159,10 @@ impl BrokerComponents {
             settings: archive_settings(config, tuning),
             shared: Shared::new(env.seed.rotate_left(31)),
         });
+        let schema_bytes = usize::try_from(config.limits.schema_memory_bytes).unwrap_or(usize::MAX);
         let partitions = Partitions {
             archive,
+            schema_memory: ottla_budget::MemoryBudget::new(schema_bytes),
             queues,
             transactions: Transactions::new(
                 &coordinators,

@@ -121,6 +121,7 @@ impl HealthProbe {
             replicas: Arc::clone(replicas),
             metrics: Arc::clone(metrics),
             partitions: ottla_server::scan_cache::ScanCache::default(),
+            schema_memory: partitions.schema_memory.clone(),
         };
         let groups = GroupMetricsCollector::of(partitions);
         let transactions = TransactionMetricsCollector {

@@ -316,6 +316,9 @@ pub struct Limits {
     /// The memory budget for in-flight requests across all connections, in bytes. When it is
     /// exhausted, only one request at a time may exceed it.
     pub in_flight_bytes: u64,
+    /// The memory budget for parsed schemas and for validating, decoding and encoding records, in
+    /// bytes.
+    pub schema_memory_bytes: u64,
     /// The maximum size of the records in one Fetch response, in bytes, regardless of the client's
     /// limit. A response may always contain one batch.
     pub fetch_bytes: u32,
@@ -483,6 +486,7 @@ impl Default for Limits {
             connections: 10_000,
             request_bytes: 100 << 20,
             in_flight_bytes: 256 << 20,
+            schema_memory_bytes: 384 << 20,
             fetch_bytes: 55 << 20,
             fetch_sessions: 1_000,
             idle_seconds: 600,
@@ -534,9 +538,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 69 general keys, 36
+/// A cap on the number of keys, to keep the configuration manageable: 70 general keys, 36
 /// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 69 + 36 + 17;
+const KEYS_MAX: usize = 70 + 36 + 17;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -783,6 +787,10 @@ const KEYS: &[Key] = &[
     key("limits", "in_flight_bytes", |c, v| {
         v.number(1 << 20, 1 << 50)
             .map(|n| c.limits.in_flight_bytes = n)
+    }),
+    key("limits", "schema_memory_bytes", |c, v| {
+        v.number(16 << 20, 1 << 40)
+            .map(|n| c.limits.schema_memory_bytes = n)
     }),
     key("limits", "fetch_bytes", |c, v| {
         v.number(1 << 10, FRAME_BYTES_MAX / 2)

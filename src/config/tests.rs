@@ -122,6 +122,7 @@ threads = 43
 connections = 11
 request_bytes = 2000000
 in_flight_bytes = 3000000
+schema_memory_bytes = 30000000
 fetch_bytes = 4000000
 fetch_sessions = 0
 idle_seconds = 12

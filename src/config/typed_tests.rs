@@ -67,6 +67,7 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("limits.connections", false, false),
     ("limits.request_bytes", false, false),
     ("limits.in_flight_bytes", false, false),
+    ("limits.schema_memory_bytes", false, false),
     ("limits.fetch_bytes", false, false),
     ("limits.fetch_sessions", true, false),
     ("limits.idle_seconds", false, false),

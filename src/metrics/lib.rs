@@ -19,6 +19,7 @@ mod queues;
 mod racks;
 pub mod report;
 mod resources;
+mod schema_memory;
 mod security;
 mod storage;
 mod topics;
@@ -49,6 +50,7 @@ use prometheus_client::registry::{Registry, Unit};
 pub use queues::{QueueOutcomeStats, QueueStats, QueueStatsByName};
 pub use racks::RackMetrics;
 pub use resources::{DiskStats, MetricsOrigin, ProcessStats};
+pub use schema_memory::SchemaMemoryMetrics;
 pub use security::SecurityMetrics;
 pub use storage::{BackupStats, StorageStats};
 pub use topics::{TopicStats, TopicTraffic};
@@ -188,6 +190,8 @@ pub struct Metrics {
     pub racks: RackMetrics,
     /// The metrics of the write-ahead log's files.
     pub wal: WalMetrics,
+    /// The memory budget for schemas.
+    pub schema_memory: SchemaMemoryMetrics,
     /// The time spent waiting for locks and running shards.
     #[doc(hidden)]
     pub contention: ContentionMetrics,
@@ -343,6 +347,7 @@ impl Metrics {
             compaction: CompactionMetrics::register(&mut registry),
             http: HttpMetrics::register(&mut registry),
             wal: WalMetrics::register(&mut registry),
+            schema_memory: SchemaMemoryMetrics::register(&mut registry),
             contention: ContentionMetrics::register(&mut registry),
             racks: RackMetrics::register(&mut registry),
             health: HealthMetrics::register(&mut registry),

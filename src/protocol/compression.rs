@@ -207,6 +207,46 @@ impl std::fmt::Display for Compression {
     }
 }
 
+/// Returns the memory that the reader from [`Compression::unpack`] allocates for `packed`. The frame
+/// headers determine it, however little data follows them.
+#[must_use]
+pub fn decoder_bytes(codec: Compression, packed: &[u8]) -> usize {
+    const GZIP_BYTES: usize = 64 << 10;
+    const ZSTD_CONTEXT_BYTES: usize = 512 << 10;
+    match codec {
+        Compression::None => 0,
+        Compression::Gzip => GZIP_BYTES,
+        Compression::Snappy => {
+            let mut blocks = SnappyBlocks::new(packed, 0);
+            let next = || blocks.take_block().ok().filter(|it| !it.is_empty());
+            let lengths = std::iter::from_fn(next).flat_map(snap::raw::decompress_len);
+            lengths.max().unwrap_or(0)
+        }
+        // One block of input and up to three of output. Clients write a single frame.
+        Compression::Lz4 => packed.get(5).map_or(0, |it| 4 << (8 + 2 * (it >> 4 & 7))),
+        Compression::Zstd => ZSTD_CONTEXT_BYTES + zstd_window_bytes(packed),
+    }
+}
+
+/// Returns the largest window among zstd frames (RFC 8878, section 3.1.1.1.2).
+fn zstd_window_bytes(mut frames: &[u8]) -> usize {
+    use zstd::zstd_safe::{find_frame_compressed_size, get_frame_content_size};
+    const SINGLE_SEGMENT: u8 = 0x20;
+    let mut largest = 0;
+    while let [_, _, _, _, flags, descriptor, ..] = *frames
+        && let Ok(content) = get_frame_content_size(frames)
+    {
+        let window = match flags & SINGLE_SEGMENT {
+            0 => u64::from(8 + (descriptor & 7)) << (7 + (descriptor >> 3)),
+            _ => u64::MAX,
+        };
+        largest = largest.max(window.min(content.unwrap_or(u64::MAX)));
+        let length = find_frame_compressed_size(frames).unwrap_or(usize::MAX);
+        frames = frames.get(length..).unwrap_or_default();
+    }
+    usize::try_from(largest.min(1 << ZSTD_WINDOW_LOG_MAX)).unwrap_or(usize::MAX)
+}
+
 fn compress_lz4(plain: &[u8]) -> Vec<u8> {
     use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
     // The Java client rejects linked blocks.
@@ -477,6 +517,27 @@ mod tests {
             Compression::Gzip.compress_at(Some(-1), &plain),
             Compression::Gzip.compress(&plain)
         );
+    }
+
+    #[test]
+    fn a_decoders_memory_follows_from_the_frame_headers() {
+        let plain = vec![7; 3 << 20];
+        let empty_with_large_window = [0x28, 0xb5, 0x2f, 0xfd, 0, 17 << 3, 1, 0, 0];
+        let two_frames = [
+            &Compression::Zstd.compress(b"a")[..],
+            &empty_with_large_window,
+        ]
+        .concat();
+        let raw_snappy = snap::raw::Encoder::new().compress_vec(&plain).unwrap();
+        for (codec, packed, mib) in [
+            (Compression::Zstd, Compression::Zstd.compress(&plain), 2),
+            (Compression::Zstd, two_frames, 128),
+            (Compression::Snappy, Compression::Snappy.compress(&plain), 0),
+            (Compression::Snappy, raw_snappy, 3),
+            (Compression::Lz4, Compression::Lz4.compress(&plain), 0),
+        ] {
+            assert_eq!(decoder_bytes(codec, &packed) >> 20, mib, "{codec}");
+        }
     }
 
     #[test]

@@ -370,7 +370,11 @@ fn get_bytes(body: &mut Bytes) -> Result<Option<Bytes>, RecordError> {
     }
 }
 
-pub(super) fn get_length(body: &mut impl Buf) -> Result<usize, RecordError> {
+/// Reads a length prefix.
+///
+/// # Errors
+/// Fails if it is incomplete or negative.
+pub fn get_length(body: &mut impl Buf) -> Result<usize, RecordError> {
     let length = get_varint(body)?;
     usize::try_from(length).map_err(|_| RecordError::Length(length))
 }

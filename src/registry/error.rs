@@ -1,5 +1,6 @@
 //! The registry's errors. The HTTP status is the first three digits of the code.
 
+use ottla_budget::Shortage;
 use ottla_schema::{InvalidSchema, TooComplex};
 
 pub(crate) const BAD_REQUEST: u32 = 400;
@@ -66,6 +67,17 @@ impl ApiError {
 impl From<InvalidSchema> for ApiError {
     fn from(error: InvalidSchema) -> Self {
         Self::new(INVALID_SCHEMA, format!("Invalid schema: {error}"))
+    }
+}
+
+impl From<Shortage> for ApiError {
+    fn from(shortage: Shortage) -> Self {
+        let code = if shortage.is_retriable() {
+            UNAVAILABLE
+        } else {
+            TOO_LARGE
+        };
+        Self::new(code, format!("Cannot parse the schema: {shortage}."))
     }
 }
 

@@ -4,22 +4,24 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_budget::{Reservation, WAIT_MAX};
 use ottla_controller::handle::ChangeError;
 use ottla_net::BoxFuture;
 use ottla_server::Context;
 use ottla_server::schemas::{RegistryApi, RegistryRequest, WorkQueue};
 use ottla_state::metadata::{ClusterMetadata, Record};
-use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify};
+use ottla_state::schemas::names::{context_of, qualify};
 use ottla_state::schemas::{REGISTRY_BYTES_MAX, SchemaChange, SchemaStore, StoredSchema};
 use ottla_web::target::Target;
 use tokio::sync::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::access::Caller;
 use crate::error::{
-    ApiError, ApiResult, BAD_REQUEST, INTERNAL, NOT_PERMITTED, TIMED_OUT, TOO_LARGE, UNAVAILABLE,
+    ApiError, ApiResult, INTERNAL, NOT_PERMITTED, TIMED_OUT, TOO_LARGE, UNAVAILABLE,
 };
-use crate::request::{Memo, Outcome, Request, is_context};
+use crate::request::{Memo, Outcome, Request, is_context, split_target};
+use crate::warnings::Warnings;
 use crate::wire::to_json;
 use crate::{queries, registration, routes};
 
@@ -28,6 +30,8 @@ pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
 const TARGET_BYTES_MAX: usize = 16 << 10;
 /// The size up to which a schema is returned without leaving the worker thread.
 const INLINE_BYTES_MAX: usize = 32 << 10;
+/// The size up to which a request keeps its parsed schema between attempts, outside the budget.
+const MEMO_BYTES_MAX: usize = 1 << 20;
 /// The time limit of a request, including its wait for other requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -98,8 +102,9 @@ impl Job {
                 .is_ok_and(|id| queries::context_with_id(store, &hint, id).is_none())
     }
 
-    fn request<'a>(&'a self, store: &'a SchemaStore) -> Request<'a> {
+    fn request<'a>(&'a self, store: &'a SchemaStore, memory: &'a Reservation) -> Request<'a> {
         Request {
+            memory,
             caller: &self.caller,
             store,
             target: &self.target,
@@ -108,17 +113,33 @@ impl Job {
         }
     }
 
-    fn attempt(&self, store: &SchemaStore, memo: &mut Memo) -> ApiResult<Outcome> {
-        routes::handle(
-            &self.request(store),
+    fn attempt(
+        &self,
+        store: &SchemaStore,
+        memo: &mut Memo,
+        memory: &Reservation,
+    ) -> ApiResult<Outcome> {
+        let outcome = routes::handle(
+            &self.request(store, memory),
             memo,
             &self.caller.request.method,
             &self.target.path(),
-        )
+        )?;
+        Ok(match outcome {
+            Outcome::Reply(body) => Outcome::Reply(self.with_warnings(body)),
+            Outcome::Change(change, body) => {
+                Outcome::Change(change, body.map(|it| self.with_warnings(it)))
+            }
+        })
+    }
+
+    fn with_warnings(&self, response: String) -> String {
+        let RegistryRequest { method, body, .. } = &self.caller.request;
+        Warnings::of(method, &self.target, body, response.as_bytes()).added_to(response)
     }
 
     /// Returns the response to a registration that has been committed.
-    fn confirm(&self, change: &SchemaChange) -> ApiResult<String> {
+    fn confirm(&self, change: &SchemaChange, memory: &Reservation) -> ApiResult<String> {
         let store = self.snapshot();
         if let SchemaChange::Registered {
             subject,
@@ -130,9 +151,9 @@ impl Job {
                 .version(subject, *version)
                 .filter(|it| it.schema.is_same(schema))
             && let Outcome::Reply(body) =
-                registration::registered(&self.request(&store), subject, stored)?
+                registration::registered(&self.request(&store, memory), subject, stored)?
         {
-            return Ok(body);
+            return Ok(self.with_warnings(body));
         }
         Err(ApiError::new(
             TIMED_OUT,
@@ -145,12 +166,38 @@ impl Job {
 type Attempt = (ApiResult<Outcome>, Arc<SchemaStore>, Memo);
 
 /// Returns the work of an attempt, which takes its snapshot when it runs.
-fn attempt(job: &Arc<Job>, mut memo: Memo) -> impl FnOnce() -> Attempt + Send + use<> {
-    let job = Arc::clone(job);
-    move || {
-        let store = job.snapshot();
-        (job.attempt(&store, &mut memo), store, memo)
+fn attempt(mut memo: Memo) -> impl FnMut(&Job, &Reservation) -> Attempt + Send {
+    move |job, memory| {
+        let (store, mut memo) = (job.snapshot(), std::mem::take(&mut memo));
+        let outcome = job.attempt(&store, &mut memo, memory);
+        memo.parsed.take_if(|it| it.memory_bytes() > MEMO_BYTES_MAX);
+        (outcome, store, memo)
     }
+}
+
+/// Runs `work` on a blocking thread. If it is short of memory, it leaves `queue` to wait for that.
+async fn run_blocking<T: Send + 'static>(
+    job: &Arc<Job>,
+    queue: Option<&WorkQueue>,
+    mut work: impl FnMut(&Job, &Reservation) -> T + Send + 'static,
+) -> ApiResult<T> {
+    let (budget, job) = (job.caller.context.schemas.budget(), Arc::clone(job));
+    let mut work = move |memory: &Reservation| work(&job, memory);
+    let memory = budget.blocking_reservation();
+    let first = move || (work(&memory), memory.is_short().then_some(work));
+    let finished = match queue {
+        Some(queue) => queue.run(first).await,
+        None => tokio::task::spawn_blocking(first).await.ok(),
+    };
+    let again = match finished.ok_or_else(failed)? {
+        (result, None) => return Ok(result),
+        (_, Some(again)) => again,
+    };
+    let deadline = Some(Instant::now() + WAIT_MAX);
+    budget
+        .run_blocking(deadline, again)
+        .await?
+        .ok_or_else(failed)
 }
 
 fn failed() -> ApiError {
@@ -208,19 +255,7 @@ impl Registry {
             );
             return Err(ApiError::new(413, why));
         }
-        let mut target = Target::parse(&request.target)
-            .ok_or_else(|| ApiError::new(BAD_REQUEST, "The path is not UTF-8."))?;
-        let mut context = DEFAULT_CONTEXT.to_owned();
-        if let ["contexts", name, _, ..] = target.path()[..] {
-            context += name.trim_matches(':').trim_start_matches('.');
-            target.segments.drain(..2);
-        }
-        if context.contains(':') {
-            return Err(ApiError::new(
-                BAD_REQUEST,
-                "A context's name cannot contain a colon.",
-            ));
-        }
+        let (context, target) = split_target(&request.target)?;
         Ok(Job {
             caller: Caller {
                 context: self.context.upgrade().ok_or_else(unavailable)?,
@@ -253,11 +288,8 @@ impl Registry {
         let (mut turn, mut memo) = (None, Memo::default());
         loop {
             // With the turn, only one attempt runs at a time, and the memo makes it cheap.
-            let attempted = match turn {
-                None => queue.run(attempt(&job, memo)).await,
-                Some(_) => tokio::task::spawn_blocking(attempt(&job, memo)).await.ok(),
-            };
-            let (outcome, store, kept) = attempted.ok_or_else(failed)?;
+            let queue = turn.is_none().then_some(queue);
+            let (outcome, store, kept) = run_blocking(&job, queue, attempt(memo)).await?;
             memo = kept;
             let (change, response) = match outcome? {
                 Outcome::Reply(body) => return Ok(body),
@@ -279,9 +311,10 @@ impl Registry {
             }
             return match response {
                 Some(body) => Ok(body),
-                None => tokio::task::spawn_blocking(move || job.confirm(&change))
-                    .await
-                    .map_err(|_| failed())?,
+                None => {
+                    run_blocking(&job, None, move |job, memory| job.confirm(&change, memory))
+                        .await?
+                }
             };
         }
     }
@@ -313,8 +346,14 @@ impl Registry {
                 .ok();
         }
         let outcome = match is_cheap {
-            true => job.attempt(&store, &mut Memo::default()),
-            false => self.queries.run(attempt(job, Memo::default())).await?.0,
+            true => {
+                let memory = job.caller.context.schemas.budget().reservation();
+                job.attempt(&store, &mut Memo::default(), &memory)
+            }
+            false => {
+                let attempted = run_blocking(job, Some(&self.queries), attempt(Memo::default()));
+                attempted.await.ok()?.0
+            }
         };
         match outcome {
             Ok(Outcome::Reply(body)) => Some(body),

@@ -71,6 +71,7 @@ pub mod produce;
 mod produce_check;
 mod produce_schema;
 mod produce_transaction;
+mod record_stream;
 mod report;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;

@@ -1,20 +1,15 @@
 //! Parses stored schemas with their references, and caches the results. Parsing can take many
 //! milliseconds, so it belongs on a blocking thread.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_base::sync::Mutex;
+use ottla_budget::{CacheKey, CachedSchema, MemoryBudget, Reservation};
 use ottla_schema::{
     DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, Dependency, InvalidSchema, Schema, Strictness,
 };
 use ottla_state::schemas::names::{context_of, qualify};
 use ottla_state::schemas::{Reference, SchemaStore, StoredSchema};
-
-/// The size of the schema texts in one generation of the cache.
-const GENERATION_BYTES: usize = 4 << 20;
-/// The size that a cached schema counts for, besides its texts.
-const ENTRY_BYTES: usize = 2 << 10;
 
 /// Returns the schemas that `references` lead to, each after those that it refers to.
 ///
@@ -66,26 +61,9 @@ pub fn dependencies<'a>(
     Ok(found)
 }
 
-/// The entries are keyed by the address of the stored schema, which they keep alive. Its
-/// references cannot change while it exists, whereas an id can be deleted and imported again.
-type Generation = BTreeMap<usize, CacheEntry>;
-
-struct CacheEntry {
-    _stored: Arc<StoredSchema>,
-    parsed: Result<Arc<Schema>, InvalidSchema>,
-    bytes: usize,
-}
-
+/// The stored schemas in the budget's cache.
 #[derive(Default)]
-struct Generations {
-    young: Generation,
-    young_bytes: usize,
-    old: Generation,
-}
-
-/// The recently used schemas, parsed.
-#[derive(Default)]
-pub struct ParsedSchemas(Mutex<Generations>);
+pub struct ParsedSchemas(pub(crate) MemoryBudget);
 
 impl ParsedSchemas {
     /// Returns the parsed form of a schema that `store` has in `context`.
@@ -98,47 +76,48 @@ impl ParsedSchemas {
         context: &str,
         stored: &Arc<StoredSchema>,
     ) -> Result<Arc<Schema>, InvalidSchema> {
-        let key = Arc::as_ptr(stored).addr();
-        let known = {
-            let mut cache = self.0.lock();
-            if let Some(entry) = cache.young.get(&key) {
-                return entry.parsed.clone();
-            }
-            cache.old.remove(&key)
-        };
-        let entry = match known {
-            Some(entry) => entry,
-            None => {
-                let dependencies = dependencies(store, context, &stored.references)?;
-                let parsed = Schema::parse(
-                    &stored.schema_type,
-                    &stored.text,
-                    &dependencies,
-                    Strictness::Lenient,
-                );
-                let texts = dependencies.iter().map(|it| it.text.len()).sum::<usize>();
-                CacheEntry {
-                    _stored: Arc::clone(stored),
-                    parsed: parsed.map(Arc::new),
-                    bytes: ENTRY_BYTES + stored.text.len() + texts,
-                }
-            }
-        };
+        let unlimited = MemoryBudget::default().reservation();
+        Ok(self.load(store, context, stored, &unlimited)?.0)
+    }
 
-        let parsed = entry.parsed.clone();
-        // Evicted schemas are freed after the lock is released.
-        let _evicted = {
-            let mut cache = self.0.lock();
-            cache.young_bytes += entry.bytes;
-            let replaced = cache.young.insert(key, entry);
-            let is_full = cache.young_bytes > GENERATION_BYTES;
-            let evicted = is_full.then(|| {
-                let young = std::mem::take(&mut cache.young);
-                cache.young_bytes = 0;
-                std::mem::replace(&mut cache.old, young)
-            });
-            (replaced, evicted)
+    /// Like [`Self::get`], but parses within `memory`. Also returns the bytes that the caller must
+    /// account for, which are 0 unless the cache has no space for the schema.
+    ///
+    /// # Errors
+    /// Also fails if `memory` cannot grow, which voids the result of the work that holds it.
+    pub fn load(
+        &self,
+        store: &SchemaStore,
+        context: &str,
+        stored: &Arc<StoredSchema>,
+        memory: &Reservation,
+    ) -> Result<(Arc<Schema>, usize), InvalidSchema> {
+        let (cache, key) = (self.0.cache(), CacheKey::Stored(Arc::as_ptr(stored).addr()));
+        if let Some(parsed) = cache.get(&key) {
+            return Ok((parsed?, 0));
+        }
+
+        let (text, dependencies) = (
+            &stored.text,
+            dependencies(store, context, &stored.references)?,
+        );
+        memory
+            .fit_parsing(text, &dependencies)
+            .map_err(|it| InvalidSchema(it.to_string()))?;
+        let parsed = Schema::parse(
+            &stored.schema_type,
+            text,
+            &dependencies,
+            Strictness::Lenient,
+        )
+        .map(Arc::new);
+        let entry = CachedSchema {
+            parsed: parsed.clone(),
+            expires: None,
+            source: Some(Arc::clone(stored) as _),
         };
-        parsed
+        let (is_cached, schema) = (cache.insert(key, entry).is_ok(), parsed?);
+        let uncached_bytes = if is_cached { 0 } else { schema.memory_bytes() };
+        Ok((schema, uncached_bytes))
     }
 }

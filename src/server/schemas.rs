@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use ottla_budget::MemoryBudget;
 use ottla_net::BoxFuture;
 use ottla_security::Principal;
 use ottla_state::schemas::SchemaStore;
@@ -73,6 +74,21 @@ pub struct Schemas {
     pub parsed: ParsedSchemas,
     /// The registry's API, once it has been started.
     pub api: OnceLock<Box<dyn RegistryApi>>,
-    /// Validates the batches for which schemas must be parsed.
-    pub(crate) validations: WorkQueue,
+}
+
+impl Schemas {
+    /// Creates the state of a broker with this budget.
+    #[must_use]
+    pub fn new(budget: MemoryBudget) -> Self {
+        Self {
+            parsed: ParsedSchemas(budget),
+            api: OnceLock::new(),
+        }
+    }
+
+    /// Returns the broker's memory budget for schemas.
+    #[must_use]
+    pub const fn budget(&self) -> &MemoryBudget {
+        &self.parsed.0
+    }
 }

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use ottla_broker::Broker;
+use ottla_budget::MemoryBudget;
 use ottla_client::{Client, Credentials, LocalRoute, Login};
 use ottla_command::connect::Failure;
 use ottla_config::{CertificateFiles, ClientCertificates, Config, Mechanism};
@@ -38,6 +39,8 @@ pub struct Site {
     pub mechanisms: Vec<Mechanism>,
     /// The broker's configuration.
     pub config: Config,
+    /// The broker's memory budget for schemas, decoding and encoding.
+    pub budget: MemoryBudget,
 }
 
 /// A listener of this broker.
@@ -112,6 +115,7 @@ impl Site {
                 .copied()
                 .collect(),
             config: config.clone(),
+            budget: broker.context().schemas.budget().clone(),
         }
     }
 

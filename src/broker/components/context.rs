@@ -57,7 +57,7 @@ impl BrokerComponents {
             queues: Arc::clone(&self.partitions.queues),
             archive: Arc::clone(&self.partitions.archive),
             group_bounds: group_bounds(config),
-            schemas: server::schemas::Schemas::default(),
+            schemas: server::schemas::Schemas::new(self.partitions.schema_memory.clone()),
             topics: server::TopicDefaults {
                 auto_create: config.topics.auto_create,
                 partitions: config.topics.partitions,

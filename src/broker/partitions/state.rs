@@ -46,6 +46,7 @@ pub(crate) struct Partitions {
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) archive: Arc<Archiver>,
+    pub(crate) schema_memory: ottla_budget::MemoryBudget,
     pub(crate) group_setup: GroupSetup,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) replica_repair: Arc<online_repair::ReplicaRepair>,

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use ottla_base::ids::{BrokerId, Offset, PartitionId, PartitionIndex, TopicId};
+use ottla_budget::WAIT_MAX;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::frame::decode_request;
@@ -59,6 +60,8 @@ enum ProduceOutcome {
 struct RequestState<'a> {
     acks: i16,
     arrived: Instant,
+    /// How long after its arrival the request may wait.
+    patience: Duration,
     samples: &'a BatchSampler,
     admissions: TransactionVerification,
     /// Whether the metadata has caught up, once a batch had an unknown schema.
@@ -126,6 +129,7 @@ pub async fn handle(
     let mut state = RequestState {
         acks,
         arrived,
+        patience,
         samples,
         admissions,
         caught_up: OnceCell::new(),
@@ -343,6 +347,8 @@ async fn submit(
     };
     if let Some(rules) = &config.schemas {
         let limit = unpacked_max(&config);
+        // With `acks=0` a refusal would lose the batch. A short timeout is meant for replication.
+        let deadline = (acks != 0).then(|| state.arrived + state.patience.max(WAIT_MAX));
         // Box the future so that other topics do not pay for its size.
         let validation = Box::pin(produce_schema::validate(
             &call.context,
@@ -350,6 +356,7 @@ async fn submit(
             rules,
             &checked,
             limit,
+            deadline,
             &state.caught_up,
         ));
         if let Err(refused) = validation.await {

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ottla_base::ids::Timestamp;
+use ottla_budget::Shortage;
 use ottla_protocol::batch;
 use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use ottla_protocol::compression::Compression;
@@ -108,6 +109,19 @@ pub(super) fn failed(index: i32, error_code: ErrorCode) -> PartitionProduceRespo
 impl From<BatchError> for BatchRejection {
     fn from(error: BatchError) -> Self {
         Self::new(error::batch(&error), error.to_string())
+    }
+}
+
+impl From<Shortage> for BatchRejection {
+    fn from(shortage: Shortage) -> Self {
+        let code = match shortage.is_retriable() {
+            true => ErrorCode::REQUEST_TIMED_OUT,
+            false => ErrorCode::INVALID_RECORD,
+        };
+        Self::new(
+            code,
+            format!("A record of the batch cannot be validated: {shortage}."),
+        )
     }
 }
 

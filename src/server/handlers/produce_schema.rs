@@ -1,11 +1,11 @@
 //! Schema validation of produced batches.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_base::ids::TopicId;
-use ottla_protocol::batch::{BatchError, HEADER_BYTES};
+use ottla_budget::Reservation;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::record::RecordContents;
@@ -13,12 +13,15 @@ use ottla_protocol::value::Text;
 use ottla_schema::Schema;
 use ottla_schema::framing::{Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
 use ottla_state::schemas::names::qualify;
-use ottla_state::schemas::{Guid, SchemaStore};
-use ottla_state::topic_config::{SchemaRule, SchemaRules, SubjectStrategy};
+use ottla_state::schemas::{Guid, SchemaStore, StoredSchema};
+use ottla_state::topic_config::{
+    SchemaRule, SchemaRules, SubjectStrategy, validates_logical_types,
+};
 use tokio::sync::OnceCell;
 use tokio::time::{Duration, Instant};
 
 use super::produce_check::{BatchRejection, ValidatedBatch};
+use super::record_stream::for_each_record;
 use crate::context::Context;
 use crate::parsed_schemas::ParsedSchemas;
 use crate::schemas::alias_of;
@@ -27,6 +30,8 @@ use crate::schemas::alias_of;
 const RECORD_ERRORS_MAX: usize = 100;
 /// The maximum number of different schemas among the keys or the values of a batch.
 const SCHEMAS_PER_BATCH_MAX: usize = 1_000;
+/// The maximum number of parsed schemas that a batch holds, which the cache cannot evict.
+const PINNED_SCHEMAS_MAX: usize = 8;
 
 /// The time limit for the payloads of one batch. Each payload's cost is bounded, but a batch can have
 /// millions of them.
@@ -49,55 +54,56 @@ impl From<String> for Violation {
 }
 
 /// Checks that the records of a batch satisfy the topic's rules. `caught_up` is shared by the batches
-/// of a request, so that it waits for the controller at most once.
+/// of a request, so that it waits for the controller at most once. `deadline` limits the wait for
+/// memory.
 pub(super) async fn validate(
     context: &Arc<Context>,
     topic: TopicId,
     rules: &Arc<SchemaRules>,
     batch: &ValidatedBatch,
     unpacked_max: usize,
+    deadline: Option<Instant>,
     caught_up: &OnceCell<bool>,
 ) -> Result<(), BatchRejection> {
-    let topic = context.controller.topic_name(topic).unwrap_or_default();
+    let (topic, checks_logical_types) = context.controller.read(|it| {
+        let topic = it.topic_by_id(topic);
+        topic
+            .map(|it| (it.name.clone(), validates_logical_types(&it.configs)))
+            .unwrap_or_default()
+    });
     let codec = batch.header.compression()?;
-    let needs_parsing =
-        |rule: &SchemaRule| rule.checks_payload || rule.strategy != SubjectStrategy::Topic;
     let is_heavy = rules.key.iter().chain(&rules.value).any(needs_parsing);
 
     let mut has_caught_up = false;
     loop {
         let store = context.controller.read(|it| Arc::clone(it.schemas()));
         let (shared, rules, topic) = (Arc::clone(context), Arc::clone(rules), topic.clone());
-        let (packed, count) = (batch.batch.slice(HEADER_BYTES..), batch.header.record_count);
-        let check = move || {
-            let records: Bytes = codec.decompress(&packed, unpacked_max)?;
-            check_records(
-                &store,
-                &shared.schemas.parsed,
-                &topic,
-                &rules,
-                &records,
-                count,
-            )
+        let (header, bytes) = (batch.header, batch.batch.clone());
+        let check = move |memory: &Reservation| {
+            let schemas = PinnedSchemas {
+                parsed: &shared.schemas.parsed,
+                memory,
+                pinned: Vec::new(),
+                uncached_bytes: 0,
+            };
+            let mut checker =
+                BatchChecker::new(&store, schemas, &topic, &rules, checks_logical_types);
+            for_each_record(&header, &bytes, unpacked_max, memory, |index, record| {
+                checker.check(index, &record)
+            })
+            .map(|()| checker.violations)
         };
-        let violations = match is_heavy {
-            false if codec == Compression::None => check()?,
-            false => {
+        let budget = context.schemas.budget();
+        let violations = if is_heavy {
+            let why = "Schema validation failed unexpectedly.";
+            let checked = budget.run_blocking(deadline, check).await?;
+            checked.ok_or_else(|| BatchRejection::new(ErrorCode::UNKNOWN_SERVER_ERROR, why))??
+        } else {
+            if codec != Compression::None {
                 // One request can have thousands of batches to decompress.
                 tokio::task::yield_now().await;
-                check()?
             }
-            true => context
-                .schemas
-                .validations
-                .run(check)
-                .await
-                .ok_or_else(|| {
-                    BatchRejection::new(
-                        ErrorCode::UNKNOWN_SERVER_ERROR,
-                        "Schema validation failed unexpectedly.",
-                    )
-                })??,
+            budget.run(deadline, check).await??
         };
         if violations.is_empty() {
             return Ok(());
@@ -126,84 +132,137 @@ pub(super) async fn validate(
     }
 }
 
-/// Returns the invalid records, each with its index in the batch.
-fn check_records(
-    store: &SchemaStore,
-    parsed: &ParsedSchemas,
-    topic: &str,
-    rules: &SchemaRules,
-    mut records: &[u8],
-    count: i32,
-) -> Result<Vec<(i32, Violation)>, BatchError> {
-    let checker = |part, rule: Option<SchemaRule>| {
-        rule.map(|rule| PartChecker {
+fn needs_parsing(rule: &SchemaRule) -> bool {
+    rule.checks_payload || rule.strategy != SubjectStrategy::Topic
+}
+
+/// Collects the invalid records of a batch, each with its index.
+struct BatchChecker<'a> {
+    keys: Option<PartChecker<'a>>,
+    values: Option<PartChecker<'a>>,
+    schemas: PinnedSchemas<'a>,
+    deadline: Option<Instant>,
+    violations: Vec<(i32, Violation)>,
+}
+
+impl<'a> BatchChecker<'a> {
+    fn new(
+        store: &'a SchemaStore,
+        schemas: PinnedSchemas<'a>,
+        topic: &'a str,
+        rules: &'a SchemaRules,
+        checks_logical_types: bool,
+    ) -> Self {
+        let checker = |part, rule| PartChecker {
             store,
-            parsed,
             topic,
             context: &rules.context,
             part,
             rule,
+            checks_logical_types,
             last: None,
             accepted: BTreeMap::new(),
-        })
-    };
-    let (mut keys, mut values) = (checker("key", rules.key), checker("value", rules.value));
-    let mut violations = Vec::new();
-    let checks_payloads = rules
-        .key
-        .iter()
-        .chain(&rules.value)
-        .any(|it| it.checks_payload);
-    let deadline = checks_payloads.then(|| Instant::now() + PAYLOAD_TIME_MAX);
-    for index in 0..count {
-        if index % 16 == 15 && deadline.is_some_and(|it| it <= Instant::now()) {
+        };
+        let checks_payloads = rules
+            .key
+            .iter()
+            .chain(&rules.value)
+            .any(|it| it.checks_payload);
+        Self {
+            keys: rules.key.map(|rule| checker("key", rule)),
+            values: rules.value.map(|rule| checker("value", rule)),
+            schemas,
+            deadline: checks_payloads.then(|| Instant::now() + PAYLOAD_TIME_MAX),
+            violations: Vec::new(),
+        }
+    }
+
+    #[inline]
+    fn check(&mut self, index: i32, record: &RecordContents<'_>) -> ControlFlow<()> {
+        if index % 16 == 15 && self.deadline.is_some_and(|it| it <= Instant::now()) {
             let why = format!(
                 "validating the batch takes more than {PAYLOAD_TIME_MAX:?}: send smaller batches"
             );
-            violations.push((index, why.into()));
-            return Ok(violations);
+            self.violations.push((index, why.into()));
+            return ControlFlow::Break(());
         }
-        let record = RecordContents::take(&mut records)
-            .map_err(|error| BatchError::Record { index, error })?;
-        let check = |checker: &mut Option<PartChecker<'_>>, header, data| match (checker, data) {
-            (Some(checker), Some(data)) => checker.check(record.header(header), data),
+        let mut check = |checker: &mut Option<PartChecker<'_>>, header, data| match (checker, data)
+        {
+            (Some(checker), Some(data)) => {
+                checker.check(&mut self.schemas, record.header(header), data)
+            }
             _ => Ok(()),
         };
-        let checked = check(&mut keys, KEY_HEADER, record.key)
-            .and_then(|()| check(&mut values, VALUE_HEADER, record.value));
+        let checked = check(&mut self.keys, KEY_HEADER, record.key)
+            .and_then(|()| check(&mut self.values, VALUE_HEADER, record.value));
         if let Err(violation) = checked {
-            violations.push((index, violation));
-            if violations.len() == RECORD_ERRORS_MAX {
-                return Ok(violations);
+            self.violations.push((index, violation));
+            if self.violations.len() == RECORD_ERRORS_MAX || self.schemas.memory.is_short() {
+                return ControlFlow::Break(());
             }
         }
+        ControlFlow::Continue(())
     }
-    match records.len() {
-        0 => Ok(violations),
-        trailing => Err(BatchError::TrailingInBatch(trailing)),
+}
+
+/// The parsed schemas that a batch has used most recently, by id.
+struct PinnedSchemas<'a> {
+    parsed: &'a ParsedSchemas,
+    memory: &'a Reservation,
+    pinned: Vec<(i32, Arc<Schema>)>,
+    /// The size of those that the cache had no space for.
+    uncached_bytes: usize,
+}
+
+impl PinnedSchemas<'_> {
+    /// Returns the schema's position in `pinned`.
+    fn pin(
+        &mut self,
+        store: &SchemaStore,
+        context: &str,
+        (id, stored): (i32, &Arc<StoredSchema>),
+    ) -> Result<usize, String> {
+        if let Some(position) = self.pinned.iter().position(|it| it.0 == id) {
+            return Ok(position);
+        }
+        if self.pinned.len() == PINNED_SCHEMAS_MAX {
+            self.pinned.clear();
+            self.uncached_bytes = 0;
+        }
+        let loaded = self.parsed.load(store, context, stored, self.memory);
+        let (schema, bytes) =
+            loaded.map_err(|error| format!("schema {id} cannot be parsed: {error}"))?;
+        self.uncached_bytes += bytes;
+        self.pinned.push((id, schema));
+        Ok(self.pinned.len() - 1)
     }
 }
 
 /// Checks either the keys or the values of a batch.
 struct PartChecker<'a> {
     store: &'a SchemaStore,
-    parsed: &'a ParsedSchemas,
     topic: &'a str,
     context: &'a str,
     part: &'static str,
     rule: SchemaRule,
+    checks_logical_types: bool,
     /// The schema of the previous record, if nothing else needs to be checked.
     last: Option<SchemaRef>,
-    /// The schemas found so far: the id, and the parsed schema if the rule needs it.
-    accepted: BTreeMap<SchemaRef, (i32, Option<Arc<Schema>>)>,
+    /// The schemas found so far, with their ids.
+    accepted: BTreeMap<SchemaRef, (i32, &'a Arc<StoredSchema>)>,
 }
 
-impl PartChecker<'_> {
+impl<'a> PartChecker<'a> {
     #[inline]
-    fn check(&mut self, header: Option<&[u8]>, data: &[u8]) -> Result<(), Violation> {
+    fn check(
+        &mut self,
+        schemas: &mut PinnedSchemas<'_>,
+        header: Option<&[u8]>,
+        data: &[u8],
+    ) -> Result<(), Violation> {
         match Framed::parse(header, data) {
             Some(framed) if Some(framed.schema) == self.last => Ok(()),
-            Some(framed) => self.check_framed(&framed),
+            Some(framed) => self.check_framed(schemas, &framed),
             None => Err(format!(
                 "the {} names no schema: it must start with byte 0 and a schema id, as a schema \
                  registry serializer writes it",
@@ -213,15 +272,24 @@ impl PartChecker<'_> {
         }
     }
 
-    fn check_framed(&mut self, framed: &Framed<'_>) -> Result<(), Violation> {
-        if !self.accepted.contains_key(&framed.schema) {
-            let found = self.find(framed.schema)?;
-            self.accepted.insert(framed.schema, found);
-        }
-        let (id, Some(schema)) = &self.accepted[&framed.schema] else {
+    fn check_framed(
+        &mut self,
+        schemas: &mut PinnedSchemas<'_>,
+        framed: &Framed<'_>,
+    ) -> Result<(), Violation> {
+        let (id, stored) = match self.accepted.get(&framed.schema) {
+            Some(known) => *known,
+            None => {
+                let found = self.find(framed.schema)?;
+                *self.accepted.entry(framed.schema).or_insert(found)
+            }
+        };
+        if !needs_parsing(&self.rule) {
             self.last = Some(framed.schema);
             return Ok(());
-        };
+        }
+        let position = schemas.pin(self.store, self.context, (id, stored))?;
+        let schema = &schemas.pinned[position].1;
 
         let mismatch = |error| format!("the {} does not match schema {id}: {error}", self.part);
         let (message, payload) = framed
@@ -232,17 +300,25 @@ impl PartChecker<'_> {
                 format!("schema {id} has no record name, which the subject name strategy needs")
             })?;
             match self.rule.strategy {
-                SubjectStrategy::Record => self.check_subject(&name, *id)?,
-                _ => self.check_subject(&format!("{}-{name}", self.topic), *id)?,
+                SubjectStrategy::Record => self.check_subject(&name, id)?,
+                _ => self.check_subject(&format!("{}-{name}", self.topic), id)?,
             }
         }
         if self.rule.checks_payload {
-            schema.validate(&message, payload).map_err(mismatch)?;
+            let bytes = schema
+                .validation_bytes(payload)
+                .saturating_add(schemas.uncached_bytes);
+            schemas.memory.fit(bytes).map_err(|it| it.to_string())?;
+            let validated = match self.checks_logical_types {
+                true => schema.validate(&message, payload),
+                false => schema.validate_structure(&message, payload),
+            };
+            validated.map_err(mismatch)?;
         }
         Ok(())
     }
 
-    fn find(&self, named: SchemaRef) -> Result<(i32, Option<Arc<Schema>>), Violation> {
+    fn find(&self, named: SchemaRef) -> Result<(i32, &'a Arc<StoredSchema>), Violation> {
         if self.accepted.len() >= SCHEMAS_PER_BATCH_MAX {
             return Err(format!("the batch uses more than {SCHEMAS_PER_BATCH_MAX} schemas").into());
         }
@@ -274,15 +350,8 @@ impl PartChecker<'_> {
             .ok_or_else(|| unknown(id.to_string()))?;
         if self.rule.strategy == SubjectStrategy::Topic {
             self.check_subject(&subject, id)?;
-            if !self.rule.checks_payload {
-                return Ok((id, None));
-            }
         }
-        let schema = self.parsed.get(self.store, self.context, stored);
-        Ok((
-            id,
-            Some(schema.map_err(|error| format!("schema {id} cannot be parsed: {error}"))?),
-        ))
+        Ok((id, stored))
     }
 
     fn check_subject(&self, subject: &str, id: i32) -> Result<(), Violation> {

@@ -411,3 +411,60 @@ fn an_idempotent_producer_continues_after_a_rejected_batch() {
     assert_eq!(send(1, 0, &good), Some(2), "other clients bump their epoch");
     assert_eq!(send(1, 0, &good), Some(2), "a retry is not appended again");
 }
+
+#[test]
+fn a_topic_can_opt_out_of_the_checks_of_logical_types() {
+    let broker = Broker::start();
+    let registry = broker
+        .registry
+        .define("UUID", r#"{"type":"string","logicalType":"uuid"}"#);
+    registry.run(r#"POST /subjects/t-value/versions {"schema": $UUID} -> {"id": 1}"#);
+    let mut client = broker.topic("t", 1, &[PAYLOADS]);
+    for (is_on, payload, reason) in [
+        ("true", ANN, "schema 1"),
+        ("false", ANN, ""),
+        ("false", b"\xff", "schema 1"),
+    ] {
+        let name = "ottla.schema.logical.type.validation";
+        assert_eq!(set_config(&mut client, TOPIC, "t", name, is_on), OK);
+        assert_outcome(&send(&mut client, "t", valued(&framed(1, payload))), reason);
+    }
+}
+
+#[test]
+fn validation_encoding_and_decoding_refuse_what_exceeds_the_memory_budget() {
+    let broker = Broker::start_with(&[("LIMITS_SCHEMA_MEMORY_BYTES", "16777216")]);
+    broker.registry.run(
+        r#"POST /subjects/t-value/versions {"schema": "{}", "schemaType": "JSON"} -> {"id": 1}"#,
+    );
+    let mut client = broker.topic("t", 1, &[PAYLOADS]);
+    let zeros = |count| format!("[{}0]", "0,".repeat(count));
+    let json = zeros(400_000);
+    for (query, body, status) in [
+        ("format=raw", framed(1, json.as_bytes()), 422),
+        ("schema=t-value", json.into_bytes(), 413),
+    ] {
+        let response = broker
+            .gateway
+            .send(&format!("POST /v1/topics/t/records?{query}"), body);
+        response.assert(&format!(
+            r#"error {status} {{"message": "~limits.schema_memory_bytes"}}"#
+        ));
+    }
+    assert_eq!(
+        send(
+            &mut client,
+            "t",
+            valued(&framed(1, zeros(50_000).as_bytes()))
+        ),
+        Ok(0)
+    );
+
+    let value = framed(1, zeros(1_000_000).as_bytes());
+    let batch = batch_of(BatchBuilder::new(Compression::Lz4), &[valued(&value)]);
+    assert_eq!(
+        send_batch(&mut broker.topic("plain", 1, &[]), "plain", batch),
+        Ok(0)
+    );
+    broker.gateway.run(r#"GET /v1/topics/plain/records?decode=true -> {"records": [{"value_error": "~limits.schema_memory_bytes"}]}"#);
+}
