@@ -1,6 +1,7 @@
 //! A client for the schema registry's REST API.
 
 use bytes::Bytes;
+use ottla_budget::Shortage;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_command::value::shown;
@@ -52,6 +53,13 @@ impl RegistryError {
                 matches!(failure, Failure::Client(error) if error.is_retriable())
             }
         }
+    }
+}
+
+impl From<Shortage> for RegistryError {
+    fn from(shortage: Shortage) -> Self {
+        let status = if shortage.is_retriable() { 503 } else { 413 };
+        Self::new(status, format!("Cannot use the schema: {shortage}."))
     }
 }
 

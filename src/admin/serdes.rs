@@ -1,26 +1,33 @@
 //! Encodes and decodes keys and values with the schemas of a registry.
+//!
+//! In a broker, [`SchemaCache::new`] takes the site's [`MemoryBudget`]. Fetching and decoding charge
+//! it themselves. Whoever encodes calls [`MemoryBudget::reserve`] with [`Encoder::encoding_bytes`]
+//! before parsing a value, and drops the reservation before it produces.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+mod encoder;
 
-use ottla_base::sync::Mutex;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+pub use encoder::Encoder;
+use ottla_budget::{CacheKey, CachedSchema, Reservation, WAIT_MAX};
+pub use ottla_budget::{MemoryBudget, Shortage};
 use ottla_protocol::record::Record;
 use ottla_schema::framing::{self, Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
-use ottla_schema::json::Json;
 use ottla_schema::{
-    DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, Dependency, Input, InvalidSchema, PayloadError, Schema,
-    Strictness,
+    DECODED_BYTES_MAX, DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, DecodeOptions, Dependency,
+    InvalidSchema, Schema, Strictness, Warnings,
 };
 use ottla_state::schemas::Guid;
 use ottla_state::schemas::names::{context_of, qualify};
+use tokio::time::{Duration, Instant};
 
 use crate::registry::{self, RegisteredSchema, Registry, RegistryError, escape};
 
-/// The size of the schema texts at which the cache is emptied.
-const CACHE_BYTES_MAX: usize = 4 << 20;
-/// The size that a cached schema counts for, besides its texts.
-const ENTRY_BYTES: usize = 2 << 10;
+/// How long a broker relies on a lookup for a topic, whose context may be changed.
+const TOPIC_LOOKUP_TTL: Duration = Duration::from_secs(60);
+/// The space for a record's JSON in the first attempt, besides a multiple of its size.
+const JSON_BYTES_MIN: usize = 16 << 10;
 /// How long a schema that could not be had is not asked for again.
 const MISS_TTL: Duration = Duration::from_secs(10);
 const INVALID_SCHEMA: u32 = 42201;
@@ -43,6 +50,17 @@ impl Part {
             Self::Value => "value",
         }
     }
+
+    /// Returns this part of a record, if it names a schema.
+    #[must_use]
+    pub fn framed(self, record: &Record) -> Option<Framed<'_>> {
+        let (name, data) = match self {
+            Self::Key => (KEY_HEADER, &record.key),
+            Self::Value => (VALUE_HEADER, &record.value),
+        };
+        let header = record.headers.iter().rfind(|it| it.key == name);
+        Framed::parse(header.and_then(|it| it.value.as_deref()), data.as_deref()?)
+    }
 }
 
 /// The result of decoding a key or value.
@@ -54,8 +72,17 @@ pub enum Decoded {
     UnknownSchema(String),
     /// It does not decode under its schema for this reason.
     Invalid(String),
-    /// It decoded to one line of JSON.
-    Json(String),
+    /// It can never be decoded within the broker's memory budget, for this reason.
+    TooLarge(String),
+    /// It was decoded.
+    Json {
+        /// One line of JSON.
+        json: String,
+        /// The schema that it names.
+        schema: SchemaRef,
+        /// The name of its Protobuf message, unless that is the schema's first.
+        message: Option<String>,
+    },
 }
 
 /// The schema to encode with.
@@ -63,105 +90,134 @@ pub enum Decoded {
 pub enum SchemaChoice<'a> {
     /// A subject and its version, which is a number or `latest`.
     Version(&'a str, &'a str),
-    /// An id, and the subject that is passed as a hint for its context.
+    /// An id, and the topic's subject, which selects its context.
     Id(i32, &'a str),
 }
 
-/// Encodes JSON as keys or values of one schema.
-#[derive(Clone)]
-pub struct Encoder {
-    /// The schema's id.
-    pub id: i32,
-    schema: Arc<Schema>,
-    message: Vec<i32>,
-    prefix: Vec<u8>,
+/// A lookup of a schema by its id or GUID.
+#[derive(Clone, Copy)]
+struct Lookup<'a> {
+    schema: SchemaRef,
+    subject: &'a str,
+    /// Whether the subject stands for a topic, whose configured context applies.
+    is_for_topic: bool,
 }
 
-impl Encoder {
-    /// Returns `AVRO`, `PROTOBUF` or `JSON`.
-    #[must_use]
-    pub fn schema_type(&self) -> &'static str {
-        self.schema.schema_type()
-    }
-
-    /// Returns the schema id followed by the payload.
-    ///
-    /// # Errors
-    /// Names the field that does not match the schema.
-    pub fn encode(&self, value: &Json, input: Input) -> Result<Vec<u8>, PayloadError> {
-        let mut out = self.prefix.clone();
-        self.schema.encode(&self.message, value, input, &mut out)?;
-        Ok(out)
-    }
+/// The response to a [`Lookup`].
+#[derive(serde::Deserialize)]
+struct LookupResponse {
+    /// Absent if the registry does not know the contexts of topics.
+    context: Option<String>,
+    #[serde(flatten)]
+    schema: RegisteredSchema,
 }
 
-/// A schema, or the reason for a miss and when that expires.
-type CacheEntry = Result<Arc<Schema>, (String, Instant)>;
-
+/// The parsed schemas that one user has fetched from one registry. The default is for a program that
+/// is not a broker.
 #[derive(Default)]
-struct Entries {
-    /// The schemas by subject and id.
-    schemas: BTreeMap<(String, SchemaRef), CacheEntry>,
-    bytes: usize,
+pub struct SchemaCache {
+    budget: MemoryBudget,
+    /// The owner of this user's entries in the budget's cache.
+    owner: u64,
+    topic_ttl: Option<Duration>,
+    /// Whether the registry has several contexts and cannot select a topic's.
+    has_ambiguous_ids: OnceLock<bool>,
 }
 
-/// The parsed schemas that one user has fetched from one registry.
-#[derive(Default)]
-pub struct SchemaCache(Mutex<Entries>);
+impl Drop for SchemaCache {
+    fn drop(&mut self) {
+        self.budget.cache().evict_owner(self.owner);
+    }
+}
 
 impl SchemaCache {
-    /// Decodes a record's key or value, if it names a schema.
+    /// Creates a cache within a broker's budget.
+    #[must_use]
+    pub fn new(budget: &MemoryBudget) -> Self {
+        Self {
+            budget: budget.clone(),
+            owner: budget.cache().new_owner(),
+            topic_ttl: Some(TOPIC_LOOKUP_TTL),
+            has_ambiguous_ids: OnceLock::new(),
+        }
+    }
+
+    /// Decodes a record's key or value, if it names a schema. `is_exact` is that of [`DecodeOptions`].
     ///
     /// # Errors
-    /// Fails only if the registry is unavailable.
+    /// Fails only if the registry or the memory is unavailable for now.
     pub async fn decode(
         &self,
         registry: &mut dyn Registry,
         topic: &str,
         record: &Record,
         part: Part,
+        is_exact: bool,
+        warnings: &mut Warnings,
     ) -> Result<Decoded, RegistryError> {
-        let (name, data) = match part {
-            Part::Key => (KEY_HEADER, &record.key),
-            Part::Value => (VALUE_HEADER, &record.value),
-        };
-        let header = record
-            .headers
-            .iter()
-            .rfind(|it| it.key == name)
-            .and_then(|it| it.value.as_deref());
-        let Some(framed) = data.as_deref().and_then(|data| Framed::parse(header, data)) else {
+        let Some(framed) = part.framed(record) else {
             return Ok(Decoded::Plain);
         };
-
-        let key = (format!("{topic}-{}", part.name()), framed.schema);
-        let cached = self.0.lock().schemas.get(&key).cloned();
-        let schema = match cached {
+        let lookup = Lookup {
+            schema: framed.schema,
+            subject: &format!("{topic}-{}", part.name()),
+            is_for_topic: true,
+        };
+        let schema = match self.budget.cache().get(&self.key(lookup)) {
             Some(Ok(schema)) => schema,
-            Some(Err((why, until))) if Instant::now() < until => {
-                return Ok(Decoded::UnknownSchema(why));
-            }
-            _ => match self.fetch(registry, &key).await {
+            Some(Err(miss)) => return Ok(Decoded::UnknownSchema(miss.0)),
+            None => match Box::pin(self.fetch(registry, lookup)).await {
                 Ok(schema) => schema,
                 Err(error) if error.is_retriable() => return Err(error),
                 Err(error) => {
-                    let why = error.to_string();
-                    self.insert(
-                        key,
-                        Err((why.clone(), Instant::now() + MISS_TTL)),
-                        why.len(),
-                    );
-                    return Ok(Decoded::UnknownSchema(why));
+                    let miss = Err(InvalidSchema(error.to_string()));
+                    // Without space for the miss, the registry is asked again.
+                    self.insert(lookup, miss, Some(MISS_TTL)).ok();
+                    return Ok(Decoded::UnknownSchema(error.to_string()));
                 }
             },
         };
-        let split = framed.split(schema.schema_type() == "PROTOBUF");
-        Ok(
-            match split.and_then(|(message, payload)| schema.decode(&message, payload)) {
-                Ok(json) => Decoded::Json(json),
-                Err(error) => Decoded::Invalid(error.to_string()),
-            },
-        )
+        if self.has_ambiguous_ids.get() == Some(&true) {
+            warnings.add("context", None, || {
+                "the registry has several contexts and does not know the topic's, so a schema of \
+                 another context may have been used"
+                    .to_owned()
+            });
+        }
+
+        let (message, payload) = match framed.split(schema.schema_type() == "PROTOBUF") {
+            Ok(split) => split,
+            Err(error) => return Ok(Decoded::Invalid(error.to_string())),
+        };
+        let working_bytes = schema.decoding_bytes(payload);
+        // The size of the JSON is unknown, so the space for it grows until it fits.
+        let mut bytes_max = DECODED_BYTES_MAX.min(JSON_BYTES_MIN + 4 * payload.len());
+        loop {
+            // A growing string can have twice the capacity that it uses.
+            let _memory = match self.budget.reserve(working_bytes + 2 * bytes_max).await {
+                Ok(memory) => memory,
+                Err(shortage) if shortage.is_retriable() => return Err(shortage.into()),
+                Err(shortage) => return Ok(Decoded::TooLarge(shortage.to_string())),
+            };
+            let options = DecodeOptions {
+                is_exact,
+                bytes_max,
+            };
+            match schema.decode_with(&message, payload, options, warnings) {
+                Err(error) if error.is_too_large() && bytes_max < DECODED_BYTES_MAX => {
+                    bytes_max = DECODED_BYTES_MAX.min(4 * bytes_max);
+                }
+                Err(error) => return Ok(Decoded::Invalid(error.to_string())),
+                Ok(json) => {
+                    let other = Some(&message[..]).filter(|it| !matches!(it, [] | [0]));
+                    return Ok(Decoded::Json {
+                        json,
+                        schema: framed.schema,
+                        message: other.and_then(|it| schema.record_name(it)),
+                    });
+                }
+            }
+        }
     }
 
     /// Returns an encoder for a schema. `message` names a Protobuf message other than the first.
@@ -183,11 +239,14 @@ impl SchemaCache {
                 subject,
             ),
         };
-        let key = (subject.to_owned(), SchemaRef::Id(id));
-        let cached = self.0.lock().schemas.get(&key).cloned();
-        let schema = match cached {
+        let lookup = Lookup {
+            schema: SchemaRef::Id(id),
+            subject,
+            is_for_topic: matches!(choice, SchemaChoice::Id(..)),
+        };
+        let schema = match self.budget.cache().get(&self.key(lookup)) {
             Some(Ok(schema)) => schema,
-            _ => self.fetch(registry, &key).await?,
+            _ => Box::pin(self.fetch(registry, lookup)).await?,
         };
         let message = match message {
             Some(name) => schema.message_indexes(name).ok_or_else(|| {
@@ -210,38 +269,72 @@ impl SchemaCache {
     async fn fetch(
         &self,
         registry: &mut dyn Registry,
-        key: &(String, SchemaRef),
+        lookup: Lookup<'_>,
     ) -> Result<Arc<Schema>, RegistryError> {
-        let target = match key.1 {
-            SchemaRef::Id(id) => format!("/schemas/ids/{id}?subject={}", escape(&key.0)),
+        let needs_context = lookup.is_for_topic && matches!(lookup.schema, SchemaRef::Id(_));
+        let target = match lookup.schema {
+            SchemaRef::Id(id) => format!("/schemas/ids/{id}?subject={}", escape(lookup.subject)),
             SchemaRef::Guid(guid) => format!("/schemas/guids/{}", Guid(guid)),
         };
-        let found: RegisteredSchema = registry::call(registry, "GET", &target, None).await?;
-        let (schema, bytes) = parse(registry, context_of(&key.0), &found).await?;
-        let schema = Arc::new(schema);
-        self.insert(key.clone(), Ok(Arc::clone(&schema)), bytes);
+        let target = target
+            + if needs_context {
+                "&topicContext=true"
+            } else {
+                ""
+            };
+        let found: LookupResponse = registry::call(registry, "GET", &target, None).await?;
+        let is_certain = found.context.is_some() || found.schema.subject.ends_with(lookup.subject);
+        if needs_context && !is_certain && self.has_ambiguous_ids.get().is_none() {
+            let contexts = registry::call::<Vec<String>>(registry, "GET", "/contexts", None).await;
+            self.has_ambiguous_ids
+                .get_or_init(|| contexts.is_ok_and(|it| it.len() > 1));
+        }
+
+        let context = found
+            .context
+            .as_deref()
+            .unwrap_or(context_of(lookup.subject));
+        let schema = Arc::new(parse(registry, &self.budget, context, found.schema).await?);
+        let ttl = self.topic_ttl.filter(|_| needs_context);
+        self.insert(lookup, Ok(Arc::clone(&schema)), ttl)
+            .map_err(|it| self.budget.refuse(it))?;
         Ok(schema)
     }
 
-    fn insert(&self, key: (String, SchemaRef), entry: CacheEntry, bytes: usize) {
-        let mut entries = self.0.lock();
-        if entries.bytes > CACHE_BYTES_MAX {
-            *entries = Entries::default();
-        }
-        entries.bytes += ENTRY_BYTES + bytes;
-        entries.schemas.insert(key, entry);
+    fn key(&self, lookup: Lookup<'_>) -> CacheKey {
+        let kind = if lookup.is_for_topic {
+            "topic "
+        } else {
+            "subject "
+        };
+        CacheKey::Owned(self.owner, [kind, lookup.subject].concat(), lookup.schema)
+    }
+
+    fn insert(
+        &self,
+        lookup: Lookup<'_>,
+        parsed: Result<Arc<Schema>, InvalidSchema>,
+        ttl: Option<Duration>,
+    ) -> Result<(), Shortage> {
+        let entry = CachedSchema {
+            parsed,
+            expires: ttl.map(|it| Instant::now() + it),
+            source: None,
+        };
+        self.budget.cache().insert(self.key(lookup), entry)
     }
 }
 
-/// Fetches a schema's references and parses it. Also returns the size of all their texts.
+/// Fetches a schema's references and parses it.
 async fn parse(
     registry: &mut dyn Registry,
+    budget: &MemoryBudget,
     context: &str,
-    schema: &RegisteredSchema,
-) -> Result<(Schema, usize), RegistryError> {
+    schema: RegisteredSchema,
+) -> Result<Schema, RegistryError> {
     let references = |it: &RegisteredSchema| it.references.clone().unwrap_or_default().into_iter();
     let (mut found, mut seen, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
-    let mut path = vec![(None, context.to_owned(), references(schema))];
+    let mut path = vec![(None, context.to_owned(), references(&schema))];
     while let Some((_, context, rest)) = path.last_mut() {
         let Some(reference) = rest.next() else {
             found.extend(path.pop().and_then(|it| it.0));
@@ -268,23 +361,24 @@ async fn parse(
         ));
     }
 
-    let owned = schema.clone();
-    let parsing = tokio::task::spawn_blocking(move || {
+    let parse = move |memory: &Reservation| {
         let dependencies: Vec<_> = found
             .iter()
             .map(|(name, text)| Dependency { name, text })
             .collect();
-        Schema::parse(
-            owned.schema_type(),
-            &owned.schema,
+        memory.fit_parsing(&schema.schema, &dependencies).ok()?;
+        Some(Schema::parse(
+            schema.schema_type(),
+            &schema.schema,
             &dependencies,
             Strictness::Lenient,
-        )
-    });
-    let parsed = parsing
-        .await
-        .unwrap_or_else(|_| Err(InvalidSchema("the parser failed".to_owned())));
-    let parsed = parsed
-        .map_err(|error| RegistryError::new(INVALID_SCHEMA, format!("Invalid schema: {error}")))?;
-    Ok((parsed, bytes + schema.schema.len()))
+        ))
+    };
+    let parsed = budget
+        .run_blocking(Some(Instant::now() + WAIT_MAX), parse)
+        .await?;
+    parsed
+        .flatten()
+        .unwrap_or_else(|| Err(InvalidSchema("the parser failed".to_owned())))
+        .map_err(|error| RegistryError::new(INVALID_SCHEMA, format!("Invalid schema: {error}")))
 }

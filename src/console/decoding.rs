@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use ottla_admin::registry::Registry;
-use ottla_admin::serdes::{Decoded, Part, SchemaCache};
+use ottla_admin::serdes::{Decoded, MemoryBudget, Part, SchemaCache};
 use ottla_protocol::record::Record;
-use ottla_schema::framing::{Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
+use ottla_schema::Warnings;
+use ottla_schema::framing::SchemaRef;
 
 /// The maximum number of schemas that one scan looks up. In binary data that is not from a
 /// serializer, every record may seem to name another one.
@@ -17,19 +18,28 @@ pub(super) struct Decoding<T> {
     pub(super) schema: SchemaRef,
     /// The JSON, or the reason why there is none.
     pub(super) json: Result<T, String>,
+    /// What the JSON does not preserve.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Lives for one request, so that a revoked ACL or a deleted schema takes effect on the next page.
-#[derive(Default)]
 pub(super) struct RecordDecoder {
     cache: SchemaCache,
     requested: BTreeSet<SchemaRef>,
-    /// The error of a registry that is unavailable. It is not asked again, because every attempt
-    /// may take the whole timeout.
+    /// The error of a registry or a memory budget that is unavailable. It is not asked again,
+    /// because every attempt may take the whole timeout.
     outage: Option<String>,
 }
 
 impl RecordDecoder {
+    pub(super) fn new(budget: &MemoryBudget) -> Self {
+        Self {
+            cache: SchemaCache::new(budget),
+            requested: BTreeSet::new(),
+            outage: None,
+        }
+    }
+
     /// Returns `None` if the key or value names no schema.
     pub(super) async fn decode(
         &mut self,
@@ -37,8 +47,10 @@ impl RecordDecoder {
         topic: &str,
         record: &Record,
         part: Part,
+        is_exact: bool,
     ) -> Option<Decoding<String>> {
-        let schema = named_schema(record, part)?;
+        let schema = part.framed(record)?.schema;
+        let mut warnings = Warnings::default();
         let json = if let Some(why) = &self.outage {
             Err(why.clone())
         } else if self.requested.len() >= SCHEMAS_MAX && !self.requested.contains(&schema) {
@@ -47,25 +59,29 @@ impl RecordDecoder {
             ))
         } else {
             self.requested.insert(schema);
-            match self.cache.decode(registry, topic, record, part).await {
+            match self
+                .cache
+                .decode(registry, topic, record, part, is_exact, &mut warnings)
+                .await
+            {
                 Ok(Decoded::Plain) => return None,
-                Ok(Decoded::Json(json)) => Ok(json),
-                Ok(Decoded::UnknownSchema(why) | Decoded::Invalid(why)) => Err(why),
+                Ok(Decoded::Json { json, .. }) => Ok(json),
+                Ok(
+                    Decoded::UnknownSchema(why) | Decoded::Invalid(why) | Decoded::TooLarge(why),
+                ) => Err(why),
                 Err(error) => Err(self.outage.insert(error.to_string()).clone()),
             }
         };
 
+        let warnings = warnings
+            .iter()
+            .map(|it| format!("{it}{}", it.setting.map_or("", |_| " (show as exact)")))
+            .collect();
         // Every small 64-bit integer starts like the id 0.
-        (json.is_ok() || schema != SchemaRef::Id(0)).then_some(Decoding { schema, json })
+        (json.is_ok() || schema != SchemaRef::Id(0)).then_some(Decoding {
+            schema,
+            json,
+            warnings,
+        })
     }
-}
-
-fn named_schema(record: &Record, part: Part) -> Option<SchemaRef> {
-    let (name, data) = match part {
-        Part::Key => (KEY_HEADER, &record.key),
-        Part::Value => (VALUE_HEADER, &record.value),
-    };
-    let header = record.headers.iter().rfind(|it| it.key == name);
-    let header = header.and_then(|it| it.value.as_deref());
-    Some(Framed::parse(header, data.as_deref()?)?.schema)
 }

@@ -10,7 +10,7 @@ use crate::decoding::Decoding;
 use crate::json::render;
 use crate::show::count;
 
-pub(super) const VIEWS: [&str; 4] = ["auto", "json", "text", "hex"];
+pub(super) const VIEWS: [&str; 5] = ["auto", "json", "exact", "text", "hex"];
 /// The maximum length of a one-line preview, in bytes of text and in bytes shown as hex.
 const PREVIEW_TEXT_MAX: usize = 240;
 const PREVIEW_HEX_MAX: usize = 48;
@@ -45,6 +45,7 @@ impl RecordData {
     pub(super) fn with_decoding(self, decoding: Option<Decoding<String>>, max: usize) -> Self {
         let truncated = |it: Decoding<String>| Decoding {
             schema: it.schema,
+            warnings: it.warnings,
             json: it.json.map(|json| Self::new(json.as_bytes(), max)),
         };
         Self {
@@ -176,6 +177,7 @@ pub(super) fn section(
             }
             @if shown.is_cut() { p.quiet { "Showing the first " (count(shown.front.len())) " of " (count(shown.len)) " bytes." } }
             @if let Some(Err(why)) = stored.decoding(view) { p.undecoded { "Not decoded: " bdi { (why) } } }
+            @for warning in decoded.and(stored.decoding.as_ref()).into_iter().flat_map(|it| &it.warnings) { p.warning { bdi { (warning) } } }
         }
     }
 }
@@ -260,6 +262,7 @@ mod tests {
     fn decoded_json_replaces_the_bytes_except_in_the_raw_views() {
         let shown = |json: Result<&str, &str>, view| {
             let decoding = Decoding {
+                warnings: Vec::new(),
                 schema: SchemaRef::Id(1),
                 json: json.map(str::to_owned).map_err(str::to_owned),
             };

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_admin::record_filter::RecordFilter;
-use ottla_admin::serdes::Part;
+use ottla_admin::serdes::{MemoryBudget, Part};
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{Batches, Client, ClientError, fetch_request, group_by_leader};
 use ottla_command::connect::Failure;
@@ -89,6 +89,10 @@ pub(super) struct ScanOptions {
     pub(super) keeps_last: bool,
     /// Whether to decode the keys and values that name a schema.
     pub(super) decodes: bool,
+    /// Whether to show the exact form of unions. The filter tests the bare values.
+    pub(super) is_exact: bool,
+    /// The memory for decoding.
+    pub(super) memory: MemoryBudget,
     /// The maximum number of bytes to keep of each key and value.
     pub(super) bytes_max: usize,
     /// The time and byte limits after which the scan stops fetching.
@@ -110,6 +114,8 @@ pub(super) struct Scan {
     pub(super) edges: BTreeMap<i32, i64>,
     /// The number of records examined.
     pub(super) seen: u64,
+    /// The number of records that the filter skipped without their decoded value, and the first reason.
+    pub(super) undecoded: Option<(u64, String)>,
     /// The number of matching records that did not fit on the page.
     pub(super) left_out: i64,
 }
@@ -121,14 +127,15 @@ impl Scan {
             .map(|(partition, range)| (*partition, range.start))
             .collect();
         Self {
+            decoder: RecordDecoder::new(&wanted.memory),
             wanted,
-            decoder: RecordDecoder::default(),
             left,
             latest: BTreeMap::new(),
             bytes: 0,
             messages: Vec::new(),
             edges,
             seen: 0,
+            undecoded: None,
             left_out: 0,
         }
     }
@@ -238,9 +245,14 @@ impl Scan {
                     if !self.left[&partition].contains(&record.offset) {
                         continue;
                     }
-                    let decodings = self.decode(client, topic, &record).await;
+                    let mut decodings = self.decode(client, topic, &record, false).await;
                     let has_schema = decodings.key.is_some() || decodings.value.is_some();
-                    self.scan_record(partition, &record, decodings);
+                    if self.test_record(&record, &decodings) {
+                        if self.wanted.is_exact {
+                            decodings = self.decode(client, topic, &record, true).await;
+                        }
+                        self.keep_record(partition, &record, decodings);
+                    }
                     // A small record may decode to a huge one, and each condition on a field parses
                     // it, so even one batch can take too long.
                     let is_costly = has_schema || self.wanted.filter.0.tests_fields();
@@ -256,15 +268,24 @@ impl Scan {
         Ok(())
     }
 
-    async fn decode(&mut self, client: &mut Client, topic: &str, record: &Record) -> Decodings {
+    async fn decode(
+        &mut self,
+        client: &mut Client,
+        topic: &str,
+        record: &Record,
+        is_exact: bool,
+    ) -> Decodings {
         if !self.wanted.decodes {
             return Decodings::default();
         }
         Decodings {
-            key: self.decoder.decode(client, topic, record, Part::Key).await,
+            key: self
+                .decoder
+                .decode(client, topic, record, Part::Key, is_exact)
+                .await,
             value: self
                 .decoder
-                .decode(client, topic, record, Part::Value)
+                .decode(client, topic, record, Part::Value, is_exact)
                 .await,
         }
     }
@@ -279,12 +300,18 @@ impl Scan {
         }
     }
 
-    fn scan_record(&mut self, partition: i32, record: &Record, decodings: Decodings) {
-        if !self.left[&partition].contains(&record.offset) {
-            return;
-        }
+    /// Counts a record, and returns whether it matches the filter.
+    fn test_record(&mut self, record: &Record, decodings: &Decodings) -> bool {
         self.seen += 1;
-        if !self.wanted.filter.matches(record, &decodings) {
+        let is_match = self.wanted.filter.matches(record, decodings);
+        if !is_match && let Some(Decoding { json: Err(why), .. }) = &decodings.value {
+            self.undecoded.get_or_insert_with(|| (0, why.clone())).0 += 1;
+        }
+        is_match
+    }
+
+    fn keep_record(&mut self, partition: i32, record: &Record, decodings: Decodings) {
+        if !self.left[&partition].contains(&record.offset) {
             return;
         }
 
@@ -354,6 +381,8 @@ mod tests {
             filter: Filter::default(),
             keeps_last,
             decodes: false,
+            is_exact: false,
+            memory: MemoryBudget::default(),
             bytes_max: 9,
             budget: (Duration::MAX, 0),
         };
@@ -362,7 +391,7 @@ mod tests {
             for partition in 0..3 {
                 for offset in batch * 30..(batch + 1) * 30 {
                     let timestamp = offset * i64::from(partition) + offset * 7919 % 40;
-                    scan.scan_record(
+                    scan.keep_record(
                         partition,
                         &Record {
                             offset,

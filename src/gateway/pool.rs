@@ -6,7 +6,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_admin::serdes::SchemaCache;
+use ottla_admin::serdes::{MemoryBudget, SchemaCache};
 use ottla_base::sync::Mutex;
 use ottla_client::{Client, ClientError, Login};
 use ottla_command::connect::Failure;
@@ -130,6 +130,10 @@ impl Pool {
         })
     }
 
+    pub(crate) fn budget(&self) -> &MemoryBudget {
+        &self.site.budget
+    }
+
     /// Returns one of the caller's idle clients for `purpose`, or makes one with `open`.
     pub(crate) async fn lease<T: Pooled, F: Future<Output = ApiResult<T>>>(
         self: &Arc<Self>,
@@ -181,7 +185,7 @@ impl Pool {
         let schemas = caches
             .get(&key.0)
             .and_then(Weak::upgrade)
-            .unwrap_or_default();
+            .unwrap_or_else(|| Arc::new(SchemaCache::new(self.budget())));
         caches.insert(key.0, Arc::downgrade(&schemas));
         Ok(Lease {
             client,

@@ -17,11 +17,19 @@ use tokio::time::{Instant, sleep};
 use crate::error::{ApiError, ApiResult, OUT_OF_RANGE, PARTITION_NOT_FOUND};
 use crate::pool::KAFKA_TIMEOUT;
 use crate::reader::{Polled, Positions, Reader};
-use crate::render::{self, Decoder};
+use crate::render::{self, Decoder, Decoding};
 use crate::request::{Request, json_response, reserved};
 use crate::topics;
 
-const START_PARAMETERS: [&str; 6] = ["from", "partition", "offset", "time", "isolation", "decode"];
+const START_PARAMETERS: [&str; 7] = [
+    "from",
+    "partition",
+    "offset",
+    "time",
+    "isolation",
+    "decode",
+    "exact",
+];
 const LIMIT_MAX: i64 = 10_000;
 /// The maximum number of partitions that one request reads. A position names all of them, and must
 /// fit in a URL or a header.
@@ -164,13 +172,14 @@ async fn write_record(
     out: &mut String,
     reader: &mut Reader,
     (partition, record): &(i32, Record),
-    decoding_since: Option<Instant>,
+    decoding_since: Option<(Decoding, Instant)>,
 ) -> ApiResult<()> {
     let schemas = reader.session.schemas.clone();
-    let decoder = decoding_since.map(|began| Decoder {
+    let decoder = decoding_since.map(|(decoding, began)| Decoder {
         client: &mut reader.session.client,
         schemas: &schemas,
         topic: &reader.name,
+        decoding,
         began,
     });
     out.push('{');
@@ -200,9 +209,9 @@ async fn poll_existing(reader: &mut Reader, limit: usize) -> ApiResult<Polled> {
 
 pub(crate) async fn records(request: &Request, name: &str) -> ApiResult<Response> {
     request.accept_parameters(&[&START_PARAMETERS[..], &["limit", "wait_ms"]].concat())?;
-    let (limit, decodes) = (
+    let (limit, decoding) = (
         request.number("limit", 1..=LIMIT_MAX)?.unwrap_or(100),
-        request.flag("decode")?,
+        Decoding::of(request)?,
     );
     let deadline = Instant::now() + request.wait()?;
     let mut reader = open(request, name, start_of(request, "earliest")?).await?;
@@ -226,7 +235,7 @@ pub(crate) async fn records(request: &Request, name: &str) -> ApiResult<Response
         return Err(ApiError::new(OUT_OF_RANGE, why));
     }
 
-    let decoding_since = decodes.then(Instant::now);
+    let decoding_since = decoding.map(|it| (it, Instant::now()));
     let mut out = format!(r#"{{"next":"{next}","records":["#);
     for (index, record) in polled.records.iter().enumerate() {
         out.extend((index > 0).then_some(','));
@@ -241,9 +250,9 @@ async fn format_events(
     reader: &mut Reader,
     mut sent: Positions,
     polled: &Polled,
-    decodes: bool,
+    decoding: Option<Decoding>,
 ) -> ApiResult<String> {
-    let (mut out, decoding_since) = (String::new(), decodes.then(Instant::now));
+    let (mut out, decoding_since) = (String::new(), decoding.map(|it| (it, Instant::now())));
     for gap in &polled.gaps {
         sent.insert(gap.partition, gap.start);
         let data = json!({ "partition": gap.partition, "wanted": gap.wanted, "start": gap.start });
@@ -279,7 +288,7 @@ fn event_stream(body: Body) -> Response {
 
 pub(crate) async fn events(request: &Request, name: &str) -> ApiResult<Response> {
     request.accept_parameters(&START_PARAMETERS)?;
-    let decodes = request.flag("decode")?;
+    let decoding = Decoding::of(request)?;
     let start = match request
         .headers
         .get("last-event-id")
@@ -300,7 +309,7 @@ pub(crate) async fn events(request: &Request, name: &str) -> ApiResult<Response>
             "{RETRY}event: start\nid: {}\ndata: {{}}\n\n",
             cursor(&sent, &reader.tag())
         );
-        let first = first + &format_events(&mut reader, sent, &polled, decodes).await?;
+        let first = first + &format_events(&mut reader, sent, &polled, decoding).await?;
         ApiResult::Ok((reader, limit, reserved(&request.limits, first)?))
     };
     let (reader, limit, first) = match opened.await {
@@ -325,7 +334,7 @@ pub(crate) async fn events(request: &Request, name: &str) -> ApiResult<Response>
                     .await?;
                 reserved(
                     &limits,
-                    format_events(&mut reader, sent, &polled, decodes).await?,
+                    format_events(&mut reader, sent, &polled, decoding).await?,
                 )
             };
             Some(match events.await {

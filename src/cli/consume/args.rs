@@ -3,7 +3,7 @@
 use ottla_admin::record_filter::RecordFilter;
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::position::Position;
-use ottla_command::value;
+use ottla_command::{notice, value};
 use reqwest::Url;
 
 use super::selection::Selection;
@@ -95,6 +95,10 @@ pub struct Args {
     /// Do not decode keys and values with their schemas.
     #[arg(long)]
     pub(super) no_decode: bool,
+    /// Name the branch of an Avro union, as in {"long":1}, wherever `produce --schema` would
+    /// otherwise select another one. Filters still test the bare value.
+    #[arg(long, conflicts_with = "no_decode")]
+    pub(super) exact: bool,
     /// Decode with the registry at this URL instead of the cluster's.
     #[arg(long = "schema-registry", value_name = "URL", value_parser = http_registry::url, conflicts_with = "no_decode")]
     pub(super) registry_url: Option<Url>,
@@ -144,7 +148,7 @@ impl Args {
                     "{why}, so the group would lose them: {fix}"
                 )));
             }
-            true => eprintln!("ottla: {why}: {fix}"),
+            true => notice!("ottla: {why}: {fix}"),
             false => {}
         }
         Ok(())

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use ottla_admin::record_filter::RecordFilter;
 use ottla_admin::registry::Registry;
 use ottla_admin::registry_command::Retrying;
 use ottla_admin::serdes::{Decoded, Part, SchemaCache};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 use ottla_command::value::shown;
 use ottla_protocol::record::Record;
-use ottla_schema::framing::{Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
+use ottla_schema::Warnings;
+use ottla_schema::framing::SchemaRef;
 use tokio::time::{Duration, Instant};
 
 use super::args::Args;
@@ -30,24 +33,17 @@ struct Lookups {
     unknown: BTreeSet<SchemaRef>,
     paused_until: Option<Instant>,
     has_warned: bool,
+    /// The warnings that have been printed.
+    warnings: Warnings,
 }
 
 pub(super) struct Decoder {
     /// The registry of `--schema-registry`. Without it, the cluster's registry is used.
     other: Option<Retrying<HttpRegistry>>,
     cache: SchemaCache,
+    is_exact: bool,
     /// The parts that the output shows decoded, or that a filter may test.
     parts: Vec<Lookups>,
-}
-
-fn named_schema(record: &Record, part: Part) -> Option<SchemaRef> {
-    let (name, data) = match part {
-        Part::Key => (KEY_HEADER, &record.key),
-        Part::Value => (VALUE_HEADER, &record.value),
-    };
-    let header = record.headers.iter().rfind(|it| it.key == name);
-    let framed = Framed::parse(header.and_then(|it| it.value.as_deref()), data.as_deref()?)?;
-    Some(framed.schema)
 }
 
 impl Decoder {
@@ -62,10 +58,12 @@ impl Decoder {
             unknown: BTreeSet::new(),
             paused_until: None,
             has_warned: false,
+            warnings: Warnings::default(),
         };
         Ok(Self {
             other: args.registry_url.as_ref().map(open).transpose()?,
             cache: SchemaCache::default(),
+            is_exact: args.exact,
             parts: [Part::Key, Part::Value]
                 .into_iter()
                 .filter(is_wanted)
@@ -81,17 +79,52 @@ impl Decoder {
     pub(super) async fn decode(
         &mut self,
         client: &mut Client,
+        place: (&str, i32),
+        record: &Record,
+    ) -> Result<DecodedParts, Failure> {
+        self.decode_as(self.is_exact, client, place, record).await
+    }
+
+    /// Like [`Self::decode`], but returns `None` if the record does not match. The filter tests the
+    /// bare values, so that `--exact` does not change which records it selects.
+    pub(super) async fn decode_matching(
+        &mut self,
+        client: &mut Client,
+        place: (&str, i32),
+        record: &Record,
+        filter: &RecordFilter,
+    ) -> Result<Option<DecodedParts>, Failure> {
+        if filter.is_set() {
+            let bare = self.decode_as(false, client, place, record).await?;
+            let is_match = filter.matches(record, bare.key.as_deref(), bare.value.as_deref());
+            if !is_match || !self.is_exact {
+                return Ok(is_match.then_some(bare));
+            }
+        }
+        self.decode(client, place, record).await.map(Some)
+    }
+
+    async fn decode_as(
+        &mut self,
+        is_exact: bool,
+        client: &mut Client,
         (topic, partition): (&str, i32),
         record: &Record,
     ) -> Result<DecodedParts, Failure> {
         let mut decoded = DecodedParts::default();
         for at in 0..self.parts.len() {
             let part = self.parts[at].part;
-            let Some(schema) = named_schema(record, part) else {
+            let Some(schema) = part.framed(record).map(|it| it.schema) else {
                 continue;
             };
-            let json =
-                Box::pin(self.decode_part(at, schema, client, (topic, partition, record))).await?;
+            let json = Box::pin(self.decode_part(
+                at,
+                schema,
+                is_exact,
+                client,
+                (topic, partition, record),
+            ))
+            .await?;
             match part {
                 Part::Key => decoded.key = json,
                 Part::Value => decoded.value = json,
@@ -104,6 +137,7 @@ impl Decoder {
         &mut self,
         at: usize,
         schema: SchemaRef,
+        is_exact: bool,
         client: &mut Client,
         (topic, partition, record): (&str, i32, &Record),
     ) -> Result<Option<String>, Failure> {
@@ -117,21 +151,45 @@ impl Decoder {
             Some(other) => other,
             None => client,
         };
+        let printed = lookups.warnings.len();
         let mut outcome = self
             .cache
-            .decode(registry, topic, record, lookups.part)
+            .decode(
+                registry,
+                topic,
+                record,
+                lookups.part,
+                is_exact,
+                &mut lookups.warnings,
+            )
             .await;
         if outcome.is_err() && !is_other {
             // The broker may have closed the idle connection, which the second attempt replaces.
             outcome = self
                 .cache
-                .decode(registry, topic, record, lookups.part)
+                .decode(
+                    registry,
+                    topic,
+                    record,
+                    lookups.part,
+                    is_exact,
+                    &mut lookups.warnings,
+                )
                 .await;
         }
 
+        let (part, offset) = (lookups.part.name(), record.offset);
+        let new = lookups.warnings[printed..].iter();
+        for warning in new.filter(|it| !self.is_exact || it.setting.is_none()) {
+            notice!(
+                "ottla: topic {topic}: warning for the {part} at offset {offset} of partition {partition} (reported only once): {}{}",
+                shown(&warning.to_string()),
+                warning.setting.map_or("", |_| " (--exact)")
+            );
+        }
         let problem = match outcome {
             Ok(Decoded::Plain) => None,
-            Ok(Decoded::Json(json)) => {
+            Ok(Decoded::Json { json, .. }) => {
                 lookups.known.insert(schema);
                 return Ok(Some(json));
             }
@@ -139,6 +197,7 @@ impl Decoder {
                 lookups.known.insert(schema);
                 Some(format!("it does not match its schema: {why}"))
             }
+            Ok(Decoded::TooLarge(why)) => Some(why),
             Ok(Decoded::UnknownSchema(why)) => {
                 if lookups.unknown.len() < MISSES_MAX {
                     lookups.unknown.insert(schema);
@@ -157,8 +216,7 @@ impl Decoder {
         };
         if let Some(problem) = problem.filter(|_| !std::mem::replace(&mut lookups.has_warned, true))
         {
-            let (part, offset) = (lookups.part.name(), record.offset);
-            eprintln!(
+            notice!(
                 "ottla: topic {topic}: the {part} at offset {offset} of partition {partition} is not decoded (reported only once): {}",
                 shown(&problem)
             );

@@ -11,6 +11,8 @@ use ottla_client::{
     Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader,
 };
 use ottla_command::connect::Failure;
+use ottla_command::notice;
+use ottla_command::output::stream::ignore_closed;
 use ottla_command::position::Position;
 use ottla_command::value::shown;
 use ottla_protocol::batch::BatchHeader;
@@ -155,11 +157,11 @@ impl<'a> Reader<'a> {
         let is_open = !matches!(outcome, Err(Failure::Io { .. }));
         if is_open {
             self.out.submit_buffer();
-            self.out.written(0).await.map_err(Failure::stdout)?;
+            ignore_closed(self.out.written(0).await.map_err(Failure::stdout))?;
         }
         if outcome.is_ok() && self.has_skipped {
             for field in self.filter.unseen_fields() {
-                eprintln!("ottla: no record had the field {}", shown(field));
+                notice!("ottla: no record had the field {}", shown(field));
             }
         }
         outcome
@@ -296,7 +298,7 @@ impl<'a> Reader<'a> {
             if had_share && !member.has_assignment() {
                 let group = member.group();
                 let group = shown(group);
-                eprintln!(
+                notice!(
                     "ottla: group {group} rebalanced without this member: the last records \
                      printed will be consumed again"
                 );
@@ -505,13 +507,12 @@ impl<'a> Reader<'a> {
             let name = self.topics[topic].name.as_str();
             let decoded = self
                 .decoder
-                .decode(&mut self.client, (name, index), &record)
+                .decode_matching(&mut self.client, (name, index), &record, &self.filter)
                 .await?;
-            let (key_json, value_json) = (decoded.key.as_deref(), decoded.value.as_deref());
-            if !self.filter.matches(&record, key_json, value_json) {
+            let Some(decoded) = decoded else {
                 self.has_skipped = true;
                 continue;
-            }
+            };
             let printed = RecordContext {
                 topic: name,
                 partition: index,

@@ -100,6 +100,8 @@ async fn render_results(
         filter,
         keeps_last,
         decodes: is_filtered || !record_data::is_raw(visit.field("view")),
+        is_exact: visit.field("view") == "exact",
+        memory: visit.site.budget.clone(),
         bytes_max: SHOWN_BYTES_MAX,
         budget,
     };
@@ -148,6 +150,7 @@ async fn render_results(
                     @if keeps_last { "Some of the latest records are missing: select a single partition." } @else { "The next page continues from there." }
                 }
             }
+            @if let Some((skipped, why)) = &scan.undecoded { p.warning { "The search may have missed records: " (count(*skipped)) " could not be decoded. First reason: " bdi { (why) } } }
             @for field in scan.unseen_fields() { p.warning { "None of the scanned records has the field " code { bdi { (field) } } "." } }
             @if scan.messages.is_empty() { p.empty { "No messages found." } } @else { (message_table(visit, name, &scan, 0)) }
             (pager(if is_newest_first { [("Newer", later), ("Older", earlier)] } else { [("Previous", earlier), ("Next", later)] }))
