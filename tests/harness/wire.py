@@ -6,6 +6,7 @@ Real clients hide error codes behind retries and decompress what they read; this
 from __future__ import annotations
 
 import contextlib
+import gzip
 import socket
 import struct
 import time
@@ -105,16 +106,21 @@ def varint(value: int) -> bytes:
 
 
 def batch_of(
-    values: list[bytes], timestamp: int, key: bytes | None = None, producer: tuple[int, int, int] = (-1, -1, -1)
+    values: list[bytes],
+    timestamp: int,
+    key: bytes | None = None,
+    producer: tuple[int, int, int] = (-1, -1, -1),
+    is_gzip: bool = False,
 ) -> bytes:
-    """An uncompressed batch of records that share a key. `producer` is the id, the epoch and the base sequence."""
+    """A batch of records that share a key. `producer` is the id, the epoch and the base sequence."""
     key_field = varint(-1) if key is None else varint(len(key)) + key
-    body = b""
+    body = bytearray()
     for delta, value in enumerate(values):
         record = b"\0" + varint(0) + varint(delta) + key_field + varint(len(value)) + value + varint(0)
         body += varint(len(record)) + record
     count = len(values)
-    covered = struct.pack(">hiqqqhii", 0, count - 1, timestamp, timestamp, *producer, count) + body
+    covered = struct.pack(">hiqqqhii", int(is_gzip), count - 1, timestamp, timestamp, *producer, count)
+    covered += gzip.compress(body, 6) if is_gzip else body
     return struct.pack(">qiibI", 0, len(covered) + 9, -1, 2, crc32c(covered)) + covered
 
 
