@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::warnings::Setting;
+
 /// The maximum size of a schema's text.
 pub const SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of schemas that one schema refers to, directly or indirectly.
@@ -16,6 +18,8 @@ pub const DECODED_BYTES_MAX: usize = 64 << 20;
 pub const INCOMPATIBILITIES_MAX: usize = 100;
 /// The maximum number of steps in the comparisons of one request.
 const COMPARISON_STEPS_MAX: u64 = 5_000_000;
+/// The start of the reason of [`PayloadError::too_large`].
+const TOO_LARGE: &str = "the record's JSON is longer than ";
 
 /// A schema that another schema refers to, directly or indirectly.
 #[derive(Clone, Copy, Debug)]
@@ -46,11 +50,12 @@ pub enum Policy {
 }
 
 /// How the JSON that is encoded as a record was produced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Input {
     /// Each value has the JSON type that the schema expects.
+    #[default]
     Json,
-    /// An object of strings, such as a CSV row. Each string is converted to its field's type.
+    /// A string or an object of strings, such as a CSV row. Each is converted to its field's type.
     Text,
 }
 
@@ -86,6 +91,30 @@ impl PayloadError {
             path: String::new(),
             reason: reason.into(),
         }
+    }
+
+    /// Creates the error for a record whose JSON exceeds `bytes_max`.
+    pub(crate) fn too_large(bytes_max: usize) -> Self {
+        Self::new(format!("{TOO_LARGE}{bytes_max} bytes"))
+    }
+
+    /// Returns whether decoding stopped at the limit on the size of the JSON.
+    #[must_use]
+    pub fn is_too_large(&self) -> bool {
+        // The kind is part of the reason, because a new field would break the library's users.
+        self.reason.starts_with(TOO_LARGE)
+    }
+
+    /// Appends the advice to use an option.
+    pub(crate) fn settled_by(mut self, setting: Setting) -> Self {
+        self.reason += setting.advice();
+        self
+    }
+
+    /// Returns the option that the end of the reason recommends.
+    #[must_use]
+    pub fn setting(&self) -> Option<Setting> {
+        (Setting::ALL.into_iter()).find(|it| self.reason.ends_with(it.advice()))
     }
 
     /// Prepends a field name to the path.

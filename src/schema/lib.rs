@@ -6,7 +6,10 @@ mod common;
 pub mod framing;
 pub mod json;
 mod json_schema;
+mod options;
 mod protobuf;
+pub mod text;
+mod warnings;
 
 use avro::AvroSchema;
 pub use common::{
@@ -16,7 +19,9 @@ pub use common::{
 };
 use json::Json;
 use json_schema::JsonSchema;
+pub use options::{DecodeOptions, EncodeOptions, JsonEncoding};
 use protobuf::ProtobufSchema;
+pub use warnings::{Setting, Warning, Warnings};
 
 /// A parsed schema with its dependencies.
 ///
@@ -151,6 +156,40 @@ impl Schema {
         }
     }
 
+    /// Returns whether both are Avro schemas that differ at most in the order of custom properties.
+    #[must_use]
+    pub fn is_same_avro(&self, other: &Self) -> bool {
+        matches!((&self.0, &other.0), (Format::Avro(a), Format::Avro(b)) if a.is_same(b))
+    }
+
+    /// Returns a feature of the schema that brokers of an earlier cluster version cannot parse.
+    #[must_use]
+    pub fn new_feature(&self) -> Option<&'static str> {
+        match &self.0 {
+            Format::Avro(_) => None,
+            Format::Protobuf(it) => it.new_feature(),
+            Format::Json(it) => it.new_feature(),
+        }
+    }
+
+    /// Returns an upper estimate of the schema's memory, including what it compiles on first use.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + each_format!(self, it => it.memory_bytes())
+    }
+
+    /// Returns an upper bound of the memory that validating a payload needs.
+    #[must_use]
+    pub fn validation_bytes(&self, payload: &[u8]) -> usize {
+        each_format!(self, it => it.validation_bytes(payload))
+    }
+
+    /// Returns an upper bound of the memory that decoding a payload needs, without the JSON.
+    #[must_use]
+    pub fn decoding_bytes(&self, payload: &[u8]) -> usize {
+        each_format!(self, it => it.decoding_bytes(payload))
+    }
+
     /// Checks that a payload decodes under this schema.
     ///
     /// # Errors
@@ -159,12 +198,41 @@ impl Schema {
         each_format!(self, it => it.validate(message, payload))
     }
 
+    /// Like [`Self::validate`], but accepts any value of an Avro logical type's underlying type.
+    ///
+    /// # Errors
+    /// Names the first field that does not decode.
+    pub fn validate_structure(&self, message: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
+        match &self.0 {
+            Format::Avro(it) => it.validate_structure(payload),
+            _ => self.validate(message, payload),
+        }
+    }
+
     /// Decodes a payload to one line of JSON.
     ///
     /// # Errors
     /// Names the first field that does not decode.
     pub fn decode(&self, message: &[i32], payload: &[u8]) -> Result<String, PayloadError> {
-        each_format!(self, it => it.decode(message, payload))
+        let options = DecodeOptions::default();
+        self.decode_with(message, payload, options, &mut Warnings::default())
+    }
+
+    /// Like [`Self::decode`], and warns where encoding the JSON would give another record.
+    ///
+    /// # Errors
+    /// Names the first field that does not decode. A failure adds no warnings.
+    pub fn decode_with(
+        &self,
+        message: &[i32],
+        payload: &[u8],
+        options: DecodeOptions,
+        warnings: &mut Warnings,
+    ) -> Result<String, PayloadError> {
+        let length = warnings.len();
+        let decoded = each_format!(self, it => it.decode_with(message, payload, options, warnings));
+        warnings.leave(0);
+        decoded.inspect_err(|_| warnings.truncate(length))
     }
 
     /// Appends the payload for `value` to `out`.
@@ -178,6 +246,25 @@ impl Schema {
         input: Input,
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        each_format!(self, it => it.encode(message, value, input, out))
+        self.encode_with(message, value, &input.into(), &mut Warnings::default(), out)
+    }
+
+    /// Like [`Self::encode`], and warns about values that have another plausible meaning.
+    ///
+    /// # Errors
+    /// Names the first field that does not match the schema. A failure adds no warnings.
+    pub fn encode_with(
+        &self,
+        message: &[i32],
+        value: &Json,
+        options: &EncodeOptions,
+        warnings: &mut Warnings,
+        out: &mut Vec<u8>,
+    ) -> Result<(), PayloadError> {
+        let length = warnings.len();
+        let encoded =
+            each_format!(self, it => it.encode_with(message, value, options, warnings, out));
+        warnings.leave(0);
+        encoded.inspect_err(|_| warnings.truncate(length))
     }
 }
