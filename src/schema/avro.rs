@@ -3,11 +3,13 @@
 
 mod binary;
 mod compatibility;
+mod constraints;
 mod decimal;
 mod decoder;
 mod defaults;
 mod encoder;
 mod logical;
+mod memory;
 mod model;
 mod names;
 mod numbers;
@@ -17,17 +19,22 @@ mod redefinition;
 mod scalars;
 #[cfg(test)]
 mod tests;
-mod time;
+mod unions;
 
 use std::collections::BTreeSet;
 
 use crate::common::{
-    Budget, Dependency, Incompatibility, Input, InvalidSchema, PayloadError, Strictness,
-    TooComplex, excerpt,
+    Budget, Dependency, Incompatibility, InvalidSchema, PayloadError, Strictness, TooComplex,
+    excerpt,
 };
 use crate::json::Json;
+use crate::options::{DecodeOptions, EncodeOptions};
+use crate::warnings::Warnings;
 use model::{Id, Kind, Types};
 use printer::{Form, Imports};
+
+/// The memory for building an error with the longest path.
+const ERROR_BYTES_MAX: usize = 32 << 10;
 
 /// A parsed Avro schema with the types of its dependencies.
 pub(crate) struct AvroSchema {
@@ -60,6 +67,7 @@ impl AvroSchema {
         let root = parser::parse(&mut types, text, strictness)?;
         let canonical = printer::print(&types, root, &imports, Form::Canonical)?;
         let normalized = printer::print(&types, root, &imports, Form::Normalized)?;
+        unions::find_overlaps(&mut types);
         Ok(Self {
             types,
             root,
@@ -103,24 +111,68 @@ impl AvroSchema {
         )
     }
 
+    /// The canonical text fixes the order of all keys but those of custom properties and defaults.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let sorted = |text: &str| {
+            let mut json = Json::parse(text).ok()?;
+            json.sort_keys();
+            Some(json.to_string())
+        };
+        self.canonical.len() == other.canonical.len()
+            && sorted(&self.canonical).is_some_and(|it| Some(it) == sorted(&other.canonical))
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let normalized = self.normalized.as_ref().map_or(0, String::capacity);
+        memory::types_bytes(&self.types) + self.canonical.capacity() + normalized
+    }
+
+    pub(crate) const fn validation_bytes(&self, _payload: &[u8]) -> usize {
+        ERROR_BYTES_MAX
+    }
+
+    pub(crate) const fn decoding_bytes(&self, payload: &[u8]) -> usize {
+        // Bytes become a string of up to twice their size. To find the branch that a scalar selects,
+        // it is parsed and encoded again, and it may be a symbol from the schema.
+        let copies = match self.types.has_overlapping_scalars {
+            true => payload
+                .len()
+                .saturating_mul(8)
+                .saturating_add(self.canonical.len()),
+            false => payload.len().saturating_mul(2),
+        };
+        copies.saturating_add(2 * ERROR_BYTES_MAX)
+    }
+
     pub(crate) fn validate(&self, _message: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
-        decoder::validate(&self.types, self.root, payload)
+        decoder::validate::<true>(&self.types, self.root, payload)
     }
 
-    pub(crate) fn decode(&self, _message: &[i32], payload: &[u8]) -> Result<String, PayloadError> {
-        decoder::decode(&self.types, self.root, payload)
+    pub(crate) fn validate_structure(&self, payload: &[u8]) -> Result<(), PayloadError> {
+        decoder::validate::<false>(&self.types, self.root, payload)
     }
 
-    pub(crate) fn encode(
+    pub(crate) fn decode_with(
         &self,
-        message: &[i32],
+        _message: &[i32],
+        payload: &[u8],
+        options: DecodeOptions,
+        warnings: &mut Warnings,
+    ) -> Result<String, PayloadError> {
+        decoder::decode(&self.types, self.root, payload, options, warnings)
+    }
+
+    pub(crate) fn encode_with(
+        &self,
+        _message: &[i32],
         value: &Json,
-        input: Input,
+        options: &EncodeOptions,
+        warnings: &mut Warnings,
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        let payload = encoder::encode(&self.types, self.root, value, input)?;
+        let payload = encoder::encode(&self.types, self.root, value, options, warnings)?;
         // The decoder's limits apply too, or the record could not be read back.
-        self.validate(message, &payload)?;
+        self.validate_structure(&payload)?;
         out.extend(payload);
         Ok(())
     }

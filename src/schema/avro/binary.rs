@@ -50,7 +50,13 @@ impl<'a> Reader<'a> {
         self.varint(64)
     }
 
+    #[inline]
     fn varint(&mut self, bits: u32) -> Result<i64, PayloadError> {
+        // Most lengths and indexes have one byte.
+        if let [byte @ 0..0x80, rest @ ..] = self.0 {
+            self.0 = rest;
+            return Ok(i64::from(byte >> 1) ^ -i64::from(byte & 1));
+        }
         let (mut zigzag, mut shift) = (0_u64, 0);
         loop {
             let [byte] = self.array()?;
@@ -67,12 +73,14 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn length(&mut self) -> Result<usize, PayloadError> {
         let length = self.long()?;
         usize::try_from(length)
             .map_err(|_| PayloadError::new(format!("the length {length} is invalid")))
     }
 
+    #[inline]
     pub fn bytes(&mut self) -> Result<&'a [u8], PayloadError> {
         let length = self.length()?;
         self.take(length)

@@ -1,8 +1,10 @@
 //! Converts between JSON numbers and Avro's decimals, which are unscaled big-endian integers in
 //! two's complement.
 
+use super::binary::{Reader, write_bytes, write_size};
 use super::logical::Logical;
 use super::model::{Kind, Node};
+use crate::text::unscaled_digits;
 
 /// The maximum size of a decimal that is converted. The time is quadratic in it.
 pub(super) const DECIMAL_BYTES_MAX: usize = 128;
@@ -15,7 +17,7 @@ const DECIMAL_SCALE_MAX: u32 = 1000;
 #[derive(Clone, Copy)]
 pub(super) struct Decimal {
     precision: usize,
-    scale: usize,
+    pub scale: usize,
     /// The size of the underlying fixed type.
     size: Option<usize>,
 }
@@ -35,6 +37,14 @@ impl Decimal {
             scale: scale as usize,
             size,
         })
+    }
+
+    const fn with_scale(scale: usize) -> Self {
+        Self {
+            precision: DECIMAL_DIGITS_MAX,
+            scale,
+            size: None,
+        }
     }
 
     /// Returns the JSON number, or `None` if `bytes` is empty or too long.
@@ -76,7 +86,15 @@ impl Decimal {
         let Self {
             precision, scale, ..
         } = self;
-        let too_long = || format!("does not fit a decimal of precision {precision}, scale {scale}");
+        let too_long = || {
+            let has_fraction = unscaled_digits(number, scale, DECIMAL_DIGITS_MAX).is_none()
+                && number.parse().is_ok_and(|it: f64| it.abs() < 1e100);
+            let cause = match has_fraction {
+                true => format!("round it to {scale} decimal places"),
+                false => "it is too large".to_owned(),
+            };
+            format!("does not fit a decimal of precision {precision}, scale {scale}: {cause}")
+        };
         let digits = unscaled_digits(number, scale, precision.min(DECIMAL_DIGITS_MAX));
 
         // The first byte stays free for the sign.
@@ -110,22 +128,57 @@ fn negate(bytes: &mut [u8]) {
     }
 }
 
-/// Returns the digits of a JSON number times 10 to the power of `scale`, without leading zeros.
-/// Returns `None` if the product has a fraction or more than `digits_max` digits.
-pub(super) fn unscaled_digits(number: &str, scale: usize, digits_max: usize) -> Option<String> {
-    let unsigned = number.strip_prefix('-').unwrap_or(number);
-    let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let all = [whole, fraction].concat();
-    let significant = all.trim_matches('0');
-    if significant.is_empty() {
-        return Some(String::new());
+/// Returns whether an unscaled integer has at most `precision` digits.
+#[inline]
+pub(super) fn fits_precision(bytes: &[u8], precision: u32) -> bool {
+    // Eight bits are less than two and a half digits, so most values need no arithmetic.
+    let fits = |bytes: &[u8]| bytes.len() as u64 * 5 <= u64::from(precision) * 2;
+    let mut rest = bytes;
+    while !fits(rest) {
+        match rest {
+            [0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..] => rest = &rest[1..],
+            _ => return is_below_power_of_ten(rest, precision),
+        }
     }
+    true
+}
 
-    let trailing = all.len() - all.trim_end_matches('0').len();
-    let shifted = (trailing + scale).checked_add_signed(exponent.parse().ok()?)?;
-    let zeros = shifted.checked_sub(fraction.len())?;
-    let is_valid = zeros <= digits_max.checked_sub(significant.len())?
-        && significant.bytes().all(|it| it.is_ascii_digit());
-    is_valid.then(|| format!("{significant}{}", "0".repeat(zeros)))
+/// Compares the magnitude of an integer that has no padding.
+#[inline(never)]
+fn is_below_power_of_ten(bytes: &[u8], power: u32) -> bool {
+    let (head, tail) = bytes.split_at(bytes.len().min(size_of::<i128>()));
+    let sign = -i128::from(head.first() >= Some(&0x80));
+    let magnitude = (head.iter().fold(sign, |sum, it| sum << 8 | i128::from(*it))).unsigned_abs();
+    if tail.is_empty() {
+        return 10_u128.checked_pow(power).is_none_or(|it| magnitude < it);
+    }
+    // Counting digits takes quadratic time, so it decides only the close cases.
+    let digits = (magnitude as f64).log10() + 8.0 * std::f64::consts::LOG10_2 * tail.len() as f64;
+    if (digits - f64::from(power)).abs() > 1e-6 {
+        return digits < f64::from(power);
+    }
+    let text = Decimal::with_scale(0).format(bytes);
+    text.is_none_or(|it| it.trim_start_matches('-').len() <= power as usize)
+}
+
+/// Returns whether `bytes` is an unscaled integer with its length, followed by a scale.
+#[inline(never)]
+pub(super) fn is_big_decimal(bytes: &[u8]) -> bool {
+    let mut reader = Reader(bytes);
+    reader.bytes().is_ok_and(|it| !it.is_empty()) && reader.int().is_ok() && reader.remaining() == 0
+}
+
+/// Converts a JSON number to a big-decimal that keeps its decimal places.
+pub(super) fn parse_big_decimal(number: &str) -> Result<Vec<u8>, String> {
+    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let places = mantissa.split_once('.').map_or(0, |it| it.1.len());
+    let shift = exponent.parse().map_or(0, isize::saturating_neg);
+    let scale = places
+        .saturating_add_signed(shift)
+        .min(DECIMAL_SCALE_MAX as usize);
+
+    let mut out = Vec::new();
+    write_bytes(&mut out, &Decimal::with_scale(scale).parse(number)?);
+    write_size(&mut out, scale);
+    Ok(out)
 }

@@ -3,11 +3,16 @@
 use std::fmt::{self, Write as _};
 
 use super::binary::Reader;
+use super::constraints::{check_bytes, check_integer};
 use super::decimal::Decimal;
-use super::model::{Id, Kind, Node, Record, Types, Union};
+use super::logical::Logical;
+use super::model::{Id, Kind, Node, Overlap, Record, Types, Union};
 use super::numbers::non_finite_name;
-use crate::common::{DECODED_BYTES_MAX, DEPTH_MAX, PayloadError};
+use super::unions::{Keys, TYPE_KEY, is_ambiguous_scalar, list_branches};
+use crate::common::{DEPTH_MAX, PayloadError};
 use crate::json::write_string;
+use crate::options::DecodeOptions;
+use crate::warnings::{Setting, Warnings};
 
 /// The number of values without bytes, such as nulls and empty records, that any payload may have.
 /// Without a limit, a few bytes could declare an array that takes years to read.
@@ -17,34 +22,58 @@ const EMPTY_VALUES_PER_BYTE: usize = 8;
 
 type Decoded = Result<(), PayloadError>;
 
-/// Checks a payload. It allocates only for an error.
-pub(super) fn validate(types: &Types, root: Id, payload: &[u8]) -> Decoded {
-    Decoder::<false>::run(types, root, payload).map(drop)
+/// Checks a payload, and with `CHECKS` also the values of its logical types.
+pub(super) fn validate<const CHECKS: bool>(types: &Types, root: Id, payload: &[u8]) -> Decoded {
+    let (options, mut warnings) = Default::default();
+    Decoder::<false, CHECKS>::run(types, root, payload, options, &mut warnings).map(drop)
 }
 
-pub(super) fn decode(types: &Types, root: Id, payload: &[u8]) -> Result<String, PayloadError> {
-    Decoder::<true>::run(types, root, payload)
+pub(super) fn decode(
+    types: &Types,
+    root: Id,
+    payload: &[u8],
+    options: DecodeOptions,
+    warnings: &mut Warnings,
+) -> Result<String, PayloadError> {
+    Decoder::<true, false>::run(types, root, payload, options, warnings)
 }
 
-struct Decoder<'a, const PRINTS: bool> {
+struct Decoder<'a, const PRINTS: bool, const CHECKS: bool> {
     types: &'a Types,
     reader: Reader<'a>,
     empty_values_left: usize,
+    options: DecodeOptions,
+    warnings: &'a mut Warnings,
+    /// The keys of the collection that ended last.
+    last_keys: Keys,
+    /// Whether a string was left out, because it would have exceeded the maximum size.
+    is_too_large: bool,
     out: String,
 }
 
-impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
-    fn run(types: &'a Types, root: Id, payload: &'a [u8]) -> Result<String, PayloadError> {
+impl<'a, const PRINTS: bool, const CHECKS: bool> Decoder<'a, PRINTS, CHECKS> {
+    #[inline]
+    fn run(
+        types: &'a Types,
+        root: Id,
+        payload: &'a [u8],
+        options: DecodeOptions,
+        warnings: &'a mut Warnings,
+    ) -> Result<String, PayloadError> {
         let allowance = payload.len().saturating_mul(EMPTY_VALUES_PER_BYTE);
         let mut decoder = Self {
             types,
             reader: Reader(payload),
             empty_values_left: allowance.saturating_add(EMPTY_VALUES_BASE),
+            options,
+            warnings,
+            last_keys: Keys::default(),
+            is_too_large: false,
             out: String::new(),
         };
         // Confluent's serializers omit the length if the whole schema is `bytes`.
         if matches!(types[root].kind, Kind::Bytes) {
-            decoder.print_bytes(&types[root], payload);
+            decoder.bytes(&types[root], payload)?;
             decoder.check_size()?;
             return Ok(decoder.out);
         }
@@ -83,10 +112,8 @@ impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
     }
 
     fn check_size(&self) -> Decoded {
-        match PRINTS && self.out.len() > DECODED_BYTES_MAX {
-            true => Err(PayloadError::new(format!(
-                "the record's JSON is longer than {DECODED_BYTES_MAX} bytes"
-            ))),
+        match PRINTS && (self.is_too_large || self.out.len() > self.options.bytes_max) {
+            true => Err(PayloadError::too_large(self.options.bytes_max)),
             false => Ok(()),
         }
     }
@@ -98,8 +125,11 @@ impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
                 [1] => self.print("true"),
                 [byte] => return Err(PayloadError::new(format!("{byte} is not a boolean"))),
             },
-            Kind::Int => self.reader.int().map(|it| self.print_number(it))?,
-            Kind::Long => self.reader.long().map(|it| self.print_number(it))?,
+            Kind::Int => self
+                .reader
+                .int()
+                .and_then(|it| self.integer(node, it.into()))?,
+            Kind::Long => self.reader.long().and_then(|it| self.integer(node, it))?,
             Kind::Float => {
                 let number = f32::from_le_bytes(self.reader.array()?);
                 self.print_floating(number);
@@ -108,11 +138,15 @@ impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
                 let number = f64::from_le_bytes(self.reader.array()?);
                 self.print_floating(number);
             }
+            // A uuid is ASCII, so its check replaces that of UTF-8.
+            Kind::String if CHECKS && matches!(node.logical, Some(Logical::Uuid)) => {
+                check_bytes(Some(Logical::Uuid), self.reader.bytes()?)?;
+            }
             Kind::String => self.reader.string().map(|it| self.print_string(it))?,
-            Kind::Bytes => self.reader.bytes().map(|it| self.print_bytes(node, it))?,
+            Kind::Bytes => self.reader.bytes().and_then(|it| self.bytes(node, it))?,
             Kind::Fixed(size) => {
                 let bytes = self.reader.take(*size)?;
-                self.print_bytes(node, bytes);
+                self.bytes(node, bytes)?;
             }
             Kind::Enum(enumeration) => {
                 let symbol = self.reader.choice(&enumeration.symbols, "enum symbols")?;
@@ -123,12 +157,28 @@ impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
         Ok(())
     }
 
+    #[inline]
+    fn integer(&mut self, node: &Node, value: i64) -> Decoded {
+        self.print_number(value);
+        check_integer(node.logical.filter(|_| CHECKS), value)
+    }
+
+    #[inline]
+    fn bytes(&mut self, node: &Node, bytes: &[u8]) -> Decoded {
+        self.print_bytes(node, bytes);
+        check_bytes(node.logical.filter(|_| CHECKS), bytes)
+    }
+
     fn record(&mut self, record: &Record, depth: usize) -> Decoded {
         self.print("{");
         for (index, field) in record.fields.iter().enumerate() {
             self.print(if index > 0 { "," } else { "" });
             self.print_key(&field.name);
+            let outer = PRINTS.then(|| self.warnings.enter(&field.name));
             let decoded = self.value(field.id, depth);
+            if let Some(outer) = outer {
+                self.warnings.leave(outer);
+            }
             decoded.map_err(|it| it.in_field(&field.name))?;
         }
         self.print("}");
@@ -137,7 +187,7 @@ impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
 
     fn collection(&mut self, id: Id, is_map: bool, depth: usize) -> Decoded {
         self.print(if is_map { "{" } else { "[" });
-        let mut index = 0;
+        let (mut index, mut keys) = (0, Keys::default());
         loop {
             let block = self.reader.block()?;
             if block.count == 0 {
@@ -149,6 +199,9 @@ impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
                 if is_map {
                     let key = self.reader.string().map_err(|it| it.in_item(index))?;
                     self.print_key(key);
+                    if PRINTS {
+                        keys = keys.with(key);
+                    }
                     self.value(id, depth).map_err(|it| it.in_field(key))?;
                 } else {
                     self.value(id, depth).map_err(|it| it.in_item(index))?;
@@ -164,21 +217,66 @@ impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
             }
         }
         self.print(if is_map { "}" } else { "]" });
+        self.last_keys = keys;
         Ok(())
     }
 
     fn union(&mut self, union: &Union, depth: usize) -> Decoded {
         let id = *self.reader.choice(&union.branches, "union branches")?;
-        // An object that the encoder would mistake for a wrapper, as in {"string": "x"}, gets one.
-        let is_wrapper = |key: &str| union.position_of_wrapper(key).is_some();
-        if !PRINTS || !self.only_key(id).is_some_and(is_wrapper) {
+        if !PRINTS {
             return self.value(id, depth);
         }
-        self.print("{");
-        self.print_key(&self.types[id].label().to_string());
+        // An object that the encoder would mistake for a wrapper, as in {"string": "x"}, gets one.
+        let is_like_wrapper =
+            (self.only_key(id)).is_some_and(|it| union.position_of_wrapper(it).is_some());
+        let (types, start) = (self.types, self.out.len());
         self.value(id, depth)?;
-        self.print("}");
+
+        match union.overlap.as_deref() {
+            _ if is_like_wrapper => self.wrap(id, start),
+            Some(it) if it.twins.contains(&id) && !it.has_type_field => self.name_record(id),
+            Some(it) if self.is_ambiguous(it, id, start) => match self.options.is_exact {
+                true => self.wrap(id, start),
+                // A wrapper would change the type of a value that programs read.
+                false => self.warnings.add("branch", Some(Setting::Exact), || {
+                    format!(
+                        "the JSON does not show the branch {} of the union {}, so encoding it \
+                         again may select another one",
+                        types[id].label().quoted(),
+                        list_branches(types, union)
+                    )
+                }),
+            },
+            _ => {}
+        }
         Ok(())
+    }
+
+    /// Returns whether the value that is printed from `start` could select another branch than `id`.
+    fn is_ambiguous(&self, overlap: &Overlap, id: Id, start: usize) -> bool {
+        match self.types[id].kind {
+            Kind::Null | Kind::Boolean | Kind::Array(_) => false,
+            Kind::Record(_) => overlap.twins.contains(&id),
+            Kind::Map(_) => self.last_keys.could_select_record(overlap),
+            _ => is_ambiguous_scalar(self.types, overlap, &self.types[id], &self.out[start..]),
+        }
+    }
+
+    /// Wraps the value that is printed from `start` as in Avro's JSON encoding.
+    fn wrap(&mut self, id: Id, start: usize) {
+        let mut opening = "{".to_owned();
+        write_string(&mut opening, &self.types[id].label().to_string());
+        self.out.insert_str(start, &(opening + ":"));
+        self.print("}");
+    }
+
+    /// Adds its name to the record that was printed last.
+    fn name_record(&mut self, id: Id) {
+        self.out.pop();
+        self.print(if self.out.ends_with('{') { "" } else { "," });
+        self.print_key(TYPE_KEY);
+        self.print_string(&self.types[id].label().to_string());
+        self.print("}");
     }
 
     /// Returns the key of the next value if that may be an object with one member.
@@ -198,8 +296,19 @@ impl<'a, const PRINTS: bool> Decoder<'a, PRINTS> {
     }
 
     fn print_string(&mut self, text: &str) {
-        if PRINTS {
-            write_string(&mut self.out, text);
+        if !PRINTS {
+            return;
+        }
+        // An escape has up to six bytes, so one string could exceed the limit by far.
+        let space = self.options.bytes_max.saturating_sub(self.out.len());
+        let escaped = |byte| match byte {
+            b'"' | b'\\' | 8..=10 | 12 | 13 => 2,
+            0..0x20 => 6,
+            _ => 1,
+        };
+        match text.len() > space / 6 && text.bytes().map(escaped).sum::<usize>() > space {
+            true => self.is_too_large = true,
+            false => write_string(&mut self.out, text),
         }
     }
 

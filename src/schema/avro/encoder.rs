@@ -1,14 +1,19 @@
 //! Encodes plain JSON, Avro's JSON encoding, and rows of text as a payload.
 
+mod branches;
+
 use std::collections::BTreeMap;
 
 use super::binary::{write_bytes, write_size};
-use super::decimal::Decimal;
-use super::model::{Field, Id, Kind, Node, Record, Types, Union, text_steps};
-use super::numbers::{self, is_integer};
-use super::scalars::{self, Source};
-use crate::common::{DECODED_BYTES_MAX, DEPTH_MAX, Input, PayloadError, excerpt};
+use super::model::{Field, Id, Kind, Node, Record, Types, text_steps};
+use super::names::{Name, quoted};
+use super::scalars::{Scalars, Source};
+use super::unions::{TYPE_KEY, is_textual};
+use crate::common::{DECODED_BYTES_MAX, DEPTH_MAX, Input, PayloadError};
 use crate::json::Json;
+use crate::options::EncodeOptions;
+use crate::text::invalid;
+use crate::warnings::Warnings;
 
 /// The number of steps that encoding any value may take. Defaults and the trials of a union's
 /// branches cause work that the size of the value does not bound.
@@ -19,8 +24,6 @@ const ENCODING_STEPS_PER_VALUE: usize = 64;
 const FAILURE_STEPS: usize = 16;
 /// A failed trial is remembered if it took more steps than this.
 const REPEATABLE_STEPS_MAX: usize = 256;
-/// The maximum number of a union's branches that a message lists.
-const LISTED_BRANCHES_MAX: usize = 8;
 
 type Encoded = Result<(), PayloadError>;
 
@@ -28,25 +31,22 @@ pub(super) fn encode(
     types: &Types,
     root: Id,
     value: &Json,
-    input: Input,
+    options: &EncodeOptions,
+    warnings: &mut Warnings,
 ) -> Result<Vec<u8>, PayloadError> {
-    let source = match input {
+    let source = match options.input {
         Input::Json => Source::Json,
         Input::Text => Source::Row,
     };
-    // Confluent's serializers omit the length if the whole schema is `bytes`.
-    if matches!(types[root].kind, Kind::Bytes) {
-        return scalars::bytes(&types[root], value, source);
+    let steps_max = ENCODING_STEPS_BASE + ENCODING_STEPS_PER_VALUE * weight(value, options.input);
+    let mut encoder = Encoder::new(types, options, warnings, steps_max);
+    encoder.tie_steps_left = Some(steps_max);
+    match types[root].kind {
+        // Confluent's serializers omit the length if the whole schema is `bytes`.
+        Kind::Bytes => encoder.out = encoder.scalars.bytes(&types[root], value, source)?,
+        _ => encoder.value(root, value, source, 0)?,
     }
-    let mut encoder = Encoder {
-        types,
-        steps: 0,
-        steps_max: ENCODING_STEPS_BASE + ENCODING_STEPS_PER_VALUE * weight(value, input),
-        failures: BTreeMap::new(),
-        out: Vec::new(),
-    };
-    encoder.value(root, value, source, 0)?;
-    Ok(encoder.out)
+    encoder.scalars.violation.map_or(Ok(encoder.out), Err)
 }
 
 /// Returns the cost of visiting all of `value` once.
@@ -74,13 +74,47 @@ struct Encoder<'a> {
     types: &'a Types,
     steps: usize,
     steps_max: usize,
+    /// The search for ties has its own steps, so that it never fails a record. `None` within it.
+    tie_steps_left: Option<usize>,
+    scalars: Scalars<'a>,
     /// The failed trials by type and address of the value. Without them, nested unions would take
     /// exponential time.
     failures: BTreeMap<(Id, *const Json), PayloadError>,
     out: Vec<u8>,
 }
 
-impl Encoder<'_> {
+impl<'a> Encoder<'a> {
+    const fn new(
+        types: &'a Types,
+        options: &'a EncodeOptions,
+        warnings: &'a mut Warnings,
+        steps_max: usize,
+    ) -> Self {
+        Self {
+            types,
+            steps: 0,
+            steps_max,
+            tie_steps_left: None,
+            scalars: Scalars::new(options, warnings),
+            failures: BTreeMap::new(),
+            out: Vec::new(),
+        }
+    }
+
+    /// Encodes a part of a value. `locate` adds the part to the path of its error or violation.
+    fn part(
+        &mut self,
+        locate: impl Fn(PayloadError) -> PayloadError,
+        encode: impl FnOnce(&mut Self) -> Encoded,
+    ) -> Encoded {
+        let was_valid = self.scalars.violation.is_none();
+        encode(self).map_err(&locate)?;
+        if was_valid {
+            self.scalars.violation = self.scalars.violation.take().map(locate);
+        }
+        Ok(())
+    }
+
     /// Once this has failed for lack of steps, it always fails, which ends all further trials.
     fn spend(&mut self, steps: usize) -> Encoded {
         self.steps += steps;
@@ -103,11 +137,11 @@ impl Encoder<'_> {
                 format!("the value is nested more than {DEPTH_MAX} levels deep"),
             )),
             (Kind::Record(record), Json::Object(members)) => {
-                self.record(record, members, source, depth + 1)
+                self.record(node, record, members, source, depth + 1)
             }
             (Kind::Array(id), Json::Array(items)) => self.array(*id, items, source, depth + 1),
             (Kind::Map(id), Json::Object(members)) => self.map(*id, members, source, depth + 1),
-            _ => scalars::encode(node, value, source, &mut self.out),
+            _ => self.scalars.encode(node, value, source, &mut self.out),
         }
     }
 
@@ -116,8 +150,10 @@ impl Encoder<'_> {
             write_size(&mut self.out, items.len());
         }
         for (index, item) in items.iter().enumerate() {
-            let encoded = self.value(id, item, source, depth);
-            encoded.map_err(|it| it.in_item(index))?;
+            self.part(
+                |it| it.in_item(index),
+                |it| it.value(id, item, source, depth),
+            )?;
         }
         self.out.push(0);
         Ok(())
@@ -129,8 +165,10 @@ impl Encoder<'_> {
         }
         for (key, value) in members {
             write_bytes(&mut self.out, key.as_bytes());
-            let encoded = self.value(id, value, source, depth);
-            encoded.map_err(|it| it.in_field(key))?;
+            self.part(
+                |it| it.in_field(key),
+                |it| it.value(id, value, source, depth),
+            )?;
         }
         self.out.push(0);
         Ok(())
@@ -138,6 +176,7 @@ impl Encoder<'_> {
 
     fn record(
         &mut self,
+        node: &Node,
         record: &Record,
         members: &[(String, Json)],
         source: Source,
@@ -146,16 +185,30 @@ impl Encoder<'_> {
         self.spend(record.fields.len())?;
         let mut values = vec![None; record.fields.len()];
         for (key, value) in members {
-            match record.positions.get(key) {
-                Some(position) => values[*position] = Some(value),
+            let is_own_name = || value.as_str().map(Name::absolute) == Some(node.label());
+            let position = match record.positions.get(key) {
+                Some(position) => *position,
                 // Java accepts a default with surplus members.
-                None if source == Source::Default => {}
-                None => return Err(PayloadError::new("the schema has no such field").in_field(key)),
+                None if source == Source::Default => continue,
+                None if key == TYPE_KEY && is_own_name() => continue,
+                None => similar_position(record, key, source).map_err(|it| it.in_field(key))?,
+            };
+            if let Some((other, _)) = values[position].replace((key, value)) {
+                let reason = format!("the field is also given as {}", quoted(other));
+                return Err(PayloadError::new(reason).in_field(key));
             }
         }
-        for (field, value) in record.fields.iter().zip(values) {
-            let encoded = self.field(field, value, source, depth);
-            encoded.map_err(|it| it.in_field(&field.name))?;
+        for (field, member) in record.fields.iter().zip(values) {
+            let (value, outer) = (
+                member.map(|it| it.1),
+                self.scalars.warnings.enter(&field.name),
+            );
+            let encoded = self.part(
+                |it| it.in_field(&field.name),
+                |it| it.field(field, value, source, depth),
+            );
+            self.scalars.warnings.leave(outer);
+            encoded?;
         }
         Ok(())
     }
@@ -167,9 +220,13 @@ impl Encoder<'_> {
         source: Source,
         depth: usize,
     ) -> Encoded {
-        let is_blank = source == Source::Row
-            && value.and_then(Json::as_str) == Some("")
-            && !self.has_branch(field.id, |it| matches!(it.kind, Kind::Null | Kind::String))?;
+        let is_blank = match value
+            .and_then(Json::as_str)
+            .filter(|_| source == Source::Row)
+        {
+            Some(cell) if self.is_null(field.id, cell)? => !self.is_nullable(field.id)?,
+            _ => false,
+        };
         match (value, &field.default) {
             (Some(value), None) => self.value(field.id, value, source, depth),
             (Some(value), Some(_)) if !is_blank => self.value(field.id, value, source, depth),
@@ -196,39 +253,38 @@ impl Encoder<'_> {
         Ok(union.branches.iter().any(|it| test(&types[*it])))
     }
 
-    /// Encodes one string of a row: as the JSON that it spells, or else as a string, or else as a
-    /// number or boolean in a spreadsheet's spelling.
+    fn is_nullable(&mut self, id: Id) -> Result<bool, PayloadError> {
+        self.has_branch(id, |it| matches!(it.kind, Kind::Null))
+    }
+
+    /// Returns whether a cell is a null marker, or is empty where the type has no empty string.
+    fn is_null(&mut self, id: Id, cell: &str) -> Result<bool, PayloadError> {
+        let is_text = |it: &Node| matches!(it.kind, Kind::String) && it.logical.is_none();
+        Ok(self.scalars.options.text.is_null(cell)
+            || (cell.is_empty() && !self.has_branch(id, is_text)?))
+    }
+
+    /// Encodes one string of a row: as null, as the array or object that it spells, or as a scalar.
     fn cell(&mut self, id: Id, cell: &Json, text: &str, depth: usize) -> Encoded {
-        if text.is_empty()
-            && self.has_branch(id, |it| matches!(it.kind, Kind::Null))?
-            && !self.has_branch(id, |it| matches!(it.kind, Kind::String))?
-        {
-            return self.value(id, &Json::Null, Source::Cell, depth);
+        if self.is_null(id, text)? {
+            if self.is_nullable(id)? {
+                return self.value(id, &Json::Null, Source::Cell, depth);
+            }
+            if !text.is_empty() {
+                return Err(invalid(cell, "is a null marker, but the type has no null"));
+            }
         }
-        if !self.has_branch(id, |it| !is_textual(it))? {
+        let is_nested = text.trim_ascii_start().starts_with(['[', '{']);
+        if !is_nested || !self.has_branch(id, |it| !is_textual(it))? {
             return self.value(id, cell, Source::Cell, depth);
         }
 
         self.spend(text.len())?;
-        let as_json = match Json::parse(text) {
-            Ok(Json::Null | Json::String(_)) => None,
-            Ok(json) => Some(self.temporary(id, &json, depth)),
-            Err(error) if text.starts_with(['[', '{']) => {
-                Some(Err(PayloadError::new(error.to_string())))
-            }
-            Err(_) => None,
-        };
-        if as_json == Some(Ok(())) {
-            return Ok(());
-        }
-        let Err(as_string) = self.attempt(None, id, cell, Source::Cell, depth) else {
+        let json = Json::parse(text).map_err(|it| PayloadError::new(it.to_string()));
+        let Err(as_json) = json.and_then(|it| self.temporary(id, &it, depth)) else {
             return Ok(());
         };
-        match (as_json, loose_scalar(text)) {
-            (Some(failure), _) => failure,
-            (None, Some(json)) => self.temporary(id, &json, depth),
-            (None, None) => Err(as_string),
-        }
+        (self.attempt(None, id, cell, Source::Cell, depth)).or(Err(as_json))
     }
 
     /// Attempts a value whose address may be reused, so its failures must be forgotten afterwards.
@@ -239,7 +295,7 @@ impl Encoder<'_> {
         encoded
     }
 
-    /// Encodes a value, after the position of its branch if given. A failure writes nothing.
+    /// Encodes a value, after the position of its branch if given. A failure leaves no trace.
     fn attempt(
         &mut self,
         position: Option<usize>,
@@ -255,6 +311,10 @@ impl Encoder<'_> {
             return Err(error);
         }
         let (length, steps) = (self.out.len(), self.steps);
+        let (warnings, was_valid) = (
+            self.scalars.warnings.len(),
+            self.scalars.violation.is_none(),
+        );
         if let Some(position) = position {
             write_size(&mut self.out, position);
         }
@@ -263,6 +323,8 @@ impl Encoder<'_> {
         };
 
         self.out.truncate(length);
+        self.scalars.warnings.truncate(warnings);
+        self.scalars.violation.take_if(|_| was_valid);
         let is_nested = matches!(value, Json::Array(_) | Json::Object(_));
         if is_nested && self.steps - steps > REPEATABLE_STEPS_MAX {
             self.failures.insert(key, error.clone());
@@ -270,111 +332,16 @@ impl Encoder<'_> {
         self.spend(FAILURE_STEPS + error.path.len())?;
         Err(error)
     }
-
-    fn union(&mut self, union: &Union, value: &Json, source: Source, depth: usize) -> Encoded {
-        let mut first_error = None;
-        if let (Json::Object(members), Source::Json) = (value, source)
-            && let [(key, content)] = &members[..]
-            && let Some(position) = union.position_of_wrapper(key)
-        {
-            let id = union.branches[position];
-            match self.attempt(Some(position), id, content, source, depth) {
-                Ok(()) => return Ok(()),
-                Err(error) => first_error = Some(error),
-            }
-        }
-
-        for (_, position) in self.candidates(union, value, source)? {
-            let id = union.branches[position];
-            match self.attempt(Some(position), id, value, source, depth) {
-                Ok(()) => return Ok(()),
-                Err(error) => first_error = first_error.or(Some(error)),
-            }
-            self.spend(0)?;
-        }
-        Err(first_error.unwrap_or_else(|| scalars::mismatch(&self.list_branches(union), value)))
-    }
-
-    /// Returns the rank and position of each branch that may fit `value`, the best first.
-    fn candidates(
-        &mut self,
-        union: &Union,
-        value: &Json,
-        source: Source,
-    ) -> Result<Vec<(u8, usize)>, PayloadError> {
-        let (mut candidates, steps) = (Vec::new(), steps_of(value));
-        for (position, id) in union.branches.iter().enumerate() {
-            self.spend(steps)?;
-            let rank = rank(&self.types[*id], value);
-            candidates.extend(rank.map(|rank| (rank, position)));
-        }
-        // A default belongs to the first branch that fits.
-        if source != Source::Default {
-            candidates.sort_unstable();
-        }
-        Ok(candidates)
-    }
-
-    fn list_branches(&self, union: &Union) -> String {
-        let listed = union.branches.iter().take(LISTED_BRANCHES_MAX);
-        let mut labels: Vec<String> = listed
-            .map(|id| excerpt(&self.types[*id].label().to_string()))
-            .collect();
-        if union.branches.len() > LISTED_BRANCHES_MAX {
-            labels.push("...".to_owned());
-        }
-        format!("one of [{}]", labels.join(", "))
-    }
 }
 
-/// Returns how well a union's branch preserves `value`, where 0 is best, or `None` if it cannot fit.
-fn rank(node: &Node, value: &Json) -> Option<u8> {
-    Some(match (&node.kind, value) {
-        (Kind::Null, Json::Null)
-        | (Kind::Boolean, Json::Bool(_))
-        | (Kind::Array(_), Json::Array(_)) => 0,
-
-        (Kind::Int | Kind::Long, Json::Number(text)) if is_integer(text) => 0,
-        (_, Json::Number(_)) if Decimal::of(node).is_some() => 1,
-        (Kind::Double, Json::Number(_)) => 2,
-        (Kind::Float, Json::Number(_)) => 3,
-        (Kind::Int | Kind::Long, Json::Number(_)) => 4,
-
-        (Kind::Enum(it), Json::String(text)) if it.positions.contains_key(text) => 0,
-        (Kind::String, Json::String(_)) => 1,
-        (Kind::Bytes | Kind::Fixed(_), Json::String(_)) if is_textual(node) => 2,
-        (Kind::Float | Kind::Double | Kind::Int | Kind::Long, Json::String(_)) => 3,
-        (Kind::Bytes | Kind::Fixed(_) | Kind::Enum(_), Json::String(_)) => 4,
-
-        (Kind::Map(_), Json::Object(_)) => 1,
-        (Kind::Record(record), Json::Object(members)) => {
-            let is_known = |(key, _): &(String, Json)| record.positions.contains_key(key);
-            match members.iter().all(is_known) {
-                true if members.len() == record.fields.len() => 0,
-                true => 2,
-                false => 3,
-            }
-        }
-        _ => return None,
-    })
-}
-
-/// Returns whether a type's values are only ever strings or null.
-fn is_textual(node: &Node) -> bool {
-    match node.kind {
-        Kind::Null | Kind::String | Kind::Enum(_) => true,
-        Kind::Bytes | Kind::Fixed(_) => Decimal::of(node).is_none(),
-        _ => false,
+/// Returns the position of the field for a key that is no field's exact name.
+fn similar_position(record: &Record, key: &str, source: Source) -> Result<usize, PayloadError> {
+    match record.similar_position(key) {
+        Some(position) if source == Source::Row => Ok(position),
+        Some(position) => Err(PayloadError::new(format!(
+            "the schema has no such field, but it has {}",
+            quoted(&record.fields[position].name)
+        ))),
+        None => Err(PayloadError::new("the schema has no such field")),
     }
-}
-
-/// Converts spellings that JSON lacks, such as `TRUE`, `007`, `+1` and `.5`.
-fn loose_scalar(text: &str) -> Option<Json> {
-    let text = text.trim();
-    if let Ok(value) = text.to_ascii_lowercase().parse() {
-        return Some(Json::Bool(value));
-    }
-    let is_numeric =
-        text.ends_with(|it| matches!(it, '0'..='9' | '.')) && numbers::parse_double(text).is_some();
-    is_numeric.then(|| Json::Number(text.trim_start_matches('+').to_owned()))
 }

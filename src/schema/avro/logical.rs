@@ -1,6 +1,7 @@
 //! Recognizes logical types. An unknown or invalid one is ignored, as the specification requires.
 
 use crate::json::Json;
+use crate::text::TimeType;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Logical {
@@ -8,13 +9,10 @@ pub(super) enum Logical {
         precision: u32,
         scale: u32,
     },
-    Date,
-    /// A time of day, with the number of digits after the seconds.
-    Time(u32),
-    /// An instant, with the number of digits after the seconds.
-    Timestamp(u32),
-    /// A date and time without a time zone, with the number of digits after the seconds.
-    LocalTimestamp(u32),
+    BigDecimal,
+    Time(TimeType),
+    /// A uuid in a string.
+    Uuid,
     /// A valid logical type whose values are treated as those of the underlying type.
     Other,
 }
@@ -24,16 +22,17 @@ impl Logical {
     pub fn of(schema: &Json, underlying: &str, size: Option<usize>) -> Option<Self> {
         Some(match (schema.get("logicalType")?.as_str()?, underlying) {
             ("decimal", "bytes" | "fixed") => Self::decimal(schema, size)?,
-            ("date", "int") => Self::Date,
-            ("time-millis", "int") => Self::Time(3),
-            ("time-micros", "long") => Self::Time(6),
-            ("timestamp-millis", "long") => Self::Timestamp(3),
-            ("timestamp-micros", "long") => Self::Timestamp(6),
-            ("timestamp-nanos", "long") => Self::Timestamp(9),
-            ("local-timestamp-millis", "long") => Self::LocalTimestamp(3),
-            ("local-timestamp-micros", "long") => Self::LocalTimestamp(6),
-            ("local-timestamp-nanos", "long") => Self::LocalTimestamp(9),
-            ("uuid", "string") | ("big-decimal", "bytes") => Self::Other,
+            ("date", "int") => Self::Time(TimeType::Date),
+            ("time-millis", "int") => Self::Time(TimeType::TimeOfDay(3)),
+            ("time-micros", "long") => Self::Time(TimeType::TimeOfDay(6)),
+            ("timestamp-millis", "long") => Self::Time(TimeType::Timestamp(3)),
+            ("timestamp-micros", "long") => Self::Time(TimeType::Timestamp(6)),
+            ("timestamp-nanos", "long") => Self::Time(TimeType::Timestamp(9)),
+            ("local-timestamp-millis", "long") => Self::Time(TimeType::LocalTimestamp(3)),
+            ("local-timestamp-micros", "long") => Self::Time(TimeType::LocalTimestamp(6)),
+            ("local-timestamp-nanos", "long") => Self::Time(TimeType::LocalTimestamp(9)),
+            ("uuid", "string") => Self::Uuid,
+            ("big-decimal", "bytes") => Self::BigDecimal,
             ("uuid", "fixed") if size == Some(16) => Self::Other,
             ("duration", "fixed") if size == Some(12) => Self::Other,
             _ => return None,

@@ -1,12 +1,14 @@
 //! The types of a schema. They refer to each other by index, so that cycles need no special
 //! treatment and dropping a long chain does not recurse.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Index;
+use std::sync::OnceLock;
 
 use super::logical::Logical;
 use super::names::Name;
 use crate::json::Json;
+use crate::text::Columns;
 
 /// An index into [`Types::nodes`].
 pub(super) type Id = usize;
@@ -34,6 +36,8 @@ pub(super) struct Types {
     /// Whether a type is used before its definition ends. Otherwise there is no cycle.
     pub has_forward_references: bool,
     pub has_field_aliases: bool,
+    /// Whether a union has several branches for numbers and strings.
+    pub has_overlapping_scalars: bool,
 }
 
 impl Types {
@@ -43,6 +47,7 @@ impl Types {
             names: BTreeMap::new(),
             has_forward_references: false,
             has_field_aliases: false,
+            has_overlapping_scalars: false,
         }
     }
 
@@ -158,6 +163,22 @@ pub(super) struct Union {
     pub branches: Vec<Id>,
     /// The position of each branch by its [`Node::label`].
     pub positions: BTreeMap<Name, usize>,
+    /// `None` if the union has no record and at most one branch for numbers and strings.
+    pub overlap: Option<Box<Overlap>>,
+}
+
+/// The branches of a union that the type of a JSON value does not tell apart.
+#[derive(Clone, Default)]
+pub(super) struct Overlap {
+    /// The branches for numbers and strings, in order.
+    pub scalars: Vec<Id>,
+    /// A record for each hash of the fields' names.
+    pub records: BTreeMap<u64, Id>,
+    /// The records whose fields have the same names as another's.
+    pub twins: BTreeSet<Id>,
+    pub has_map: bool,
+    /// Whether a record of an imported schema has a field `@type`, so that it cannot name a branch.
+    pub has_type_field: bool,
 }
 
 impl Union {
@@ -174,9 +195,16 @@ pub(super) struct Record {
     pub positions: BTreeMap<String, usize>,
     /// Whether it was declared with the type `error`.
     pub is_error: bool,
+    pub columns: OnceLock<Columns<usize>>,
 }
 
 impl Record {
+    /// Returns the position of the field that `name` means in another case or spacing.
+    pub fn similar_position(&self, name: &str) -> Option<usize> {
+        let names = || Columns::new(self.fields.iter().map(|it| &*it.name).zip(0..));
+        self.columns.get_or_init(names).find(name)
+    }
+
     pub fn field(&self, name: &str) -> Option<&Field> {
         self.positions.get(name).map(|it| &self.fields[*it])
     }

@@ -97,3 +97,12 @@ pub(super) fn is_identifier(text: &str) -> bool {
     let is_part = |it: char| it <= '\u{ffff}' && (is_letter(it) || is_digit(it));
     text.starts_with(is_letter) && text.chars().all(is_part)
 }
+
+/// Returns the first of some names for a message, as in `[a, b, ...]`.
+pub(super) fn listed(mut names: impl Iterator<Item = impl AsRef<str>>) -> String {
+    const LISTED_MAX: usize = 8;
+    let first = names.by_ref().take(LISTED_MAX);
+    let mut shown: Vec<String> = first.map(|it| excerpt(it.as_ref())).collect();
+    shown.extend(names.next().map(|_| "...".to_owned()));
+    format!("[{}]", shown.join(", "))
+}

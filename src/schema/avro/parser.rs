@@ -1,7 +1,7 @@
 //! Parses the text of a schema. It recurses only as deep as the JSON is nested.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::logical::Logical;
 use super::model::{
@@ -199,6 +199,7 @@ impl<'a> Parser<'a> {
         Ok(self.types.add(Node::new(Kind::Union(Union {
             branches,
             positions,
+            overlap: None,
         }))))
     }
 
@@ -273,6 +274,7 @@ impl<'a> Parser<'a> {
             fields,
             positions,
             is_error,
+            columns: OnceLock::new(),
         })
     }
 

@@ -73,8 +73,11 @@ fn check_fixed_points(text: &str) {
 
 fn check_round_trip(schema: &AvroSchema, payload: &[u8]) {
     let decoded = schema.decode(&[], payload);
-    assert_eq!(schema.validate(&[], payload).err(), decoded.clone().err());
-    let Ok(text) = decoded else {
+    assert_eq!(
+        schema.validate_structure(payload).err(),
+        decoded.clone().err()
+    );
+    let Ok(text) = schema.validate(&[], payload).and(decoded) else {
         return;
     };
     let (value, mut out) = (Json::parse(&text).unwrap(), Vec::new());

@@ -1,15 +1,13 @@
 //! Encoding and decoding.
 
-use super::support::{assert_fails, doubling_records, encode, json, parse_with, record, schema};
+use super::support::{
+    assert_fails, doubling_records, encode, json, logical, parse_with, record, schema,
+};
 use crate::common::Input;
 use crate::common::Strictness::Lenient;
 
 const DECIMAL: &str = "{'type':'bytes','logicalType':'decimal','precision':30,'scale':2}";
 const TEXT_OR_MAP: &str = "['string',{'type':'map','values':'string'}]";
-
-fn logical(underlying: &str, name: &str) -> String {
-    format!("{{'type':'{underlying}','logicalType':'{name}'}}")
-}
 
 #[track_caller]
 fn assert_converts(text: &str, input: Input, value: &str, expected: &str) {
@@ -66,8 +64,8 @@ fn a_union_accepts_wrapped_values_and_chooses_the_branch_that_loses_nothing() {
         ("['float','double']", "0.123456789012", "0.123456789012"),
         ("['int','double']", "{'double':1}", "1.0"),
         ("['null','int']", "1e3", "1000"),
-        (&records, "{'x':1.5}", "{'x':1.5}"),
-        (&records, "{'n.B':{'x':1}}", "{'x':1.0}"),
+        (&records, "{'x':1.5}", "{'x':1.5,'@type':'n.B'}"),
+        (&records, "{'n.B':{'x':1}}", "{'x':1.0,'@type':'n.B'}"),
         (TEXT_OR_MAP, "{'string':'x'}", "'x'"),
         (TEXT_OR_MAP, "{'map':'x'}", "{'map':{'map':'x'}}"),
         (TEXT_OR_MAP, "{'map':{'a':'x'}}", "{'a':'x'}"),
@@ -111,7 +109,6 @@ fn defaults_are_applied_and_errors_name_the_field() {
         ("{'n':1.5}", "is not a 32-bit integer"),
         ("{'n':1,'d':0.001}", "does not fit a decimal"),
         ("{'n':1,'d':1e999999999999}", "does not fit a decimal"),
-        ("{'n':1,'d':'1.50'}", "write the decimal as a JSON number"),
     ] {
         let value = format!("{{'items':[{item}]}}");
         assert_fails(encode(&schema(&text), &value, Input::Json), expected);
@@ -145,12 +142,12 @@ fn dates_and_times_may_be_text() {
         assert_converts(&logical(underlying, name), Input::Json, value, expected);
     }
     let timestamp = schema(&logical("long", "timestamp-nanos"));
-    for value in [
-        "'2023-02-29T00:00:00Z'",
-        "'2023-01-01T00:00:00'",
-        "'9999-01-01T00:00:00Z'",
+    for (value, expected) in [
+        ("'2023-02-29T00:00:00Z'", "is not a day of the calendar"),
+        ("'2023-01-01T00:00:00'", "needs a time zone offset"),
+        ("'9999-01-01T00:00:00Z'", "outside the range"),
     ] {
-        assert_fails(encode(&timestamp, value, Input::Json), "text like");
+        assert_fails(encode(&timestamp, value, Input::Json), expected);
     }
 }
 
@@ -180,12 +177,8 @@ fn the_strings_of_a_row_are_converted_to_the_types_of_their_fields() {
         assert_converts(&row(field), Input::Text, &value, &expected);
     }
     for (field, value, expected) in [
-        ("'int'", "{'f':''}", "field f: expected int"),
-        (
-            DECIMAL,
-            "{'f':'1,50'}",
-            "field f: expected a decimal number",
-        ),
+        ("'int'", "{'f':''}", "field f: expected an integer"),
+        (DECIMAL, "{'f':'1,50'}", "field f: expected a number"),
         (
             "{'type':'array','items':'int'}",
             "{'f':'[1'}",
@@ -264,7 +257,12 @@ fn nested_unions_of_similar_records_are_encoded_within_the_limit() {
             format!(",'tag':{tag}}}").repeat(90)
         )
     };
-    assert_converts(&text, Input::Json, &nested("'b'"), &nested("'b'"));
+    assert_converts(
+        &text,
+        Input::Json,
+        &nested("'b'"),
+        &nested("'b','@type':'B'"),
+    );
     assert_fails(
         encode(&schema(&text), &nested("true"), Input::Json),
         "expected int",

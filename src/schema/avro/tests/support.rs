@@ -1,8 +1,35 @@
 //! Helpers of the tests. Their JSON has single quotes, which need no escapes.
 
 use crate::avro::AvroSchema;
-use crate::common::{Dependency, Input, InvalidSchema, Strictness};
+use crate::common::{Dependency, Input, InvalidSchema, PayloadError, Strictness};
 use crate::json::Json;
+use crate::options::DecodeOptions;
+use crate::warnings::Warnings;
+
+impl AvroSchema {
+    pub(super) fn decode(&self, message: &[i32], payload: &[u8]) -> Result<String, PayloadError> {
+        self.decode_with(
+            message,
+            payload,
+            DecodeOptions::default(),
+            &mut Warnings::default(),
+        )
+    }
+
+    pub(super) fn encode(
+        &self,
+        message: &[i32],
+        value: &Json,
+        input: Input,
+        out: &mut Vec<u8>,
+    ) -> Result<(), PayloadError> {
+        self.encode_with(message, value, &input.into(), &mut Warnings::default(), out)
+    }
+}
+
+pub(super) fn logical(underlying: &str, name: &str) -> String {
+    format!("{{'type':'{underlying}','logicalType':'{name}'}}")
+}
 
 pub(super) fn json(text: &str) -> String {
     text.replace('\'', "\"")
