@@ -20,7 +20,7 @@ mod queue_operator;
 mod queue_workers;
 mod reconcile_cost;
 mod redrive;
-mod released;
+pub mod released;
 mod released_outcomes;
 mod repair;
 mod security_commands;

@@ -38,10 +38,27 @@ impl ClusterVersion {
     /// Adds the outcomes of share groups' records, locks that move with the leadership, and the
     /// configs that `ottla queue create` sets.
     pub const QUEUE_OUTCOMES: Self = Self(13);
+    /// Adds `validateNewSchemas`, and the schemas and validation configs that earlier versions
+    /// cannot parse.
+    pub const SCHEMA_EXTENSIONS: Self = Self(14);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =
-        Self(Self::QUEUE_OUTCOMES.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+        Self(Self::SCHEMA_EXTENSIONS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+
+    /// Checks that a cluster of this version has the version that `feature` needs.
+    ///
+    /// # Errors
+    /// Returns a message that names the fix.
+    pub fn require(self, needed: Self, feature: &str) -> Result<(), String> {
+        if self >= needed {
+            return Ok(());
+        }
+        Err(format!(
+            "{feature} needs cluster version {needed}, but this cluster has {self}: run `ottla \
+             cluster upgrade`."
+        ))
+    }
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         match from.u64("cluster version")?.try_into() {

@@ -49,15 +49,7 @@ impl ClusterMetadata {
     /// # Errors
     /// Returns a message that names the fix.
     pub fn check_queue_outcomes_enabled(&self, feature: &str) -> Result<(), String> {
-        if self.level >= ClusterVersion::QUEUE_OUTCOMES {
-            return Ok(());
-        }
-        Err(format!(
-            "{feature} needs cluster version {}, but this cluster has {}: run `ottla cluster \
-             upgrade`.",
-            ClusterVersion::QUEUE_OUTCOMES,
-            self.level
-        ))
+        self.level.require(ClusterVersion::QUEUE_OUTCOMES, feature)
     }
 
     fn check_newer_configs(&self, values: &Values, names: &[&str]) -> Result<(), ControllerError> {

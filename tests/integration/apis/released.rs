@@ -21,7 +21,7 @@ use crate::support::client::produce;
 use crate::support::server::copy;
 use crate::support::share;
 
-const RELEASED: [&str; 10] = [
+const RELEASED: [&str; 11] = [
     "data-5cbd310",
     "data-level-5",
     "data-level-6",
@@ -32,9 +32,10 @@ const RELEASED: [&str; 10] = [
     "data-level-11",
     "data-level-12",
     "data-level-13",
+    "data-level-14",
 ];
 /// The directories that were written with `--queue`.
-const WITH_QUEUES: [&str; 7] = [
+const WITH_QUEUES: [&str; 8] = [
     "data-level-7",
     "data-level-8",
     "data-level-9",
@@ -42,15 +43,17 @@ const WITH_QUEUES: [&str; 7] = [
     "data-level-11",
     "data-level-12",
     "data-level-13",
+    "data-level-14",
 ];
 /// The directories that were written with `--schemas`, whose brokers were killed.
-const KILLED: [&str; 6] = [
+const KILLED: [&str; 7] = [
     "data-level-8",
     "data-level-9",
     "data-level-10",
     "data-level-11",
     "data-level-12",
     "data-level-13",
+    "data-level-14",
 ];
 /// The directories that were written with `--storage`. Their other topics need no store.
 const WITH_STORAGE: [&str; 3] = ["data-level-9", "data-level-10", "data-level-11"];

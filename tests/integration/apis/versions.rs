@@ -57,16 +57,16 @@ fn reported_features_depend_on_the_api_versions_request_version() {
     let turned_on = vec![
         (group.clone(), 1..=1),
         (metadata.clone(), 33..=33),
-        (level.clone(), 13..=13),
+        (level.clone(), 14..=14),
         (share.clone(), 2..=2),
         (transaction.clone(), 2..=2),
     ];
     assert_eq!(
         told(3),
         (
-            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=13)],
+            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=14)],
             turned_on.clone(),
-            14
+            15
         ),
         "old clients fail on a level of 0"
     );
@@ -76,12 +76,12 @@ fn reported_features_depend_on_the_api_versions_request_version() {
             vec![
                 (group, 0..=1),
                 (metadata, 7..=33),
-                (level, 1..=13),
+                (level, 1..=14),
                 (share, 0..=2),
                 (transaction, 0..=2)
             ],
             turned_on,
-            14
+            15
         )
     );
 }

@@ -1,16 +1,17 @@
 //! Tests that this version reads the schemas that `tests/golden/make --schemas` stored.
 
-use std::path::Path;
-
-use super::kit::Broker;
+use super::client::Http;
+use super::kit::{Broker, PORTS};
 use super::ports::AUTO;
+use crate::apis::levels::{LEVEL, update};
+use crate::apis::released::golden;
+use crate::security::requests::OK;
 use crate::support::process::Process;
 
 #[test]
 fn the_registry_of_cluster_version_8_is_read_from_a_checkpoint_and_from_the_log() {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/data-level-8");
     // The cluster was bootstrapped at version 8, so its ports open by default.
-    let broker = Broker::of(Process::start_on_copy(&golden, &AUTO));
+    let broker = Broker::of(Process::start_on_copy(&golden("data-level-8"), &AUTO));
     broker
         .registry
         .run(r#"GET /contexts -> [".", ".checkpoint", ".log"]"#);
@@ -35,7 +36,7 @@ fn the_registry_of_cluster_version_8_is_read_from_a_checkpoint_and_from_the_log(
                 r#"syntax = "proto3"; package STAGE; message Base { map<string, int32> a = 1; int32 b = 2; }"#,
             ),
         ];
-        let define = |http: super::client::Http, (name, text): &(&str, &str)| {
+        let define = |http: Http, (name, text): &(&str, &str)| {
             http.define(name, &text.replace("STAGE", stage))
         };
         let script = r#"
@@ -71,4 +72,51 @@ fn the_registry_of_cluster_version_8_is_read_from_a_checkpoint_and_from_the_log(
     broker
         .registry
         .run(r#"POST /subjects/new/versions {"schema": $V1} -> {"id": 208}"#);
+}
+
+/// Returns the registry with variables for the schemas of `tests/golden/make --extensions`.
+fn with_extensions(broker: &Broker) -> Http {
+    let lenient = r#"{"type":"record","name":"User","fields":[{"name":"nick","type":"string","default":null}]}"#;
+    let localized = r#"syntax = "proto3"; import "google/type/localized_text.proto"; message M { google.type.LocalizedText t = 1; }"#;
+    broker
+        .registry
+        .define("LENIENT", lenient)
+        .define("LOCALIZED", localized)
+        .define(
+            "META",
+            r#"{"$ref":"http://json-schema.org/draft-07/schema#"}"#,
+        )
+}
+
+#[test]
+fn what_older_brokers_cannot_parse_needs_cluster_version_14() {
+    let broker = Broker::of(Process::start_on_copy(&golden("data-level-13"), &PORTS));
+    let script = r#"
+        PUT /config/a {"validateNewSchemas": true} -> "*"
+        PUT /config/a {"validateNewSchemas": false} -> RESULT
+        POST /subjects/b/versions {"schema": $LOCALIZED, "schemaType": "PROTOBUF"} -> RESULT
+        POST /subjects/c/versions {"schema": $META, "schemaType": "JSON"} -> RESULT
+        POST /subjects/log-imported/versions {"schema": $LOCALIZED, "schemaType": "PROTOBUF", "id": 900} -> RESULT
+    "#;
+    let registry = with_extensions(&broker);
+    registry.run(&script.replace(
+        "RESULT",
+        r#"error 42205 {"message": "~ottla cluster upgrade"}"#,
+    ));
+    assert_eq!(update(&mut broker.process.connect(), LEVEL, 14, false), OK);
+    registry.run(&script.replace("RESULT", r#""*""#));
+}
+
+#[test]
+fn the_registry_of_cluster_version_14_is_read_from_a_checkpoint_and_from_the_log() {
+    let broker = Broker::of(Process::start_on_copy(&golden("data-level-14"), &PORTS));
+    let script = r#"
+        GET /config/STAGE-lenient -> {"validateNewSchemas": false}
+        POST /subjects/STAGE-lenient {"schema": $LENIENT} -> {"id": 108}
+        POST /subjects/STAGE-localized {"schema": $LOCALIZED, "schemaType": "PROTOBUF"} -> {"id": 109}
+        POST /subjects/STAGE-meta {"schema": $META, "schemaType": "JSON"} -> {"id": 110}
+    "#;
+    for stage in ["checkpoint", "log"] {
+        with_extensions(&broker).run(&script.replace("STAGE", stage));
+    }
 }
