@@ -17,7 +17,9 @@ use ottla_web::site::Site;
 use ottla_web::{Handler, Peer, guard};
 
 use crate::error::{ApiError, ApiResult, FORBIDDEN, UNAVAILABLE};
+use crate::request::split_target;
 use crate::service::BODY_BYTES_MAX;
+use crate::warnings::Warnings;
 use crate::wire::to_json;
 
 /// The media types of responses. The first is the default.
@@ -49,8 +51,9 @@ impl Handler for RegistryPort {
                     format!("The Accept header must allow {}.", MEDIA_TYPES.join(" or ")),
                 )),
             };
-            let (status, body) =
-                outcome.unwrap_or_else(|error| (error.status(), to_json(&error).into()));
+            let (status, body, warnings) = outcome.unwrap_or_else(|error| {
+                (error.status(), to_json(&error).into(), Warnings::default())
+            });
             let mut response = Response::new(Body::from(body));
             *response.status_mut() =
                 StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -63,6 +66,11 @@ impl Handler for RegistryPort {
                 header::X_CONTENT_TYPE_OPTIONS,
                 HeaderValue::from_static("nosniff"),
             );
+            for warning in warnings.0 {
+                if let Ok(value) = HeaderValue::try_from(format!("299 - {}", to_json(&warning))) {
+                    headers.append(header::WARNING, value);
+                }
+            }
             if status == 401 {
                 headers.insert(
                     header::WWW_AUTHENTICATE,
@@ -104,7 +112,7 @@ impl RegistryPort {
         }
     }
 
-    async fn forward(&self, peer: &Peer, request: Request) -> ApiResult<(u16, Bytes)> {
+    async fn forward(&self, peer: &Peer, request: Request) -> ApiResult<(u16, Bytes, Warnings)> {
         let (head, body) = request.into_parts();
         let is_direct = guard::check_host(&self.site, &head.headers)
             .map_err(|why| ApiError::new(FORBIDDEN, why))?;
@@ -148,6 +156,16 @@ impl RegistryPort {
                 .unwrap_or_default(),
             body,
         };
+        // The response to a deletion can be a number or an array, which has no place for warnings.
+        let warnings = match request.method.as_str() {
+            method @ "DELETE" => Warnings::of(
+                method,
+                &split_target(&request.target)?.1,
+                &request.body,
+                &[],
+            ),
+            _ => Warnings::default(),
+        };
         let api =
             self.context.schemas.api.get().ok_or_else(|| {
                 ApiError::new(UNAVAILABLE, "The schema registry has not started.")
@@ -156,7 +174,7 @@ impl RegistryPort {
         self.limits
             .reserve(&mut reservation, body.len())
             .map_err(|it| ApiError::new(it.status.into(), it.message))?;
-        Ok((status, reservation.attach(body)))
+        Ok((status, reservation.attach(body), warnings))
     }
 
     /// Identifies the client in a way that one of the Kafka listeners would also accept.

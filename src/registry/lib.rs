@@ -16,6 +16,7 @@ mod request;
 mod routes;
 mod service;
 mod settings;
+mod warnings;
 mod wire;
 
 use std::io;

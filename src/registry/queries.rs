@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify};
 use ottla_state::schemas::{Guid, Name, SchemaStore, StoredSchema, Version};
+use ottla_state::topic_config::schema_context;
 use serde_json::json;
 
 use crate::error::{ApiError, ApiResult, SCHEMA_NOT_FOUND, TOO_LARGE};
@@ -192,7 +193,20 @@ pub(crate) fn context_with_id(store: &SchemaStore, hint: &str, id: i32) -> Optio
     found.map(|it| context_of(&it).to_owned())
 }
 
-/// Finds a schema by id. The `subject` parameter only selects the context.
+/// Returns the context that is configured for the topic of the subject `hint`, and whether the topic
+/// is validated in it. The broker looks it up because a consumer may not read the topic's configs.
+fn topic_context(request: &Request<'_>, hint: &str) -> Option<(String, bool)> {
+    let (topic, part @ ("key" | "value")) = hint.rsplit_once('-')? else {
+        return None;
+    };
+    if !request.target.flag("topicContext") || !request.caller.sees(hint) {
+        return None;
+    }
+    let controller = &request.caller.context.controller;
+    controller.read(|it| schema_context(&it.topic(topic)?.configs, part == "key"))
+}
+
+/// Finds a schema by id. The `subject` and `topicContext` parameters only select the context.
 fn find_id<'a>(
     request: &Request<'a>,
     text: &str,
@@ -205,6 +219,11 @@ fn find_id<'a>(
     let context = Some(&hint)
         .filter(|it| !is_context(it))
         .and_then(|it| context_with_id(request.store, it, id));
+    let configured = topic_context(request, &hint).filter(|(name, is_validated)| {
+        (*is_validated || context.is_none() || request.store.has_id(&qualify(name, &hint), id))
+            && request.store.schema(name, id).is_some()
+    });
+    let context = configured.map(|it| it.0).or(context);
     let context = context.unwrap_or_else(|| context_of(&hint).to_owned());
     let schema = request
         .store
@@ -216,20 +235,47 @@ fn find_id<'a>(
     Ok((context, id, schema))
 }
 
+/// Returns a version with an id, in the subject `hint` or else in the first one that has the id.
+/// The caller must be allowed to read the subject.
+fn version_with_id<'a>(
+    request: &Request<'a>,
+    (context, id): (&str, i32),
+    hint: &'a str,
+    schema: &StoredSchema,
+) -> Option<(&'a str, &'a Version)> {
+    let hinted = Some(hint).filter(|it| request.store.has_id(it, id));
+    let others = request.store.uses(context, id).map(|it| &*it.0);
+    let subject = hinted
+        .into_iter()
+        .chain(others)
+        .find(|it| request.caller.sees(it))?;
+    let versions = request.store.similar(subject, schema.fingerprint);
+    let version = versions
+        .filter(|it| it.id == id)
+        .min_by_key(|it| it.is_deleted)?;
+    Some((subject, version))
+}
+
 pub(crate) fn by_id(request: &Request<'_>, id: &str, is_bare: bool) -> ApiResult<Outcome> {
-    let (context, _, schema) = find_id(request, id)?;
+    let (context, id, schema) = find_id(request, id)?;
     let max_id = request
         .target
         .flag("fetchMaxId")
         .then(|| request.store.last_id(&context));
-    let mut response = SchemaResponse {
-        max_id,
-        ..request.describe(&context, schema)?
-    };
     let hint = qualify(
         request.context,
         request.target.get("subject").unwrap_or_default(),
     );
+    let in_context = qualify(&context, &hint);
+    let (subject, version) = version_with_id(request, (&context, id), &in_context, schema).unzip();
+    let mut response = SchemaResponse {
+        subject,
+        version: version.map(|it| it.number),
+        deleted: version.map(|it| it.is_deleted),
+        max_id,
+        context: request.target.flag("topicContext").then_some(&*context),
+        ..request.describe(&context, schema)?
+    };
     if context != context_of(&hint) {
         qualify_references(&mut response, &context);
     }

@@ -157,12 +157,19 @@ impl Candidate {
                     .filter(|it| !it.is_empty())
                     .unwrap_or("AVRO");
                 let dependencies = dependencies(request.store, context, &references)?;
-                let parsed = Arc::new(Schema::parse(
-                    schema_type,
-                    source,
-                    &dependencies,
-                    strictness,
-                )?);
+                request.memory.fit_parsing(source, &dependencies)?;
+                let parse = |text: &str, strictness| {
+                    Schema::parse(schema_type, text, &dependencies, strictness)
+                };
+                let parsed = match (strictness, config.validate_new_schemas) {
+                    (Strictness::Strict, Some(false)) => {
+                        // The printed text is stored, and a tolerated mistake may make it invalid.
+                        let printed = parse(source, Strictness::Lenient)?.canonical();
+                        parse(&printed, Strictness::Lenient)?
+                    }
+                    _ => parse(source, strictness)?,
+                };
+                let parsed = Arc::new(parsed);
                 *memo = Memo {
                     referenced,
                     parsed: Some(Arc::clone(&parsed)),
@@ -279,6 +286,29 @@ impl Candidate {
             self.is_normalized || parsed.is_ok_and(|parsed| parsed.canonical() == self.text)
         };
         exact.or_else(|| versions.find(is_equivalent))
+    }
+
+    /// Returns the first of the `similar` versions that differs only in the order of Avro's custom
+    /// properties.
+    fn reordered<'a>(
+        &self,
+        request: &Request<'_>,
+        subject: &str,
+        similar: &[&'a Version],
+    ) -> Option<&'a Version> {
+        similar.iter().copied().find(|it| {
+            it.schema.references == self.references
+                && request
+                    .parsed(context_of(subject), &it.schema)
+                    .is_ok_and(|it| it.is_same_avro(&self.parsed))
+        })
+    }
+
+    /// Refuses a schema whose records an older partition leader would reject.
+    fn check_cluster_version(&self, request: &Request<'_>) -> ApiResult<()> {
+        self.parsed.new_feature().map_or(Ok(()), |feature| {
+            request.check_extensions_enabled(&format!("A schema with {feature}"))
+        })
     }
 
     fn stored(
@@ -426,10 +456,13 @@ pub(crate) fn register(
     if let Some(known) = candidate
         .same(request, subject, &similar)
         .or_else(by_references)
+        // This comes last, so that each spelling that has its own version keeps its id.
+        .or_else(|| candidate.reordered(request, subject, &similar))
     {
         return registered(request, subject, known);
     }
     mistake.map_or(Ok(()), Err)?;
+    candidate.check_cluster_version(request)?;
 
     settings::check_writable(request, subject)?;
     if is_importing || id.is_some() {
@@ -529,6 +562,7 @@ fn import(
             Err(ApiError::new(NOT_PERMITTED, why))
         }
         None => {
+            candidate.check_cluster_version(request)?;
             let version = number.map_or_else(|| next_version(request, subject), Ok)?;
             add_version(request, subject, (version, Some(id)), stored)
         }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_budget::Reservation;
 use ottla_schema::{Budget, Incompatibility, Schema};
-use ottla_state::schemas::names::{context_of, qualify, split};
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
+use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify, split};
 use ottla_state::schemas::{SchemaChange, SchemaStore, StoredSchema, Version};
 use ottla_web::target::Target;
 use serde::Serialize;
@@ -12,7 +14,8 @@ use serde::de::DeserializeOwned;
 
 use crate::access::Caller;
 use crate::error::{
-    ApiError, ApiResult, BAD_REQUEST, INVALID_SUBJECT, INVALID_VERSION, VERSION_NOT_FOUND,
+    ApiError, ApiResult, BAD_REQUEST, INVALID_SUBJECT, INVALID_VERSION, NOT_PERMITTED,
+    VERSION_NOT_FOUND,
 };
 use crate::wire::{SchemaResponse, to_json};
 
@@ -55,6 +58,8 @@ pub(crate) struct Request<'a> {
     /// The context that the path names.
     pub(crate) context: &'a str,
     pub(crate) default_level: &'static str,
+    /// The memory for parsing. If it cannot grow, the attempt is repeated.
+    pub(crate) memory: &'a Reservation,
 }
 
 /// A version in a path.
@@ -76,6 +81,24 @@ impl VersionId {
             )),
         }
     }
+}
+
+/// Returns the context that a request's target names, and the rest of the target.
+pub(crate) fn split_target(text: &str) -> ApiResult<(String, Target)> {
+    let mut target =
+        Target::parse(text).ok_or_else(|| ApiError::new(BAD_REQUEST, "The path is not UTF-8."))?;
+    let mut context = DEFAULT_CONTEXT.to_owned();
+    if let ["contexts", name, _, ..] = target.path()[..] {
+        context += name.trim_matches(':').trim_start_matches('.');
+        target.segments.drain(..2);
+    }
+    if context.contains(':') {
+        return Err(ApiError::new(
+            BAD_REQUEST,
+            "A context's name cannot contain a colon.",
+        ));
+    }
+    Ok((context, target))
 }
 
 /// Returns whether a scope is a whole context instead of a subject.
@@ -123,6 +146,18 @@ impl<'a> Request<'a> {
             .map(|it| qualify(it, &subject))
             .find(|it| exists(it));
         found.unwrap_or(subject)
+    }
+
+    /// Refuses a `feature` that a broker of the cluster may be too old for.
+    pub(crate) fn check_extensions_enabled(&self, feature: &str) -> ApiResult<()> {
+        let version = self
+            .caller
+            .context
+            .controller
+            .read(ClusterMetadata::cluster_version);
+        version
+            .require(ClusterVersion::SCHEMA_EXTENSIONS, feature)
+            .map_err(|why| ApiError::new(NOT_PERMITTED, why))
     }
 
     pub(crate) fn body<T: DeserializeOwned>(&self) -> ApiResult<T> {
@@ -195,12 +230,8 @@ impl<'a> Request<'a> {
         context: &str,
         schema: &Arc<StoredSchema>,
     ) -> ApiResult<Arc<Schema>> {
-        Ok(self
-            .caller
-            .context
-            .schemas
-            .parsed
-            .get(self.store, context, schema)?)
+        let parsed = &self.caller.context.schemas.parsed;
+        Ok(parsed.load(self.store, context, schema, self.memory)?.0)
     }
 
     /// Describes a schema in the form that the `format` parameter asks for.

@@ -26,6 +26,7 @@ pub(crate) struct Config {
     alias: Option<String>,
     pub(crate) normalize: Option<bool>,
     validate_fields: Option<bool>,
+    pub(crate) validate_new_schemas: Option<bool>,
     validate_rules: Option<bool>,
     /// The name of `compatibility_level` in a PUT. Python sends both.
     compatibility: Option<String>,
@@ -208,6 +209,9 @@ pub(crate) fn put_config(request: &Request<'_>, scope: &str) -> ApiResult<Outcom
         rule_set.canonicalize()?;
     }
     check_writable(request, scope)?;
+    if config.validate_new_schemas == Some(false) {
+        request.check_extensions_enabled("validateNewSchemas=false")?;
+    }
 
     let mut given: Fields = serde_json::from_str(&to_json(&config)).unwrap_or_default();
     given.retain(|_, value| !value.is_null());

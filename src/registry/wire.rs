@@ -231,6 +231,9 @@ pub(crate) struct SchemaResponse<'a> {
     pub(crate) deleted: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) max_id: Option<i32>,
+    /// The context in which a lookup with `topicContext` found the id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) context: Option<&'a str>,
 }
 
 impl<'a> From<&'a StoredSchema> for SchemaResponse<'a> {

@@ -14,7 +14,7 @@ pub(super) const PLACEHOLDER_SCHEMA: &str = r#"{"type":"record","name":"Reserved
 pub(super) const PLACEHOLDER_SUBJECT: &str = "__ottla_reserved_id";
 
 /// The fields of a config. Other registries store further fields with them, such as the subject.
-const CONFIG_FIELDS: [&str; 11] = [
+const CONFIG_FIELDS: [&str; 12] = [
     "alias",
     "compatibilityGroup",
     "compatibilityLevel",
@@ -25,6 +25,7 @@ const CONFIG_FIELDS: [&str; 11] = [
     "overrideMetadata",
     "overrideRuleSet",
     "validateFields",
+    "validateNewSchemas",
     "validateRules",
 ];
 

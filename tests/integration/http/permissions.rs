@@ -136,6 +136,7 @@ fn the_acls_of_a_topic_protect_its_subjects_ids_and_references() {
         GET /subjects?offset=2&limit=1 -> ["orders-value"]
         GET /schemas?subjectPrefix=:.: -> [{"id": 4}, {"id": 3}]
         GET /schemas/ids/3 -> {"schema": $ORDER}
+        GET /schemas/ids/4?subject=secret-value -> {"subject": "orders-key", "version": 1}
         GET /schemas/ids/4/subjects -> ["orders-key"]
         GET /schemas/ids/4/versions -> [{"subject": "orders-key"}]
         GET /schemas/ids/5 -> error 40301
@@ -149,7 +150,7 @@ fn the_acls_of_a_topic_protect_its_subjects_ids_and_references() {
 
         # A reference makes that one version readable.
         GET /subjects/user/versions/1 -> {"schema": $V1}
-        GET /schemas/ids/1 -> {"schema": $V1}
+        GET /schemas/ids/1 -> {"schema": $V1, "subject": "-", "version": "-"}
         GET /subjects/user/versions/2 -> error 40301
         GET /schemas/ids/2 -> error 40301
     "#,

@@ -31,7 +31,8 @@ fn equal_schemas_share_an_id_and_each_subject_counts_its_versions() {
         GET /schemas?subjectPrefix=b -> [{"subject": "b", "version": 1}, {"version": 2}, {"version": 3}]
         GET /schemas?latestOnly=true -> [{"subject": "a", "id": 2}, {"subject": "b", "id": 3}, {"id": 4}]
 
-        GET /schemas/ids/2 -> {"schema": $V2}
+        GET /schemas/ids/2 -> {"schema": $V2, "subject": "a", "version": 1}
+        GET /schemas/ids/2?subject=b -> {"subject": "b", "version": 2, "deleted": false}
         GET /schemas/ids/1?subject=a -> {"schema": $V1}
         GET /schemas/ids/1?fetchMaxId=true -> {"maxId": 4}
         GET /schemas/ids/4/schema -> "string"

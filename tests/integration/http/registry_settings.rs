@@ -117,3 +117,67 @@ fn an_import_keeps_ids_versions_and_text() {
         POST /subjects/s/versions {"schema": $V2} -> {"id": 61, "version": 8}
     "#);
 }
+
+#[test]
+fn a_write_reports_the_fields_and_parameters_that_have_no_effect() {
+    let broker = Broker::start();
+    broker.registry.run(r#"
+        PUT /config/s {"compatability": "FULL"} -> {"warnings": ["~Did you mean 'compatibility'?"]}
+        PUT /config/s {"compatibility": "NONE", "compatibilityLevel": "FULL"} -> {"warnings": ["~'compatibilityLevel'"]}
+        PUT /config/s {"compatibility": "NONE", "compatibilityLevel": "none", "aliasForDeks": null} -> {"warnings": "-"}
+        PUT /config/t {"validateFields": true, "defaultMetadata": {"owner": "ann"}} -> {"warnings": ["~'defaultMetadata.owner'", "~'validateFields'"]}
+        PUT /contexts/.eu/mode?force=yes {"mode": "READWRITE", "subject": "s"} -> {"warnings": ["~true or false", "~'subject'"]}
+        POST /subjects/s/versions?normalise=true {"schema": $V1} -> {"id": 1, "warnings": ["~'normalise'"]}
+        POST /subjects/s/versions {"schema": $V1, "subject": "t", "guid": "0"} -> {"id": 1, "warnings": ["~'guid'", "~'subject'"]}
+        POST /subjects/s/versions?normalize=False {"schema": $V1, "subject": "s", "schemaTagsToAdd": []} -> {"warnings": "-"}
+        POST /subjects/s/versions {"schemaType": "JSON", "ruleSet": {"rules": [1]}} -> {"warnings": ["~'ruleSet.rules'", "~'schemaType'"]}
+        POST /subjects/o/versions {"schema": $ORDER, "references": [{"name": "shop.User", "subject": "s", "version": 1, "id": 1}]} -> {"warnings": ["~'references.id'"]}
+        DELETE /config/t?permanent=true -> {"warnings": ["~'permanent'"]}
+    "#);
+    let response = broker
+        .registry
+        .send("DELETE /subjects/o?perm%C3%A4nent%0A=true", "");
+    response.assert("[1]");
+    assert!(
+        response
+            .header("warning")
+            .unwrap()
+            .contains("The parameter 'perm")
+    );
+}
+
+#[test]
+fn a_subject_with_an_invalid_default_can_evolve_without_validation() {
+    let user = r#"{"type":"record","name":"shop.User","fields":[{"name":"name","type":"string","default":null}]}"#;
+    Broker::start().registry.define("USER", user).run(r#"
+        POST /subjects/s/versions {"schema": $USER} -> error 42201
+        PUT /config {"validateNewSchemas": false} -> {"validateNewSchemas": false, "warnings": "-"}
+        POST /compatibility/subjects/s/versions {"schema": $USER} -> {"is_compatible": true}
+        POST /subjects/s/versions {"schema": $USER} -> {"version": 1}
+        POST /subjects/s/versions {"schema": $BROKEN} -> error 42201
+        POST /subjects/s/versions {"schema": $NO_DEFAULT} -> error 40901
+        PUT /config/t {"validateNewSchemas": true} -> "*"
+        POST /subjects/t/versions {"schema": $USER} -> error 42201
+        DELETE /subjects/s -> [1]
+        POST /subjects/o/versions {"schema": $ORDER, "references": [{"name": "shop.User", "subject": "s", "version": 1}]} -> error 42201
+    "#);
+}
+
+#[test]
+fn reordered_avro_properties_are_no_new_version_and_stored_ones_keep_their_ids() {
+    Broker::start().registry
+        .define("AB", r#"{"type":"string","a":1,"b":2}"#)
+        .define("BA", r#"{"type":"string","b":2,"a":1}"#)
+        .define("OTHER", r#"{"type":"string","b":1,"a":2}"#)
+        .run(r#"
+        POST /subjects/s/versions {"schema": $BA} -> {"id": 1, "guid": "38066908-8c6d-fb39-3d88-9bee66327cb1"}
+        POST /subjects/s/versions {"schema": $AB} -> {"id": 1, "version": 1, "schema": $BA}
+        POST /subjects/s/versions {"schema": $OTHER} -> {"id": 2}
+
+        PUT /mode/s?force=true {"mode": "IMPORT"} -> "*"
+        POST /subjects/s/versions {"schema": $AB, "id": 9} -> {"version": 3}
+        DELETE /mode/s -> "*"
+        POST /subjects/s/versions {"schema": $BA} -> {"id": 1}
+        POST /subjects/s/versions {"schema": $AB} -> {"id": 9}
+    "#);
+}
