@@ -4,6 +4,7 @@
 //! into tables of types (`link`). Compatibility checks and records use only those tables.
 
 mod builtin;
+mod cells;
 mod compatibility;
 mod convert;
 mod decode;
@@ -17,12 +18,14 @@ mod limits;
 mod link;
 mod literal;
 mod load;
+mod memory;
 mod normalize;
 mod option_syntax;
 mod options;
 mod print;
 mod resolve;
 mod rules;
+mod scalars;
 mod serialize;
 mod source;
 #[cfg(test)]
@@ -37,13 +40,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::common::{
-    Budget, Dependency, Incompatibility, Input, InvalidSchema, PayloadError, Strictness,
-    TooComplex, excerpt,
+    Budget, Dependency, Incompatibility, InvalidSchema, PayloadError, Strictness, TooComplex,
+    excerpt,
 };
 use crate::json::Json;
+use crate::options::{DecodeOptions, EncodeOptions};
+use crate::warnings::Warnings;
 use kind::Kind;
 use lexer::{Lexer, Token};
 use load::Dependencies;
+use memory::Footprint;
 use tree::File;
 use types::Types;
 
@@ -54,6 +60,8 @@ pub(crate) struct ProtobufSchema {
     normalized: String,
     descriptor: Vec<u8>,
     types: Types,
+    footprint: Footprint,
+    needs_localized_text: bool,
 }
 
 impl ProtobufSchema {
@@ -69,7 +77,7 @@ impl ProtobufSchema {
         }
 
         // The registry stores the text, so a descriptor means what its text means.
-        let linked = dependencies.link(&file, "", strictness)?;
+        let (linked, _) = dependencies.link(&file, "", strictness)?;
         resolve::decode_file_options(&mut file, &linked.types, false)?;
         let text = print_within_limits(&file)?;
         drop((file, linked));
@@ -84,7 +92,7 @@ impl ProtobufSchema {
         dependencies: &Dependencies<'_>,
         strictness: Strictness,
     ) -> Result<Self, InvalidSchema> {
-        let linked = dependencies.link(&file, text, strictness)?;
+        let (linked, needs_localized_text) = dependencies.link(&file, text, strictness)?;
         if strictness == Strictness::Strict {
             rules::check_rules(&file)?;
         }
@@ -109,6 +117,8 @@ impl ProtobufSchema {
             canonical,
             normalized,
             descriptor,
+            footprint: Footprint::of(&linked.types),
+            needs_localized_text,
             types: linked.types,
         })
     }
@@ -146,24 +156,46 @@ impl ProtobufSchema {
         validate::validate_message(&self.types, self.message(message)?, payload, 1)
     }
 
-    pub(crate) fn decode(&self, message: &[i32], payload: &[u8]) -> Result<String, PayloadError> {
-        decode::decode_message(&self.types, self.message(message)?, payload)
+    pub(crate) fn decode_with(
+        &self,
+        message: &[i32],
+        payload: &[u8],
+        options: DecodeOptions,
+        warnings: &mut Warnings,
+    ) -> Result<String, PayloadError> {
+        let message = self.message(message)?;
+        decode::decode_message(&self.types, message, payload, options.bytes_max, warnings)
     }
 
-    pub(crate) fn encode(
+    pub(crate) fn encode_with(
         &self,
         message: &[i32],
         value: &Json,
-        input: Input,
+        options: &EncodeOptions,
+        warnings: &mut Warnings,
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        out.extend(encode::encode_message(
-            &self.types,
-            self.message(message)?,
-            value,
-            input,
-        )?);
+        let message = self.message(message)?;
+        let payload = encode::encode_message(&self.types, message, value, options, warnings)?;
+        out.extend(payload);
         Ok(())
+    }
+
+    pub(crate) fn new_feature(&self) -> Option<&'static str> {
+        self.needs_localized_text.then_some(builtin::LOCALIZED_TEXT)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let texts = self.canonical.capacity() + self.normalized.capacity();
+        (texts + self.descriptor.capacity()) * 5 / 4 + self.footprint.types_bytes
+    }
+
+    pub(crate) fn validation_bytes(&self, payload: &[u8]) -> usize {
+        self.footprint.validation_bytes(payload)
+    }
+
+    pub(crate) fn decoding_bytes(&self, payload: &[u8]) -> usize {
+        self.footprint.decoding_bytes(payload)
     }
 
     fn message(&self, indexes: &[i32]) -> Result<usize, PayloadError> {

@@ -16,6 +16,8 @@ use super::types::Types;
 use crate::common::Strictness;
 
 pub(super) const CONFLUENT_META: &str = "confluent/meta.proto";
+/// The only file that brokers below cluster version 14 lack.
+pub(super) const LOCALIZED_TEXT: &str = "google/type/localized_text.proto";
 const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
 
 /// The built-in files by import path. A unit test checks that none fails to parse.

@@ -1,18 +1,19 @@
 //! Encodes JSON in the proto3 JSON mapping, or a row of text, as a payload.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD_PAD_INDIFFERENT, URL_SAFE_PAD_INDIFFERENT};
-
+use super::cells::CellReader;
 use super::kind::Kind;
+use super::scalars::{base64_bytes, expected, number_bits, string_form, warn_if_out_of_range};
 use super::types::{FieldType, MessageType, ROOT_SCOPE, Types, WellKnown};
 use super::validate::validate_message;
 use super::well_known;
-use super::wire::{self, Item, WireError, WireType};
+use super::wire::{self, Item, WireError};
 use crate::common::{DEPTH_MAX, Input, PayloadError, excerpt};
-use crate::json::{Json, is_number};
+use crate::json::Json;
+use crate::options::EncodeOptions;
+use crate::warnings::Warnings;
 
 type Member = (String, Json);
 
@@ -20,11 +21,20 @@ pub(super) fn encode_message(
     types: &Types,
     message: usize,
     value: &Json,
-    input: Input,
+    options: &EncodeOptions,
+    warnings: &mut Warnings,
 ) -> Result<Vec<u8>, PayloadError> {
-    let encoder = Encoder { types };
-    let payload = match (input, value) {
-        (Input::Text, Json::Object(row)) => encoder.members(message, row.iter(), input, 1)?,
+    let cells = CellReader {
+        types,
+        options: &options.text,
+    };
+    let mut encoder = Encoder { types, warnings };
+    let payload = match (options.input, value) {
+        (Input::Text, Json::Object(row)) => encoder.members(message, row.iter(), Some(cells), 1)?,
+        (Input::Text, Json::String(cell)) => {
+            let value = cells.value(Kind::Message(message), cell, encoder.warnings)?;
+            encoder.message(message, &value, 1)?
+        }
         _ => encoder.message(message, value, 1)?,
     };
     // This finds the required fields that are missing.
@@ -32,25 +42,18 @@ pub(super) fn encode_message(
     Ok(payload)
 }
 
-fn expected(what: &str, value: &Json) -> PayloadError {
-    let found = match value {
-        Json::String(text) => format!("{:?}", excerpt(text)),
-        Json::Number(text) => excerpt(text),
-        other => other.kind().to_owned(),
-    };
-    PayloadError::new(format!("expected {what}, but found {found}"))
+struct Encoder<'t, 'w> {
+    types: &'t Types,
+    warnings: &'w mut Warnings,
 }
 
-struct Encoder<'a> {
-    types: &'a Types,
-}
-
-impl Encoder<'_> {
-    fn well_known(&self, kind: Kind) -> Option<WellKnown> {
-        self.types.messages[kind.message()?].well_known
-    }
-
-    fn message(&self, index: usize, value: &Json, depth: usize) -> Result<Vec<u8>, PayloadError> {
+impl<'t> Encoder<'t, '_> {
+    fn message(
+        &mut self,
+        index: usize,
+        value: &Json,
+        depth: usize,
+    ) -> Result<Vec<u8>, PayloadError> {
         if depth > DEPTH_MAX {
             return Err(WireError::TooDeep.into());
         }
@@ -67,14 +70,19 @@ impl Encoder<'_> {
                 return self.any(value, members, depth);
             }
             (_, Json::Object(members)) => {
-                return self.members(index, members.iter(), Input::Json, depth);
+                return self.members(index, members.iter(), None, depth);
             }
-            (well_known, _) => return string_form(well_known, value),
+            (well_known, _) => return string_form(well_known, value, self.warnings),
         }
         Ok(out)
     }
 
-    fn any(&self, value: &Json, members: &[Member], depth: usize) -> Result<Vec<u8>, PayloadError> {
+    fn any(
+        &mut self,
+        value: &Json,
+        members: &[Member],
+        depth: usize,
+    ) -> Result<Vec<u8>, PayloadError> {
         let url = value.get("@type").unwrap_or(&Json::Null);
         let name = url.as_str().unwrap_or_default();
         let index = well_known::any_type(self.types, name).ok_or_else(|| {
@@ -83,7 +91,7 @@ impl Encoder<'_> {
 
         let others = members.iter().filter(|it| it.0 != "@type");
         let contents = match (self.types.messages[index].well_known, value.get("value")) {
-            (None, _) => self.members(index, others, Input::Json, depth + 1)?,
+            (None, _) => self.members(index, others, None, depth + 1)?,
             (Some(_), Some(inner)) if members.len() == 2 => self
                 .message(index, inner, depth + 1)
                 .map_err(|it| it.in_field("value"))?,
@@ -99,26 +107,33 @@ impl Encoder<'_> {
         Ok(out)
     }
 
-    /// Encodes the members of an object in the order of their field numbers.
+    /// Encodes the members of an object in the order of their field numbers. `cells` is set for a row.
     fn members<'a>(
-        &self,
+        &mut self,
         index: usize,
         members: impl Iterator<Item = &'a Member>,
-        input: Input,
+        cells: Option<CellReader<'_>>,
         depth: usize,
     ) -> Result<Vec<u8>, PayloadError> {
+        let types = self.types;
         let (mut fields, mut oneofs) = (BTreeMap::new(), BTreeMap::new());
         for (key, value) in members {
             let error = |reason: String| PayloadError::new(reason).in_field(key);
-            let field = self.find_field(index, key).ok_or_else(|| {
-                let name = self.types.type_name(Kind::Message(index));
-                error(format!("the message {name} has no such field"))
-            })?;
-            let value = match (input, value) {
-                (Input::Text, Json::String(text)) => self
-                    .convert_text(field, text)
-                    .map_err(error)?
-                    .map(Cow::Owned),
+            let similar = || cells.and_then(|_| types.messages[index].field_of_column(key));
+            let field = self
+                .find_field(index, key)
+                .or_else(similar)
+                .ok_or_else(|| {
+                    let name = types.type_name(Kind::Message(index));
+                    error(format!("the message {name} has no such field"))
+                })?;
+            let value = match (cells, value) {
+                (Some(cells), Json::String(cell)) => {
+                    let outer = self.warnings.enter(key);
+                    let value = cells.field(field, cell, self.warnings);
+                    self.warnings.leave(outer);
+                    value.map_err(|it| it.in_field(key))?.map(Cow::Owned)
+                }
                 (_, Json::Null) if !self.accepts_null(field) => None,
                 _ => Some(Cow::Borrowed(value)),
             };
@@ -140,13 +155,16 @@ impl Encoder<'_> {
 
         let mut out = Vec::new();
         for (key, field, value) in fields.values() {
+            let outer = self.warnings.enter(key);
             self.field(&mut out, field, value, depth)
                 .map_err(|it| it.in_field(key))?;
+            self.warnings.leave(outer);
         }
+        warn_if_out_of_range(&types.messages[index], &out, self.warnings)?;
         Ok(out)
     }
 
-    fn find_field(&self, message: usize, key: &str) -> Option<&FieldType> {
+    fn find_field(&self, message: usize, key: &str) -> Option<&'t FieldType> {
         self.types.messages[message].field_named(key).or_else(|| {
             let name = key.strip_prefix('[')?.strip_suffix(']')?;
             self.types.resolve_extension(ROOT_SCOPE, name, message)
@@ -158,43 +176,13 @@ impl Encoder<'_> {
         !field.is_repeated()
             && match field.kind {
                 Kind::Enum(index) => self.types.enums[index].is_null,
-                kind => self.well_known(kind) == Some(WellKnown::Value),
+                kind => self.types.well_known(kind) == Some(WellKnown::Value),
             }
-    }
-
-    /// Converts a cell of a text row to the field's JSON, or to `None` if the field is absent.
-    fn convert_text(&self, field: &FieldType, text: &str) -> Result<Option<Json>, String> {
-        // A row has cells for all members of a oneof, so an empty string cannot select one.
-        let is_string = field.kind == Kind::String && !field.is_repeated() && field.oneof.is_none();
-        if text.is_empty() && !is_string && !field.is_required() {
-            return Ok(None);
-        }
-        let string = || Json::String(text.to_owned());
-        let parsed = || Json::parse(text).map_err(|it| it.to_string());
-        let field = match (self.well_known(field.kind), field.kind.message()) {
-            (Some(WellKnown::Wrapper), Some(index)) if !field.is_repeated() => {
-                &self.types.messages[index].fields[0]
-            }
-            _ => field,
-        };
-        Ok(Some(match (field.kind, self.well_known(field.kind)) {
-            _ if field.is_repeated() => parsed()?,
-            (_, Some(WellKnown::Value)) => parsed().unwrap_or_else(|_| string()),
-            (_, Some(WellKnown::Timestamp | WellKnown::Duration | WellKnown::FieldMask)) => {
-                string()
-            }
-            (Kind::Message(_) | Kind::Group(_), _) => parsed()?,
-            (Kind::Bool, _) if text == "1" || text.eq_ignore_ascii_case("true") => Json::Bool(true),
-            (Kind::Bool, _) if text == "0" || text.eq_ignore_ascii_case("false") => {
-                Json::Bool(false)
-            }
-            _ => string(),
-        }))
     }
 
     /// Appends a field. `depth` is that of the enclosing message.
     fn field(
-        &self,
+        &mut self,
         out: &mut Vec<u8>,
         field: &FieldType,
         value: &Json,
@@ -205,9 +193,10 @@ impl Encoder<'_> {
         }
         match (self.types.map_fields(field), value) {
             (Some(entry), Json::Object(members)) => {
+                let mut keys = BTreeSet::new();
                 for member in members {
                     let encoded = self
-                        .map_entry(entry, member, depth + 1)
+                        .map_entry(entry, member, &mut keys, depth + 1)
                         .map_err(|it| it.in_field(&member.0))?;
                     wire::put_field(
                         out,
@@ -221,8 +210,7 @@ impl Encoder<'_> {
             (None, Json::Array(items)) if field.is_packed && !items.is_empty() => {
                 let mut packed = Vec::new();
                 for (index, item) in items.iter().enumerate() {
-                    let bits = self
-                        .number(field.kind, item)
+                    let bits = number_bits(self.types, field.kind, item, self.warnings)
                         .map_err(|it| it.in_item(index))?;
                     wire::put_number(&mut packed, field.kind.wire_type(), bits);
                 }
@@ -240,9 +228,10 @@ impl Encoder<'_> {
     }
 
     fn map_entry(
-        &self,
+        &mut self,
         (key_field, value_field): (&FieldType, &FieldType),
         (key, value): &Member,
+        keys: &mut BTreeSet<Vec<u8>>,
         depth: usize,
     ) -> Result<Vec<u8>, PayloadError> {
         let key = match (key_field.kind, key.parse()) {
@@ -251,13 +240,22 @@ impl Encoder<'_> {
         };
         let mut out = Vec::new();
         self.single(&mut out, key_field, &key, false, depth)?;
+        // A number has several spellings.
+        if key_field.kind != Kind::String && !keys.insert(out.clone()) {
+            self.warnings.add("repeated key", None, || {
+                format!(
+                    "the key {} replaces an equal one",
+                    excerpt(&key.to_string())
+                )
+            });
+        }
         self.single(&mut out, value_field, value, false, depth)?;
         Ok(out)
     }
 
     /// Appends one value with its tag.
     fn single(
-        &self,
+        &mut self,
         out: &mut Vec<u8>,
         field: &FieldType,
         value: &Json,
@@ -276,40 +274,12 @@ impl Encoder<'_> {
                 bytes = base64_bytes(value).ok_or_else(|| expected("base64 text", value))?;
                 Item::Bytes(&bytes)
             }
-            (kind, _) => Item::Number(self.number(kind, value)?),
+            (kind, _) => Item::Number(number_bits(self.types, kind, value, self.warnings)?),
         };
         if !omits_zero || !field.kind.is_zero(item) {
             wire::put_field(out, field.number, field.kind.wire_type(), item);
         }
         Ok(())
-    }
-
-    /// Returns the bits of a number, boolean or enum value.
-    fn number(&self, kind: Kind, value: &Json) -> Result<u64, PayloadError> {
-        let bits = match (kind, value) {
-            (Kind::Bool, Json::Bool(flag)) => Some(u64::from(*flag)),
-            (Kind::Enum(index), Json::Null) if self.types.enums[index].is_null => Some(0),
-            (_, Json::Number(text) | Json::String(text)) => match kind {
-                Kind::Float | Kind::Double => float_bits(kind, text),
-                Kind::Enum(index) => {
-                    let named = self.types.enums[index]
-                        .numbers
-                        .get(text)
-                        .map(|it| (*it).into());
-                    named
-                        .or_else(|| integer(text))
-                        .and_then(|it| kind.integer_bits(it))
-                }
-                _ => integer(text).and_then(|it| kind.integer_bits(it)),
-            },
-            _ => None,
-        };
-        bits.ok_or_else(|| {
-            expected(
-                &format!("a value of type {}", self.types.type_name(kind)),
-                value,
-            )
-        })
     }
 }
 
@@ -323,74 +293,4 @@ fn value_member<'a>(message: &'a MessageType, value: &Json) -> &'a FieldType {
         Json::Object(_) => 4,
         Json::Array(_) => 5,
     }]
-}
-
-/// Encodes a message whose JSON is not an object.
-fn string_form(well_known: Option<WellKnown>, value: &Json) -> Result<Vec<u8>, PayloadError> {
-    let mut out = Vec::new();
-    let text = value.as_str();
-    let (seconds, nanos) = match well_known {
-        Some(WellKnown::Timestamp) => text
-            .and_then(well_known::parse_timestamp)
-            .ok_or_else(|| expected("a timestamp such as \"2024-05-01T12:00:00Z\"", value))?,
-        Some(WellKnown::Duration) => text
-            .and_then(well_known::parse_duration)
-            .ok_or_else(|| expected("a duration such as \"1.5s\"", value))?,
-        Some(WellKnown::FieldMask) => {
-            let paths = text.ok_or_else(|| expected("a string of field paths", value))?;
-            for path in paths.split(',').filter(|it| !it.is_empty()) {
-                wire::put_bytes(&mut out, 1, well_known::parse_mask_path(path));
-            }
-            return Ok(out);
-        }
-        _ => return Err(expected("an object", value)),
-    };
-    for (number, part) in [(1, seconds), (2, nanos.into())] {
-        if part != 0 {
-            wire::put_field(
-                &mut out,
-                number,
-                WireType::Varint,
-                Item::Number(part.cast_unsigned()),
-            );
-        }
-    }
-    Ok(out)
-}
-
-fn base64_bytes(value: &Json) -> Option<Vec<u8>> {
-    let text = value.as_str()?;
-    let standard = STANDARD_PAD_INDIFFERENT.decode(text);
-    standard
-        .or_else(|_| URL_SAFE_PAD_INDIFFERENT.decode(text))
-        .ok()
-}
-
-fn float_bits(kind: Kind, text: &str) -> Option<u64> {
-    let bits = kind.float_bits(text)?;
-    let is_valid = kind.float(bits).is_finite() || matches!(text, "NaN" | "Infinity" | "-Infinity");
-    is_valid.then_some(bits)
-}
-
-/// Parses an integer exactly, also if it is written with a fraction or an exponent.
-fn integer(text: &str) -> Option<i128> {
-    if let Ok(plain) = text.parse() {
-        return Some(plain);
-    }
-    if !is_number(text) {
-        return None;
-    }
-    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let fraction = fraction.trim_end_matches('0');
-    let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-    let shift = exponent
-        .parse::<i32>()
-        .ok()?
-        .checked_sub(fraction.len().try_into().ok()?)?;
-    let scale = 10_i128.checked_pow(shift.unsigned_abs())?;
-    match shift {
-        0.. => digits.checked_mul(scale),
-        _ => (digits % scale == 0).then(|| digits / scale),
-    }
 }

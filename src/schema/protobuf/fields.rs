@@ -15,6 +15,12 @@ pub(super) struct Present<'a> {
 }
 
 impl<'a> Present<'a> {
+    /// Returns a field with its zero value.
+    pub const fn empty(field: &'a FieldType) -> Self {
+        let items = Vec::new();
+        Self { field, items }
+    }
+
     /// Returns the elements of a repeated field, unpacking lists of numbers.
     pub fn elements(&self) -> impl Iterator<Item = Result<Item<'a>, WireError>> {
         let wire_type = self.field.kind.wire_type();
@@ -47,12 +53,22 @@ pub(super) fn present_fields<'a>(
     message: &'a MessageType,
     parts: &[Item<'a>],
 ) -> Result<PresentFields<'a>, WireError> {
+    read_fields(message, parts, |_| {})
+}
+
+/// Like [`present_fields`], and passes the number of each unknown field to `on_unknown`.
+pub(super) fn read_fields<'a>(
+    message: &'a MessageType,
+    parts: &[Item<'a>],
+    mut on_unknown: impl FnMut(u32),
+) -> Result<PresentFields<'a>, WireError> {
     let mut fields = PresentFields::new();
     let mut oneof_members = BTreeMap::new();
     for part in parts {
         let mut reader = Reader::new(part.bytes());
         while let Some((tag, item)) = reader.next_field()? {
             let Some(field) = message.field(tag.number) else {
+                on_unknown(tag.number);
                 continue;
             };
             let has_values = match field.is_packed_as(tag.wire_type) {
@@ -69,8 +85,7 @@ pub(super) fn present_fields<'a>(
                 fields.remove(&number);
             }
 
-            let items = Vec::new();
-            let present = fields.entry(tag.number).or_insert(Present { field, items });
+            let present = fields.entry(tag.number).or_insert(Present::empty(field));
             if !field.is_repeated() && field.kind.message().is_none() {
                 present.items.clear();
             }

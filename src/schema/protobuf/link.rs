@@ -448,6 +448,10 @@ fn finish_message(message: &mut MessageType) {
             field.required_index = message.required.len();
             message.required.push(position);
         }
+        if field.has_implicit_presence() || (field.is_repeated() && field.extension_scope.is_none())
+        {
+            message.always_printed.push(position);
+        }
     }
     message.is_map_entry &= matches!(
         &message.fields[..],

@@ -48,21 +48,27 @@ impl<'a> Dependencies<'a> {
         Ok(Self(files))
     }
 
-    /// Links `main`, whose text is `text`.
+    /// Links `main`, whose text is `text`. Also returns whether it needs [`builtin::LOCALIZED_TEXT`].
     pub fn link(
         &self,
         main: &File,
         text: &str,
         strictness: Strictness,
-    ) -> Result<Linked, InvalidSchema> {
+    ) -> Result<(Linked, bool), InvalidSchema> {
         // Confluent resolves built-in names without an import, and its `field_meta` option is often
         // used that way. The other built-in files are only added if a type is missing.
         let uses_meta = text.contains("confluent") && text.contains("_meta");
         let meta = uses_meta.then_some(builtin::CONFLUENT_META);
-        link(&self.files(main, meta), strictness).or_else(|_| {
-            let all = builtin::FILES.keys().map(String::as_str);
-            link(&self.files(main, all), strictness)
-        })
+        let link_without = |excluded| {
+            link(&self.files(main, meta, excluded), strictness).or_else(|_| {
+                let all = builtin::FILES.keys().map(String::as_str);
+                link(&self.files(main, all, excluded), strictness)
+            })
+        };
+        match link_without(Some(builtin::LOCALIZED_TEXT)) {
+            Ok(linked) => Ok((linked, false)),
+            Err(_) => Ok((link_without(None)?, true)),
+        }
     }
 
     /// Returns `main`, the dependencies, and the built-in files that are imported or in `wanted`.
@@ -70,11 +76,12 @@ impl<'a> Dependencies<'a> {
         &'b self,
         main: &'b File,
         wanted: impl IntoIterator<Item = &'b str>,
+        excluded: Option<&'b str>,
     ) -> Vec<NamedFile<'b>> {
         let imports = |file: &'b File| file.imports.iter().map(|it| it.path.as_str());
         let mut files = vec![("", main)];
         files.extend(self.0.iter().map(|(name, file)| (*name, file)));
-        let mut names: BTreeSet<&str> = self.0.iter().map(|it| it.0).collect();
+        let mut names: BTreeSet<&str> = self.0.iter().map(|it| it.0).chain(excluded).collect();
 
         let mut pending: Vec<&str> = wanted.into_iter().collect();
         pending.extend(files.iter().flat_map(|it| imports(it.1)));

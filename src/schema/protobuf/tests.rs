@@ -2,6 +2,8 @@
 
 mod bad_input;
 mod compatibility;
+mod generated;
 mod records;
 mod support;
 mod text;
+mod values;

@@ -2,10 +2,12 @@
 //! long chains and cycles need no recursion.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use super::kind::Kind;
 use super::tree::{Label, Range, simple_name};
 use super::wire::WireType;
+use crate::text::Columns;
 
 /// The index of the scope outside all packages.
 pub(super) const ROOT_SCOPE: usize = 0;
@@ -59,9 +61,12 @@ pub(super) struct MessageType {
     pub fields: Vec<FieldType>,
     /// The field numbers by name and by JSON name.
     pub numbers: BTreeMap<String, u32>,
+    pub columns: OnceLock<Columns<u32>>,
     pub oneofs: Vec<String>,
     /// The positions of the required fields in `fields`.
     pub required: Vec<usize>,
+    /// The positions of the fields that are zero or empty if a record lacks them.
+    pub always_printed: Vec<usize>,
     pub extension_ranges: Vec<Range>,
     pub nested: Vec<usize>,
     /// The nested messages without map entries and groups.
@@ -87,6 +92,12 @@ impl MessageType {
 
     pub fn field_named(&self, name: &str) -> Option<&FieldType> {
         self.field(*self.numbers.get(name)?)
+    }
+
+    /// Finds the field for a column whose name differs in case or punctuation.
+    pub fn field_of_column(&self, name: &str) -> Option<&FieldType> {
+        let index = || Columns::new(self.numbers.iter().map(|it| (it.0.as_str(), *it.1)));
+        self.field(self.columns.get_or_init(index).find(name)?)
     }
 
     /// Returns whether the message only holds the contents of a map or group field.
@@ -189,6 +200,10 @@ impl Types {
             Kind::Enum(it) => self.full_name(self.enums[it].scope, &self.enums[it].name),
             scalar => scalar.name().to_owned(),
         }
+    }
+
+    pub fn well_known(&self, kind: Kind) -> Option<WellKnown> {
+        self.messages[kind.message()?].well_known
     }
 
     pub fn simple_name(&self, message: usize) -> &str {

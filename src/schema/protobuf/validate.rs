@@ -58,7 +58,7 @@ fn check_message(
         return Err(WireError::TooDeep.into());
     }
     let start = reader.rest;
-    let mut seen = SeenFields::default();
+    let (mut seen, mut has_map_value) = (SeenFields::default(), false);
     while group.is_some() || !reader.rest.is_empty() {
         let offset = start.len() - reader.rest.len();
         let tag = reader.tag()?;
@@ -76,8 +76,16 @@ fn check_message(
         if field.is_required() {
             seen.insert(field.required_index);
         }
+        has_map_value |= tag.number == 2;
     }
 
+    // The value of such an entry is an empty message, which may lack required fields.
+    if message.is_map_entry
+        && !has_map_value
+        && let Some(index) = message.fields[1].kind.message()
+    {
+        validate_message(types, index, &[], depth + 1).map_err(|it| it.in_field("value"))?;
+    }
     if seen.count < message.required.len()
         && let Some(index) = (0..message.required.len()).find(|it| !seen.contains(*it))
     {

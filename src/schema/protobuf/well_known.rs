@@ -3,7 +3,8 @@
 
 use prost_reflect::prost_types::Timestamp;
 
-use super::kind::Kind;
+use super::fields::{PresentFields, items_of, last_item};
+use super::kind::{Kind, int32};
 use super::tree::camel_case;
 use super::types::{MessageType, ROOT_SCOPE, Types, WellKnown};
 
@@ -71,13 +72,40 @@ pub(super) fn any_type(types: &Types, url: &str) -> Option<usize> {
     types.message_in(ROOT_SCOPE, url.rsplit_once('/')?.1)
 }
 
+/// Returns the string that a message is in JSON, if it has that form.
+pub(super) fn format(well_known: WellKnown, fields: &PresentFields<'_>) -> Option<String> {
+    let seconds = last_item(items_of(fields, 1)).bits().cast_signed();
+    let nanos = int32(last_item(items_of(fields, 2)).bits());
+    match well_known {
+        WellKnown::Timestamp => format_timestamp(seconds, nanos),
+        WellKnown::Duration => format_duration(seconds, nanos),
+        WellKnown::FieldMask => items_of(fields, 1)
+            .iter()
+            .try_fold(String::new(), |text, it| {
+                let comma = if text.is_empty() { "" } else { "," };
+                Some(text + comma + &format_mask_path(it.bytes())?)
+            }),
+        _ => None,
+    }
+}
+
 pub(super) fn format_timestamp(seconds: i64, nanos: i32) -> Option<String> {
     let is_valid =
         TIMESTAMP_SECONDS.contains(&seconds) && u32::try_from(nanos).ok()? < NANOS_PER_SECOND;
     is_valid.then(|| Timestamp { seconds, nanos }.to_string())
 }
 
-pub(super) fn parse_timestamp(text: &str) -> Option<(i64, i32)> {
+/// Splits nanoseconds since 1970 into the fields of a timestamp.
+pub(super) fn split_timestamp(nanos: i128) -> Option<(i64, i32)> {
+    let seconds = nanos.div_euclid(NANOS_PER_SECOND.into()).try_into().ok()?;
+    let nanos = nanos.rem_euclid(NANOS_PER_SECOND.into()).try_into().ok()?;
+    TIMESTAMP_SECONDS
+        .contains(&seconds)
+        .then_some((seconds, nanos))
+}
+
+/// Reads a timestamp whose time or offset may be missing, as midnight or UTC.
+pub(super) fn parse_incomplete_timestamp(text: &str) -> Option<(i64, i32)> {
     // prost also reads years with a sign and any number of digits.
     if !text.starts_with(|it: char| it.is_ascii_digit()) {
         return None;
@@ -88,7 +116,7 @@ pub(super) fn parse_timestamp(text: &str) -> Option<(i64, i32)> {
         .then_some((seconds, nanos))
 }
 
-pub(super) fn format_duration(seconds: i64, nanos: i32) -> Option<String> {
+fn format_duration(seconds: i64, nanos: i32) -> Option<String> {
     let (whole, fraction) = (seconds.unsigned_abs(), nanos.unsigned_abs());
     let has_mixed_signs = seconds.signum() * i64::from(nanos.signum()) < 0;
     if whole > DURATION_SECONDS_MAX || fraction >= NANOS_PER_SECOND || has_mixed_signs {
@@ -120,7 +148,7 @@ pub(super) fn parse_duration(text: &str) -> Option<(i64, i32)> {
 }
 
 /// Returns the JSON form of a field mask's path, unless it cannot be converted back.
-pub(super) fn format_mask_path(path: &[u8]) -> Option<String> {
+fn format_mask_path(path: &[u8]) -> Option<String> {
     let path = str::from_utf8(path).ok()?;
     let converted = camel_case(path);
     let is_valid = !path.is_empty() && !path.contains(',') && parse_mask_path(&converted) == path;

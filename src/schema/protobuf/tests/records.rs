@@ -9,6 +9,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 
 use super::support::{PROTO2, PROTO3, RECORD, encode, parse};
 use crate::common::{DEPTH_MAX, Input};
+use crate::json::Json;
 use crate::protobuf::{ProtobufSchema, wire};
 
 static ALL: LazyLock<ProtobufSchema> = LazyLock::new(|| parse(PROTO3));
@@ -21,17 +22,36 @@ static REFERENCE: LazyLock<MessageDescriptor> = LazyLock::new(|| {
     pool.get_message_by_name("all.All").unwrap()
 });
 
+/// Decodes a payload, and removes the members that an empty `All` has too.
+#[track_caller]
+fn without_zeros(schema: &ProtobufSchema, payload: &[u8]) -> String {
+    fn prune(value: &mut Json, zeros: &Json) {
+        match value {
+            Json::Array(items) => items.iter_mut().for_each(|it| prune(it, zeros)),
+            Json::Object(members) => {
+                members.retain(|it| zeros.get(&it.0) != Some(&it.1));
+                members.iter_mut().for_each(|it| prune(&mut it.1, zeros));
+            }
+            _ => {}
+        }
+    }
+    let mut value = Json::parse(&schema.decode(&[], payload).unwrap()).unwrap();
+    prune(
+        &mut value,
+        &Json::parse(&ALL.decode(&[], &[]).unwrap()).unwrap(),
+    );
+    value.to_string()
+}
+
 #[track_caller]
 fn round_trip(schema: &ProtobufSchema, json: &str, input: Input) -> String {
-    schema
-        .decode(&[], &encode(schema, json, input).unwrap())
-        .unwrap()
+    without_zeros(schema, &encode(schema, json, input).unwrap())
 }
 
 #[test]
 fn every_type_survives_a_round_trip() {
-    assert_eq!(ALL.decode(&[0], &PAYLOAD).unwrap(), RECORD);
-    let order = r#"{"weight":0.0,"lines":[{"count":-1}],"note":{"text":"a"},"[shop.state]":"NEW"}"#;
+    assert_eq!(without_zeros(&ALL, &PAYLOAD), RECORD);
+    let order = r#"{"weight":0.0,"lines":[{"count":-1}],"by_name":{},"note":{"text":"a"},"[shop.state]":"NEW"}"#;
     assert_eq!(round_trip(&ORDER, order, Input::Json), order);
 }
 
@@ -92,7 +112,7 @@ fn encoding_errors_name_the_field() {
         ),
         (
             r#"{"at":"2024-02-30T00:00:00Z"}"#,
-            "at: expected a timestamp",
+            "at: \"2024-02-30T00:00:00Z\" is not a day",
         ),
     ] {
         let error = encode(&ALL, json, Input::Json).unwrap_err().to_string();
@@ -162,7 +182,7 @@ fn decoding_merges_repeated_occurrences_and_skips_unknown_fields() {
     payload.extend(b"\xa3\x06\x08\x01\xa4\x06\x98\x01\x06");
     let expected =
         r#"{"i32":2,"child":{"i32":1,"u32":2},"numbers":[1,2,3],"names":{"1":"b"},"right":{}}"#;
-    assert_eq!(ALL.decode(&[], &payload).unwrap(), expected);
+    assert_eq!(without_zeros(&ALL, &payload), expected);
 }
 
 #[test]
@@ -185,8 +205,9 @@ fn the_depth_of_a_record_is_limited() {
         out
     };
     let deepest = (1..DEPTH_MAX).fold(Vec::new(), |inner, _| wrap(17, &inner));
-    let json = ALL.decode(&[], &deepest).unwrap();
-    assert_eq!(encode(&ALL, &json, Input::Json).unwrap(), deepest);
+    let chain = parse("message M { optional M child = 17; }");
+    let json = chain.decode(&[], &deepest).unwrap();
+    assert_eq!(encode(&chain, &json, Input::Json).unwrap(), deepest);
     for payload in [wrap(17, &deepest), b"\xa3\x06".repeat(100_000)] {
         assert!(
             ALL.decode(&[], &payload)
@@ -211,7 +232,8 @@ fn check_payload(payload: &[u8]) {
     assert_eq!(ALL.validate(&[], payload).is_ok(), decoded.is_ok());
     if let Ok(json) = decoded {
         DynamicMessage::decode(REFERENCE.clone(), payload).unwrap();
-        assert_eq!(round_trip(&ALL, &json, Input::Json), json);
+        let again = encode(&ALL, &json, Input::Json).unwrap();
+        assert_eq!(ALL.decode(&[], &again).unwrap(), json);
     }
 }
 

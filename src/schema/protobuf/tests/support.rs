@@ -2,7 +2,9 @@
 
 use crate::common::{Dependency, Input, PayloadError, Strictness};
 use crate::json::Json;
+use crate::options::DecodeOptions;
 use crate::protobuf::ProtobufSchema;
+use crate::warnings::Warnings;
 
 /// Uses every kind of declaration, in an order that the printer changes.
 pub(super) const PROTO2: &str = r#"
@@ -52,7 +54,7 @@ message All {
 enum Color { NONE = 0; RED = 1; }
 "#;
 
-/// A record of [`PROTO3`] as `decode` writes it.
+/// A record of [`PROTO3`] as `decode` writes it, without the fields that are zero.
 pub(super) const RECORD: &str = concat!(
     r#"{"f64":-0.0,"f32":0.1,"i32":-1,"i64":"-9223372036854775808","u32":4294967295,"#,
     r#""u64":"18446744073709551615","s32":-2147483648,"s64":"-3","x32":9,"x64":"10","y32":-11,"#,
@@ -98,8 +100,25 @@ pub(super) fn encode(
     input: Input,
 ) -> Result<Vec<u8>, PayloadError> {
     let mut out = Vec::new();
-    schema.encode(&[], &Json::parse(json).unwrap(), input, &mut out)?;
+    schema.encode_with(
+        &[],
+        &Json::parse(json).unwrap(),
+        &input.into(),
+        &mut Warnings::default(),
+        &mut out,
+    )?;
     Ok(out)
+}
+
+impl ProtobufSchema {
+    pub(super) fn decode(&self, message: &[i32], payload: &[u8]) -> Result<String, PayloadError> {
+        self.decode_with(
+            message,
+            payload,
+            DecodeOptions::default(),
+            &mut Warnings::default(),
+        )
+    }
 }
 
 /// Checks that the stored texts parse to themselves, and that all forms normalize alike.

@@ -170,7 +170,7 @@ fn another_library_reads_the_descriptor_with_its_custom_options() {
 
 #[test]
 fn every_built_in_file_can_be_imported() {
-    assert_eq!(builtin::FILES.len(), 12 + 16 + 4);
+    assert_eq!(builtin::FILES.len(), 12 + 17 + 4);
     let imports: String = builtin::FILES
         .keys()
         .map(|it| format!("import '{it}';"))
@@ -178,6 +178,25 @@ fn every_built_in_file_can_be_imported() {
     parse(&proto3(&format!(
         "{imports} message M {{ google.type.Money a = 1; confluent.type.Decimal b = 2; }}"
     )));
+}
+
+#[test]
+fn only_the_built_in_localized_text_is_a_new_feature() {
+    let body = "message M { google.type.LocalizedText t = 1; }";
+    let importing = format!("import '{}'; {body}", builtin::LOCALIZED_TEXT);
+    let own = [(
+        builtin::LOCALIZED_TEXT,
+        "package google.type; message LocalizedText {}",
+    )];
+    for (text, dependencies, strictness, is_new) in [
+        (&*importing, &[][..], Strict, true),
+        (&importing, &own, Strict, false),
+        (body, &[], Lenient, true),
+        ("message M { google.type.Date d = 1; }", &[], Lenient, false),
+    ] {
+        let schema = parse_with(&proto3(text), dependencies, strictness).unwrap();
+        assert_eq!(schema.new_feature().is_some(), is_new, "{text}");
+    }
 }
 
 #[test]
