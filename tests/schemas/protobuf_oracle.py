@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import base64
 import copy
+import importlib
 import random
 import tempfile
 from collections import Counter
@@ -56,6 +57,20 @@ DEFAULTS = {
     "bytes": r'"\000\xff\'"',
     "float": "1.10",
     "double": "-1e30",
+}
+# Random fields would rarely give a valid value of these types.
+WELL_KNOWN_JSON = {
+    "Timestamp": ["0001-01-01T00:00:00Z", "1970-01-01T00:00:00Z", "9999-12-31T23:59:59.999999999Z"],
+    "Duration": ["0s", "-0.000001s", "315576000000.5s"],
+    "FieldMask": ["", "a.isSet,b"],
+    "Value": [None, 0.5, "NaN", False, [], {"a": None}],
+    "Struct": [{}, {"@type": "x", "": [1e300]}],
+    "ListValue": [[], [None, [{}]]],
+    "Any": [
+        {},
+        {"@type": "type.googleapis.com/google.protobuf.Value", "value": None},
+        {"@type": "type.googleapis.com/google.protobuf.Int64Value", "value": "0"},
+    ],
 }
 FIELD_OPTIONS = [
     "deprecated = true",
@@ -236,12 +251,12 @@ def compile_texts(texts: list[str]) -> list:
 
 
 def load_pool(file):
-    from google.protobuf import descriptor_pb2, descriptor_pool, timestamp_pb2
+    from google.protobuf import descriptor_pool
 
     pool = descriptor_pool.DescriptorPool()
-    for name, module in [("timestamp", timestamp_pb2), ("descriptor", descriptor_pb2)]:
-        if f"google/protobuf/{name}.proto" in file.dependency:
-            pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb)
+    for path in file.dependency:
+        module = importlib.import_module(f"google.protobuf.{Path(path).stem}_pb2")
+        pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb)
     pool.Add(file)
     return pool
 
@@ -291,17 +306,23 @@ def is_map(descriptor) -> bool:
 def random_scalar(rng: random.Random, descriptor):
     name = type_name(descriptor)
     if name == "enum":
-        return rng.choice(descriptor.enum_type.values).number
+        unknown = [] if descriptor.enum_type.is_closed else [7]
+        return rng.choice([it.number for it in descriptor.enum_type.values] + unknown)
     if name[-2:] in ("32", "64"):
         bits = int(name[-2:])
         low = 0 if name.startswith(("uint", "fixed")) else -(1 << bits - 1)
         return rng.choice([0, 1, 2, low, low + (1 << bits) - 1, low + rng.getrandbits(bits)])
     choices = {"bool": [False, True], "string": ["", "a", "é\n"], "bytes": [b"", b"a", b"\xff\x00"]}
-    return rng.choice(choices.get(name, [0.0, -1.5, 0.1, float("inf")]))
+    return rng.choice(choices.get(name, [0.0, -0.0, -1.5, 0.1, float("inf")]))
 
 
 def fill(rng: random.Random, message, depth: int = 0) -> None:
+    from google.protobuf import json_format
+
     message.SetInParent()
+    if samples := WELL_KNOWN_JSON.get(message.DESCRIPTOR.name):
+        json_format.ParseDict(copy.deepcopy(rng.choice(samples)), message, descriptor_pool=message.DESCRIPTOR.file.pool)
+        return
     for it in message.DESCRIPTOR.fields:
         if not it.is_required and (rng.random() < 0.25 or (it.message_type and depth >= 2)):
             continue

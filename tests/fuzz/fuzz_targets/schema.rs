@@ -2,6 +2,7 @@
 //!
 //! The input is `SCHEMA 0xff SCHEMA 0xff PAYLOAD`. Random bytes are rarely a schema, so a sample stands in for each one
 //! that does not parse. Printed text must parse and print the same again, and encoded records must be valid.
+//! A valid record that decodes without a warning must encode to a record with the same JSON.
 
 #![no_main]
 
@@ -10,13 +11,13 @@ use std::sync::LazyLock;
 use libfuzzer_sys::fuzz_target;
 use ottla_schema::framing::Framed;
 use ottla_schema::json::Json;
-use ottla_schema::{Budget, Input, Policy, Schema, Strictness};
+use ottla_schema::{Budget, DecodeOptions, Input, Policy, Schema, Strictness, Warnings};
 
 const SAMPLES: [(&str, &str); 3] = [
     (
         "AVRO",
         r#"{"type":"record","name":"a.R","fields":[{"name":"s","type":"string"},{"name":"next","type":["null","R"]},
-            {"name":"m","type":{"type":"map","values":{"type":"array","items":["null","double","long"]}}},
+            {"name":"m","type":{"type":"map","values":{"type":"array","items":["null","double","long","int"]}}},
             {"name":"e","type":{"type":"enum","name":"E","symbols":["A","B"]},"default":"A"},
             {"name":"d","type":{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}}]}"#,
     ),
@@ -72,7 +73,9 @@ fn parse(kind: &str, text: &[u8]) -> Option<Schema> {
 }
 
 fn use_payload(schema: &Schema, message: &[i32], payload: &[u8]) {
-    let _ = schema.validate(message, payload);
+    if schema.validate(message, payload).is_ok() {
+        assert_round_trip(schema, message, payload);
+    }
     if let Ok(line) = schema.decode(message, payload) {
         assert!(!line.contains(['\n', '\r']), "a decoded record is one line");
     }
@@ -82,6 +85,30 @@ fn use_payload(schema: &Schema, message: &[i32], payload: &[u8]) {
         let mut encoded = Vec::new();
         if schema.encode(message, &value, input, &mut encoded).is_ok() {
             schema.validate(message, &encoded).expect("what was encoded is valid");
+            assert_round_trip(schema, message, &encoded);
         }
+    }
+}
+
+/// Compares exact JSON, because a record has many encodings, such as padded varints and arrays in several blocks.
+fn assert_round_trip(schema: &Schema, message: &[i32], payload: &[u8]) {
+    let decode = |payload: &[u8], is_exact| {
+        let (options, mut warnings) = (DecodeOptions { is_exact, ..DecodeOptions::default() }, Warnings::default());
+        let line = match schema.decode_with(message, payload, options, &mut warnings) {
+            Err(error) if error.is_too_large() => return None,
+            other => other.expect("a valid record decodes"),
+        };
+        match Json::parse(&line) {
+            // Arrays and wrappers add levels, so JSON can be deeper than its record.
+            Err(error) if error.to_string().contains("levels deep") => None,
+            other => Some((other.expect("a decoded record is JSON"), warnings)),
+        }
+    };
+    let Some((exact, _)) = decode(payload, true) else { return };
+    for is_exact in [true, false] {
+        let Some((value, _)) = decode(payload, is_exact).filter(|it| it.1.is_empty()) else { continue };
+        let mut encoded = Vec::new();
+        schema.encode(message, &value, Input::Json, &mut encoded).expect("a decoded record encodes");
+        assert_eq!(decode(&encoded, true).map(|it| it.0).as_ref(), Some(&exact));
     }
 }
