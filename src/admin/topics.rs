@@ -23,13 +23,13 @@ fn group_state_refusal(topic: &str) -> Option<String> {
     (topic == groups.topic()).then(|| groups.fixed_partitions_reason())
 }
 
-/// Checks that adding partitions to a topic keeps the state of groups.
+/// Checks that deleting or expanding a topic keeps the state of groups.
 ///
 /// # Errors
 /// Fails for the offsets topic.
-pub fn check_expandable(topic: &str) -> Result<(), ClientError> {
+pub fn check_keeps_groups(topic: &str) -> Result<(), ClientError> {
     group_state_refusal(topic).map_or(Ok(()), |why| {
-        let what = format!("adding partitions to topic {topic}");
+        let what = format!("topic {topic}");
         ClientError::check(&what, ErrorCode::INVALID_REQUEST, Some(&why))
     })
 }

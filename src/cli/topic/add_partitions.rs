@@ -1,6 +1,7 @@
 //! `ottla topic add-partitions`.
 
 use ottla_admin::outcome::{Outcome, check};
+use ottla_admin::topics::check_keeps_groups;
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::value;
 use ottla_protocol::messages::CreatePartitionsRequest;
@@ -33,9 +34,10 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.connect.client_for_change().await?;
     let mut topics = Vec::new();
     for name in &args.topics {
+        check_keeps_groups(name)?;
         let now = client.topic(name, false).await?.partitions.len();
         let now = i32::try_from(now).expect("protocol array lengths fit in an i32");
         let count = args

@@ -6,7 +6,7 @@ use ottla_admin::consent::Consent;
 use ottla_admin::impact;
 use ottla_admin::outcome::{Outcome, check};
 use ottla_admin::topic_backup::prepare_deletion;
-use ottla_admin::topics::delete_topics_by_id;
+use ottla_admin::topics::{check_keeps_groups, delete_topics_by_id};
 use ottla_base::printable::shown;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format};
@@ -49,6 +49,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let assess = async |client: &mut Client| impact::of_topic_deletion(client, &topics).await;
     let reviewed = args.consent.review(&mut client, assess).await?;
     if args.consent.dry_run {
+        topics.iter().copied().try_for_each(check_keeps_groups)?;
         return reviewed.finish_dry_run(args.format, args.if_exists);
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use maud::html;
 use ottla_admin::impact;
 use ottla_admin::topic_backup::{deletion_note, fetch_keep_deleted_ms, prepare_deletion};
-use ottla_admin::topics::{check_expandable, delete_topics_by_id};
+use ottla_admin::topics::{check_keeps_groups, delete_topics_by_id};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
 use ottla_command::value;
@@ -183,7 +183,7 @@ pub(crate) async fn add_partitions<'a>(
 ) -> PlanResult<'a> {
     let count: i32 = visit.required_number("partitions")?;
     let (name, topic) = requested_topic(visit, client).await?;
-    check_expandable(&name)?;
+    check_keeps_groups(&name)?;
     let before = topic.partitions.len();
     // The broker rejects any other count.
     let grows = usize::try_from(count).is_ok_and(|it| it > before);

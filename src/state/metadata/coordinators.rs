@@ -37,6 +37,17 @@ impl CoordinatorKind {
         Self::ALL.into_iter().find(|kind| kind.topic() == name)
     }
 
+    /// Explains why this kind's topic must keep its partitions: keys are hashed over their number.
+    #[must_use]
+    pub fn fixed_partitions_reason(self) -> String {
+        let loss = match self {
+            Self::Group => "lose the groups and their committed offsets",
+            Self::Transaction => "break transaction atomicity",
+        };
+        let topic = self.topic();
+        format!("{topic} cannot be deleted or given more partitions, because that would {loss}.")
+    }
+
     /// Returns whether a cluster of this version runs coordinators of this kind.
     fn is_enabled_at(self, version: ClusterVersion) -> bool {
         match self {

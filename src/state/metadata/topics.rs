@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::ids::{BrokerId, Incarnation, PartitionIndex, ReplicaId, TopicId};
 
-use super::coordinators::CoordinatorKind;
 use super::copysets::{Copysets, Fitness};
 use super::error::{ControllerError, ErrorKind};
 use super::limits::{Growth, request_too_large};
@@ -454,7 +453,7 @@ impl ClusterMetadata {
     ///
     /// # Errors
     /// Returns [`ErrorKind::UnknownTopicId`] if the topic does not exist, or
-    /// [`ErrorKind::InvalidRequest`] for the transaction state topic.
+    /// [`ErrorKind::InvalidRequest`] for a coordinator's topic.
     pub fn decide_delete_topic_id(&self, id: TopicId) -> Result<Record, ControllerError> {
         let unknown = || {
             ControllerError::new(
@@ -462,21 +461,20 @@ impl ClusterMetadata {
                 "This server does not host this topic ID.",
             )
         };
-        self.check_keeps_transactions(&self.topics.get(&id).ok_or_else(unknown)?.name)?;
+        self.check_keeps_coordinators(&self.topics.get(&id).ok_or_else(unknown)?.name)?;
         Ok(Record::TopicDeleted { topic: id })
     }
 
-    /// Rejects deleting or expanding the transaction state topic, which would map transactional IDs
-    /// to coordinators that do not have their state.
-    fn check_keeps_transactions(&self, name: &str) -> Result<(), ControllerError> {
-        if self.coordinator_kind(name) == Some(CoordinatorKind::Transaction) {
-            let why = format!(
-                "{name} cannot be deleted or given more partitions, because that would break \
-                 transaction atomicity."
-            );
-            return Err(ControllerError::new(ErrorKind::InvalidRequest, why));
+    /// Rejects deleting or expanding a coordinator's topic, which would map groups or transactional
+    /// IDs to partitions that do not have their state.
+    fn check_keeps_coordinators(&self, name: &str) -> Result<(), ControllerError> {
+        match self.coordinator_kind(name) {
+            Some(kind) => Err(ControllerError::new(
+                ErrorKind::InvalidRequest,
+                kind.fixed_partitions_reason(),
+            )),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Accepts or rejects each topic of a `CreatePartitions` request separately, like
@@ -521,7 +519,7 @@ impl ClusterMetadata {
         let topic = self
             .topic(&more.name)
             .ok_or_else(ControllerError::unknown_topic)?;
-        self.check_keeps_transactions(&topic.name)?;
+        self.check_keeps_coordinators(&topic.name)?;
 
         let present = i32::try_from(topic.partitions.len()).expect("limited at creation");
         let refuse = |message| Err(ControllerError::new(ErrorKind::InvalidPartitions, message));
