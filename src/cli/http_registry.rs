@@ -70,6 +70,8 @@ pub(crate) struct HttpRegistry {
     client: reqwest::Client,
     url: Url,
     authorization: Authorization,
+    /// The environment variable that selects a proxy for the URL's scheme.
+    proxy_variable: Option<&'static str>,
 }
 
 impl RegistryLogin {
@@ -131,15 +133,50 @@ impl RegistryLogin {
             client: builder.build().map_err(root_cause)?,
             url: url.clone(),
             authorization,
+            proxy_variable: proxy_variable(url).filter(|_| !is_loopback),
         })
     }
 }
 
+fn proxy_variable(url: &Url) -> Option<&'static str> {
+    let names = match url.scheme() {
+        "https" => ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"],
+        _ => ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"],
+    };
+    names
+        .into_iter()
+        .find(|name| std::env::var_os(name).is_some_and(|it| !it.is_empty()))
+}
+
 impl HttpRegistry {
+    /// Explains status 401 with the source of the credentials.
+    fn rejection(&self) -> &'static str {
+        match self.authorization {
+            Authorization::Basic(..) => {
+                "rejected the credentials from --registry-user and --registry-password-file"
+            }
+            Authorization::Bearer(_) => "rejected the credentials from --registry-token-file",
+            Authorization::None if !self.url.username().is_empty() => {
+                "rejected the credentials in its URL"
+            }
+            Authorization::None => {
+                "needs credentials: pass --registry-user and --registry-password-file, or \
+                 --registry-token-file. Profiles and OTTLA_PASSWORD apply only to brokers"
+            }
+        }
+    }
+
     /// Names the registry without the rest of its URL, which may contain a password.
     fn error(&self, code: u32, what: &str) -> RegistryError {
         let origin = self.url.origin().ascii_serialization();
-        RegistryError::new(code, format!("the schema registry at {origin} {what}"))
+        let proxy = self
+            .proxy_variable
+            .map(|name| format!(" ({name} is set)"))
+            .unwrap_or_default();
+        RegistryError::new(
+            code,
+            format!("the schema registry at {origin} {what}{proxy}"),
+        )
     }
 
     async fn exchange(
@@ -175,9 +212,7 @@ impl HttpRegistry {
         let status = response.status().as_u16();
         let problem = match status {
             300..=399 => Some("returned a redirect: pass the URL that it redirects to"),
-            401 => Some(
-                "rejected the credentials: check --registry-user and --registry-password-file, or --registry-token-file",
-            ),
+            401 => Some(self.rejection()),
             _ => None,
         };
         if let Some(problem) = problem {

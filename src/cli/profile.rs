@@ -1,9 +1,11 @@
 //! `ottla profile ...`: saves connection settings under a name.
 
 use clap::Subcommand;
-use ottla_command::connect::{self, Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{self, Connect, Failure, Format};
 use ottla_command::exit::Exit;
-use ottla_command::login::{Profile, ProfileName, Profiles};
+use ottla_command::login::{Login, Profile, ProfileName, Profiles};
+use ottla_command::notice;
+use ottla_command::output::{print_json, print_table, print_text};
 use serde_json::{Value, json};
 
 /// Manage named profiles: the addresses and credentials of clusters.
@@ -11,6 +13,9 @@ use serde_json::{Value, json};
 /// A command uses the profile in --profile or OTTLA_PROFILE. Without those, and without --brokers
 /// and OTTLA_BROKERS, it uses the current profile. Profiles are stored in
 /// $XDG_CONFIG_HOME/ottla/profiles, by default under ~/.config.
+///
+/// OTTLA_BROKERS and OTTLA_PASSWORD override a profile, with a warning. A destructive command
+/// refuses to run if OTTLA_BROKERS leads to another cluster than --profile.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla profile create prod --brokers kafka-1:9093 --tls-ca ca.pem \
@@ -44,7 +49,7 @@ enum Command {
         #[arg(long, conflicts_with = "name")]
         none: bool,
     },
-    /// Show the settings of a profile, without its password.
+    /// Show the settings of a profile, and the variables that override them. The password is hidden.
     Show {
         /// The profile (default: the current one).
         name: Option<ProfileName>,
@@ -128,7 +133,7 @@ fn describe(name: &ProfileName, is_current: bool, settings: &[(&str, String)]) -
 fn warn_of_overrides() {
     for variable in ["OTTLA_BROKERS", "OTTLA_PROFILE"] {
         if std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
-            eprintln!("ottla: {variable} is set, and overrides the current profile in this shell");
+            notice!("ottla: {variable} is set, and overrides the current profile in this shell");
         }
     }
 }
@@ -142,7 +147,7 @@ fn list(profiles: &Profiles, format: Format) -> Result<(), Failure> {
     for name in profiles.names().map_err(Failure::Rejected)? {
         // One unreadable profile must not hide the others.
         let profile = Profile::read(&profiles.file(&name)).unwrap_or_else(|why| {
-            eprintln!("ottla: {why}");
+            notice!("ottla: {why}");
             Profile::default()
         });
         all.push(describe(
@@ -174,20 +179,34 @@ fn list(profiles: &Profiles, format: Format) -> Result<(), Failure> {
 
 fn show(profiles: &Profiles, name: Option<&ProfileName>, format: Format) -> Result<(), Failure> {
     let current = profiles.current().map_err(Failure::Rejected)?;
+    if name.is_none() {
+        warn_of_overrides();
+    }
     let name = name.or(current.as_ref()).ok_or_else(|| {
         Failure::NotFound("there is no current profile; `ottla profile list` shows all".to_owned())
     })?;
     let file = profiles.find(name).map_err(Failure::NotFound)?;
-    let mut settings = Profile::read(&file).map_err(Failure::Rejected)?.settings();
+    let profile = Profile::read(&file).map_err(Failure::Rejected)?;
+    let (mut settings, overrides) = (profile.settings(), Login::overrides(&profile));
     settings.push(("file", file.display().to_string()));
     if format == Format::Json {
-        return print_json(&describe(name, current.as_ref() == Some(name), &settings));
+        let mut object = describe(name, current.as_ref() == Some(name), &settings);
+        object["overridden_by"] = overrides.into_iter().collect();
+        return print_json(&object);
     }
+
     settings.insert(0, ("name", name.to_string()));
-    let rows = settings
+    let mut rows: Vec<_> = settings
         .into_iter()
-        .map(|(key, value)| [key.to_owned(), value]);
-    print_table(["SETTING", "VALUE"], &rows.collect::<Vec<_>>())
+        .map(|(key, value)| [key.to_owned(), value, String::new()])
+        .collect();
+    for (key, variable) in overrides {
+        match rows.iter_mut().find(|row| row[0] == key) {
+            Some(row) => row[2] = variable.to_owned(),
+            None => rows.push([key, "-", variable].map(str::to_owned)),
+        }
+    }
+    print_table(["SETTING", "VALUE", "OVERRIDDEN BY"], &rows)
 }
 
 fn delete(profiles: &Profiles, name: &ProfileName) -> Result<(), Failure> {

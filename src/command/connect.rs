@@ -1,40 +1,38 @@
-//! Code shared by all subcommands that connect to a broker: connection flags, errors and their exit
-//! codes, and output.
+//! The connection flags of a command, and how a command runs and reports its failure.
 
+use std::cell::Cell;
 use std::future::Future;
-use std::io::{self, Write};
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::OnceLock;
+use std::sync::{Once, OnceLock};
 use std::time::Duration;
 
 use clap::ValueEnum;
 use ottla_base::printable::{shown, shown_lines};
 use ottla_client::{Client, ClientError};
-use ottla_config::{HostPort, Protocol, lenient};
-use ottla_protocol::error_code::ErrorCode;
+use ottla_config::lenient;
 
+use crate::bootstrap::{Bootstrap, BrokersParser};
+pub use crate::bootstrap::{Brokers, DEFAULT_PORT, brokers};
 use crate::exit::Exit;
+pub use crate::failure::Failure;
 use crate::login::{Login, Profile, ProfileName, Profiles};
-use crate::{config_value, quantity};
+use crate::source::{self, BROKERS, PASSWORD, Source};
+use crate::{config_value, notice, quantity};
 
 /// The default time to wait for a broker's response.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The port used for a broker address that has none.
-pub const DEFAULT_PORT: u16 = 9092;
-
-/// The error codes that indicate an ACL denial.
-const AUTHORIZATION_ERRORS: [ErrorCode; 4] = [
-    ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-    ErrorCode::GROUP_AUTHORIZATION_FAILED,
-    ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-    ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-];
 
 /// The current profile, if this process has read it. No argument mentions it, so errors do.
 static CURRENT_PROFILE: OnceLock<ProfileName> = OnceLock::new();
 /// Set once a bootstrap broker has responded. Later connection errors concern other brokers.
 static HAS_CONNECTED: OnceLock<()> = OnceLock::new();
+/// Some commands connect many times, but they warn of overridden settings only once.
+static OVERRIDE_WARNING: Once = Once::new();
+
+thread_local! {
+    /// The sources of the last connection's settings, and whether it was opened.
+    static LAST_CONNECTION: Cell<Option<(String, bool)>> = const { Cell::new(None) };
+}
 
 /// The flags for connecting to a cluster.
 #[derive(Clone, Debug, clap::Args)]
@@ -44,10 +42,10 @@ pub struct Connect {
     #[arg(
         short,
         long,
-        env = "OTTLA_BROKERS",
+        env = BROKERS,
         value_name = "HOST:PORT,...",
         alias = "bootstrap-server",
-        value_parser = brokers
+        value_parser = BrokersParser
     )]
     pub brokers: Vec<Brokers>,
     /// Seconds to wait for a broker's response.
@@ -68,6 +66,53 @@ impl Connect {
         self.client_with_profile(&self.profile()?).await
     }
 
+    /// Connects to the cluster for a destructive command.
+    ///
+    /// # Errors
+    /// Fails like [`Self::client`], and if `OTTLA_BROKERS` may lead to another cluster than
+    /// `--profile`.
+    pub async fn client_for_change(&self) -> Result<Client, Failure> {
+        let profile = self.profile()?;
+        let conflict = Bootstrap::resolve(&self.brokers, &profile)?.override_of(&profile);
+        match (conflict, &profile.source) {
+            (Some(conflict), Source::Profile(_)) => {
+                Box::pin(self.client_if_same_cluster(&profile, &conflict)).await
+            }
+            _ => self.client_with_profile(&profile).await,
+        }
+    }
+
+    /// Compares cluster ids, because different addresses can belong to one cluster.
+    async fn client_if_same_cluster(
+        &self,
+        profile: &Profile,
+        conflict: &str,
+    ) -> Result<Client, Failure> {
+        let refusal = |why: &str| {
+            Failure::Usage(format!(
+                "{conflict}, {why}. Nothing was changed: unset {BROKERS}, or choose the cluster \
+                 with --brokers"
+            ))
+        };
+        // The credentials in the flags and the environment may be meant for the other cluster.
+        let saved = Self {
+            brokers: Vec::new(),
+            timeout: self.timeout,
+            login: Login::for_other_cluster(None),
+        };
+        let probe =
+            async { cluster_id(&mut Box::pin(saved.client_with_profile(profile)).await?).await };
+        let expected = probe
+            .await
+            .map_err(|failure| refusal(&format!("which may be another cluster ({failure})")))?;
+
+        let mut client = Box::pin(self.client_with_profile(profile)).await?;
+        match cluster_id(&mut client).await? == expected {
+            true => Ok(client),
+            false => Err(refusal("which is another cluster")),
+        }
+    }
+
     /// Reads the specified profile, or else the current one. The current profile does not apply if
     /// brokers are specified, so that its credentials are not sent to another cluster.
     pub fn profile(&self) -> Result<Profile, Failure> {
@@ -76,60 +121,85 @@ impl Connect {
                 && let Some(name) = self.login.current_profile()?
             {
                 let name = CURRENT_PROFILE.get_or_init(|| name);
-                return Profile::read(&Profiles::of_user()?.find(name)?);
+                let mut profile = Profile::read(&Profiles::of_user()?.find(name)?)?;
+                profile.source = Source::CurrentProfile(name.to_string());
+                return Ok(profile);
             }
             self.login.profile()
         };
         read().map_err(Failure::Usage)
     }
 
-    /// Returns the contents of a profile that connects like these flags.
+    /// Returns the contents of a profile that connects like these flags. Prints to stderr which
+    /// settings it copies from the environment or another profile.
     pub fn to_properties(&self) -> Result<String, Failure> {
         let base = self.login.profile().map_err(Failure::Usage)?;
-        let (addresses, scheme) = self.addresses(&base)?;
-        let mut profile = self.login.merged(&base, scheme).map_err(Failure::Usage)?;
-        profile.brokers = Some(addresses.join(","));
-        profile.to_properties().map_err(Failure::Usage)
+        let (bootstrap, sources) = self.resolve(&base)?;
+        let mut profile = self
+            .login
+            .merged(&base, bootstrap.scheme)
+            .map_err(Failure::Usage)?;
+        profile.brokers = Some(bootstrap.addresses.join(","));
+        let properties = profile.to_properties().map_err(Failure::Usage)?;
+        if let Some(sources) = sources {
+            notice!("ottla: copying into the profile: {}", shown(&sources));
+        }
+        Ok(properties)
     }
 
     /// Connects to the cluster with a profile that the caller has already read.
     pub async fn client_with_profile(&self, profile: &Profile) -> Result<Client, Failure> {
-        let (addresses, scheme) = self.addresses(profile)?;
-        let credentials = self
-            .login
-            .credentials(profile, scheme)
-            .map_err(Failure::Usage)?;
-        let client = Client::connect(&addresses, credentials, self.timeout).await?;
-        HAS_CONNECTED.get_or_init(|| ());
-        Ok(client)
+        let (
+            Bootstrap {
+                addresses, scheme, ..
+            },
+            sources,
+        ) = self.resolve(profile)?;
+        let client = match self.login.credentials(profile, scheme) {
+            Ok(credentials) => Client::connect(&addresses, credentials, self.timeout)
+                .await
+                .map_err(Failure::from),
+            Err(why) => Err(Failure::Usage(why)),
+        };
+        let settings = sources.map(|it| format!("settings for {}: {it}", addresses.join(",")));
+        LAST_CONNECTION.set(settings.map(|it| (it, client.is_ok())));
+        if client.is_ok() {
+            HAS_CONNECTED.get_or_init(|| ());
+        }
+        client
     }
 
-    /// Returns the bootstrap addresses and their protocol prefix.
-    fn addresses(&self, profile: &Profile) -> Result<(Vec<String>, Option<Protocol>), Failure> {
-        let mut all = self.brokers.clone();
-        if all.is_empty() {
-            let named = brokers(profile.brokers.as_deref().unwrap_or("127.0.0.1"));
-            all.push(named.map_err(|why| {
-                Failure::Usage(format!("the profile's bootstrap.servers: {why}"))
-            })?);
-        }
+    /// Returns the bootstrap brokers and a description of the settings' sources. Warns if the
+    /// environment overrides the profile.
+    fn resolve(&self, profile: &Profile) -> Result<(Bootstrap, Option<String>), Failure> {
+        let bootstrap = Bootstrap::resolve(&self.brokers, profile)?;
+        let mut sources = vec![("brokers", bootstrap.source.clone())];
+        sources.extend(self.login.sources(profile, bootstrap.scheme));
 
-        let (addresses, schemes): (Vec<String>, Vec<_>) =
-            all.into_iter().flat_map(|brokers| brokers.0).unzip();
-        let scheme = schemes.iter().flatten().next().copied();
-        if schemes.iter().flatten().any(|other| Some(*other) != scheme) {
-            return Err(Failure::Usage(
-                "the broker addresses have different protocol prefixes".to_owned(),
+        let mut warnings = Vec::from_iter(bootstrap.override_of(profile));
+        let saved = self.login.saved_password(profile);
+        if sources.contains(&("password", Source::Variable(PASSWORD)))
+            && saved.is_some()
+            && saved != source::variable(PASSWORD)
+        {
+            warnings.push(format!(
+                "{PASSWORD} overrides the password from {}",
+                profile.source
             ));
         }
-        Ok((addresses, scheme))
+        if !warnings.is_empty() {
+            OVERRIDE_WARNING
+                .call_once(|| notice!("ottla: warning: {}", shown(&warnings.join("; "))));
+        }
+        Ok((bootstrap, source::describe(&sources)))
     }
 }
 
-/// The addresses in one `--brokers` value, each with its protocol prefix if that protocol uses TLS
-/// or SASL.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Brokers(Vec<(String, Option<Protocol>)>);
+async fn cluster_id(client: &mut Client) -> Result<String, Failure> {
+    let id = client.metadata(Some(&[]), false).await?.cluster_id;
+    id.map(|id| id.to_string())
+        .ok_or_else(|| Failure::Rejected("the broker reports no cluster id".to_owned()))
+}
 
 /// The output format of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -139,110 +209,6 @@ pub enum Format {
     Table,
     /// Machine-readable output with stable keys.
     Json,
-}
-
-/// The error of a failed subcommand.
-#[derive(Debug, thiserror::Error)]
-pub enum Failure {
-    /// The cluster rejected a request or was unreachable.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// Reading input or writing output failed.
-    #[error("{what}: {source}")]
-    Io {
-        /// The stream or operation that failed.
-        what: &'static str,
-        /// The operating system's error.
-        source: io::Error,
-    },
-    /// Data from a broker or a file is corrupt or malformed.
-    #[error("{}: {problem}", shown(.what))]
-    Data {
-        /// The source of the data.
-        what: String,
-        /// A description of the problem.
-        problem: String,
-    },
-    /// The group does not exist.
-    #[error("group {} does not exist", shown(.0))]
-    NoGroup(String),
-    /// The user, ACL, quota or schema does not exist.
-    #[error("{0}")]
-    NotFound(String),
-    /// The arguments conflict with each other or with the resource that they apply to.
-    #[error("{0}")]
-    Usage(String),
-    /// The schema registry rejected a request, or a check failed.
-    #[error("{0}")]
-    Rejected(String),
-    /// The schema registry is unreachable, or cannot respond at the moment.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The cluster is not healthy; the details have been printed.
-    #[error("the cluster is not healthy")]
-    Unhealthy,
-    /// A second signal arrived while the command was shutting down after the first.
-    #[error(
-        "interrupted before the group's offsets were committed: the next consumer may read some \
-         records again"
-    )]
-    Interrupted,
-    /// A signal arrived before the end of a transaction's input.
-    #[error("stopped before the end of the input")]
-    Stopped,
-    /// Some of several operations failed. Each error has already been printed to stderr.
-    #[error("{failed} of {of} failed")]
-    Partial {
-        /// The number of failed operations.
-        failed: usize,
-        /// The total number of operations.
-        of: usize,
-    },
-}
-
-impl Failure {
-    /// Returns the exit code for this failure.
-    #[must_use]
-    pub fn exit(&self) -> Exit {
-        match self {
-            // A reader such as `head` closed our output early, which is not a failure.
-            Self::Io { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
-            Self::Client(error) if error.is_unreachable() => Exit::Unreachable,
-            Self::Client(ClientError::NoPartition { .. })
-            | Self::NoGroup(_)
-            | Self::NotFound(_) => Exit::NotFound,
-            Self::Client(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-                Exit::NotFound
-            }
-            Self::Client(error) if error.code() == Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {
-                Exit::NotFound
-            }
-            Self::Unavailable(_) => Exit::Unreachable,
-            Self::Usage(_) => Exit::Usage,
-            Self::Client(_)
-            | Self::Io { .. }
-            | Self::Data { .. }
-            | Self::Rejected(_)
-            | Self::Unhealthy
-            | Self::Interrupted
-            | Self::Stopped
-            | Self::Partial { .. } => Exit::Failed,
-        }
-    }
-
-    /// Returns whether the request was denied by ACLs.
-    pub fn is_unauthorized(&self) -> bool {
-        matches!(self, Self::Client(error) if error.code().is_some_and(|code| AUTHORIZATION_ERRORS.contains(&code)))
-    }
-
-    /// Wraps an error from writing to standard output.
-    #[must_use]
-    pub fn stdout(source: io::Error) -> Self {
-        Self::Io {
-            what: "standard output",
-            source,
-        }
-    }
 }
 
 /// Runs a subcommand to completion and prints its error, if any, to stderr.
@@ -267,26 +233,35 @@ fn run_erased(command: Pin<&mut dyn Future<Output = Result<(), Failure>>>) -> Ex
 
 /// Prints the failure, if any, to stderr, and returns the exit code.
 pub fn finish(result: Result<(), Failure>) -> Exit {
+    let connection = LAST_CONNECTION.take();
     let Err(failure) = result else {
         return Exit::Done;
     };
     let exit = failure.exit();
     if exit != Exit::Done {
-        eprintln!("ottla: {}", shown_lines(&failure.to_string()));
+        notice!("ottla: {}", shown_lines(&failure.to_string()));
     }
     if failure.is_unauthorized() {
-        eprintln!(
+        notice!(
             "ottla: this client is not authorized; an administrator can find out why with `ottla \
              acl why`"
         );
     }
+    // The wrong cluster or user can explain these failures.
+    if let Some((settings, is_open)) = connection
+        && (!is_open
+            || failure.is_unauthorized()
+            || matches!(exit, Exit::Unreachable | Exit::NotFound))
+    {
+        notice!("ottla: {}", shown(&settings));
+    }
     match CURRENT_PROFILE.get() {
         _ if exit == Exit::Done => {}
-        Some(name) => eprintln!(
+        Some(name) => notice!(
             "ottla: the current profile is {name}; see `ottla profile show` and `ottla profile use`"
         ),
         None if HAS_CONNECTED.get().is_some() => {}
-        None if matches!(&failure, Failure::Client(error) if is_not_listening(error)) => eprintln!(
+        None if matches!(&failure, Failure::Client(error) if is_not_listening(error)) => notice!(
             "ottla: start a broker with `ottla serve`, or specify one with --brokers HOST:PORT"
         ),
         None => {}
@@ -299,116 +274,6 @@ fn is_not_listening(error: &ClientError) -> bool {
     match error {
         ClientError::NoBroker(errors) => errors.iter().all(is_not_listening),
         error => matches!(error, ClientError::Connect { .. }),
-    }
-}
-
-/// Prints text verbatim. The caller must escape any names chosen by clients.
-///
-/// # Errors
-/// Fails if writing to standard output fails.
-pub fn print_text(text: &str) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())
-        .and_then(|()| out.flush())
-        .map_err(Failure::stdout)
-}
-
-/// Pretty-prints a JSON value.
-///
-/// # Errors
-/// Fails if writing to standard output fails.
-pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
-    let mut text = String::new();
-    for c in format!("{value:#}\n").chars() {
-        // JSON allows DEL and the C1 control characters unescaped, but terminals interpret them.
-        match c {
-            '\u{7f}'..='\u{9f}' => text.push_str(&format!("\\u{:04x}", u32::from(c))),
-            _ => text.push(c),
-        }
-    }
-    print_text(&text)
-}
-
-/// Prints a table with a header row. Each column is as wide as its widest cell, and control
-/// characters are escaped.
-///
-/// # Errors
-/// Fails if writing to standard output fails.
-pub fn print_table<const N: usize>(
-    columns: [&str; N],
-    rows: &[[String; N]],
-) -> Result<(), Failure> {
-    print_text(&table(columns, rows))
-}
-
-fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
-    let header = columns.map(ToOwned::to_owned);
-    let rows: Vec<[String; N]> = rows
-        .iter()
-        .map(|row| row.each_ref().map(|cell| shown(cell)))
-        .collect();
-    let width = |at: usize| {
-        std::iter::once(&header)
-            .chain(&rows)
-            .map(|row| row[at].chars().count())
-            .max()
-            .unwrap_or(0)
-    };
-    let widths: [usize; N] = std::array::from_fn(width);
-
-    let mut text = String::new();
-    for row in std::iter::once(&header).chain(&rows) {
-        let mut line = String::new();
-        for (at, cell) in row.iter().enumerate() {
-            let pad = widths[at] - cell.chars().count();
-            line.push_str(cell);
-            line.extend(std::iter::repeat_n(' ', pad + 2));
-        }
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text
-}
-
-/// Parses a list of broker addresses.
-pub fn brokers(text: &str) -> Result<Brokers, String> {
-    let all = lenient::list(text).into_iter().map(|part| {
-        let (scheme, rest) = part.split_once("://").unwrap_or_default();
-        let protocol = Protocol::WORDS
-            .iter()
-            .find(|(name, it)| name.eq_ignore_ascii_case(scheme) && *it != Protocol::Plaintext);
-        let address = address(if protocol.is_some() { rest } else { part })
-            .map_err(|cause| format!("{part}: {cause}"));
-        address.map(|address| (address, protocol.map(|(_, protocol)| *protocol)))
-    });
-    match all.collect::<Result<Vec<_>, _>>()? {
-        none if none.is_empty() => Err("expected a broker address as host:port".to_owned()),
-        all => Ok(Brokers(all)),
-    }
-}
-
-/// Parses `host:port`, `host`, `[::1]:port` or `[::1]`.
-fn address(text: &str) -> Result<String, String> {
-    let text = lenient::strip_scheme(text)?;
-    let has_port = text
-        .rsplit_once(':')
-        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
-    let bare_v6 = text.parse::<std::net::Ipv6Addr>().is_ok();
-    let whole = match (bare_v6, has_port) {
-        (true, _) => format!("[{text}]:{DEFAULT_PORT}"),
-        (false, true) => text.to_owned(),
-        (false, false) if text.contains(':') && !text.ends_with(']') => {
-            return Err("the port must be a number".to_owned());
-        }
-        (false, false) => format!("{text}:{DEFAULT_PORT}"),
-    };
-
-    // `SocketAddr` also accepts an IPv6 address with a zone id.
-    let is_address = HostPort::parse(&whole).is_some() || whole.parse::<SocketAddr>().is_ok();
-    if is_address {
-        Ok(whole)
-    } else {
-        Err("expected a broker address as host:port".to_owned())
     }
 }
 
@@ -432,6 +297,13 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
 /// A list value may be enclosed in brackets, as in Kafka's tools. A value with a unit, like `7d`,
 /// is converted to a number.
 pub fn config(text: &str) -> Result<(String, String), String> {
+    let (key, value) = unconverted_config(text)?;
+    let value = config_value::parse_value(&key, &value)?;
+    Ok((key, value))
+}
+
+/// Like [`config`], but keeps the value's unit.
+pub fn unconverted_config(text: &str) -> Result<(String, String), String> {
     let (key, value) = setting(lenient::unquoted(text))?;
     let value = lenient::unquoted(&value);
     let value = value
@@ -439,7 +311,7 @@ pub fn config(text: &str) -> Result<(String, String), String> {
         .and_then(|inner| inner.strip_suffix(']'))
         .unwrap_or(value);
     let key = lenient::unquoted(&key);
-    Ok((key.to_owned(), config_value::parse_value(key, value)?))
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 /// Parses `KEY=VALUE` without trimming either part.

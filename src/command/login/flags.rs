@@ -10,14 +10,11 @@ use ottla_security::tls::profile_config;
 
 use super::named::{self, ProfileName, Profiles};
 use super::profile::Profile;
+use crate::source::{BROKERS, PASSWORD, PROFILE, Source, variable};
 use crate::value;
 use crate::value::normalize_path;
 
 const HEADING: &str = "TLS and authentication";
-/// The environment variable that holds the password. It is not read through clap, which would show
-/// its value in `--help`.
-const PASSWORD: &str = "OTTLA_PASSWORD";
-const PROFILE: &str = "OTTLA_PROFILE";
 
 /// The TLS and authentication flags of a command.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -58,12 +55,6 @@ pub struct Login {
     ignores_environment: bool,
 }
 
-fn variable(name: &str) -> Option<String> {
-    std::env::var_os(name)
-        .filter(|value| !value.is_empty())
-        .map(|value| value.to_string_lossy().into_owned())
-}
-
 /// Returns whether a path is a pipe or a device, which can be read only once.
 fn is_stream(path: &Path) -> bool {
     path.metadata()
@@ -98,10 +89,79 @@ impl Login {
     /// Reads the profile in `--profile` or `OTTLA_PROFILE`, or returns an empty profile if there is
     /// none.
     pub fn profile(&self) -> Result<Profile, String> {
-        match self.given_profile() {
-            Some(given) => Profile::read(&named::file_of(&given)?),
-            None => Ok(Profile::default()),
+        let Some(given) = self.given_profile() else {
+            return Ok(Profile::default());
+        };
+        let read = named::file_of(&given).and_then(|file| Profile::read(&file));
+        let name = given.display().to_string();
+        let (profile, source) = match self.profile {
+            Some(_) => (read?, Source::Profile(name)),
+            None => (
+                read.map_err(|why| format!("{PROFILE}: {why}"))?,
+                Source::ProfileInVariable(name),
+            ),
+        };
+        Ok(Profile { source, ..profile })
+    }
+
+    /// Returns the source of each TLS and SASL setting that is specified and in use.
+    pub(crate) fn sources(
+        &self,
+        profile: &Profile,
+        scheme: Option<Protocol>,
+    ) -> Vec<(&'static str, Source)> {
+        let (has_tls, has_sasl) = self.layers(profile, scheme);
+        let has_token = has_sasl && self.mechanism(profile) == Mechanism::OauthBearer;
+        let has_password = has_sasl && !has_token;
+        let saved = profile.settings();
+        let source = |(name, is_used, has_flag): (&'static str, bool, bool)| {
+            let source = match name {
+                _ if !is_used => return None,
+                _ if has_flag => Source::Flag,
+                "password" if self.own_variable(PASSWORD).is_some() => Source::Variable(PASSWORD),
+                "password" if self.saved_password(profile).is_none() => return None,
+                _ if saved.iter().any(|it| it.0 == name) => profile.source.clone(),
+                _ => return None,
+            };
+            Some((name, source))
+        };
+        let all = [
+            ("security-protocol", true, self.security_protocol.is_some()),
+            (
+                "mechanism",
+                has_sasl,
+                self.mechanism.is_some() || self.token_file.is_some(),
+            ),
+            ("user", has_password, self.user.is_some()),
+            ("password", has_password, self.password_file.is_some()),
+            ("token-file", has_token, self.token_file.is_some()),
+            ("tls-ca", has_tls, self.tls_ca.is_some()),
+            ("cert", has_tls, self.cert.is_some()),
+            ("tls-key", has_tls, self.tls_key.is_some()),
+        ];
+        all.into_iter().filter_map(source).collect()
+    }
+
+    /// Returns the settings that a command with only `--profile` takes from the environment, each
+    /// with its variable.
+    #[must_use]
+    pub fn overrides(profile: &Profile) -> Vec<(&'static str, &'static str)> {
+        let mut all = Vec::from_iter(variable(BROKERS).map(|_| ("brokers", BROKERS)));
+        for (name, source) in Self::default().sources(profile, None) {
+            if let Source::Variable(variable) = source {
+                all.push((name, variable));
+            }
         }
+        all
+    }
+
+    /// Returns the profile's password, unless it is another user's.
+    pub(crate) fn saved_password(&self, profile: &Profile) -> Option<String> {
+        let users = self.user.as_ref().zip(profile.user.as_ref());
+        profile
+            .password
+            .clone()
+            .filter(|_| users.is_none_or(|(given, saved)| given == saved))
     }
 
     /// Returns the name of the current profile, unless another profile is specified.
@@ -292,20 +352,23 @@ impl Login {
         )
     }
 
+    fn mechanism(&self, profile: &Profile) -> Mechanism {
+        let of_profile = profile
+            .mechanism
+            .filter(|it| *it != Mechanism::OauthBearer || self.user.is_none());
+        let by_token = self.token_file.as_ref().map(|_| Mechanism::OauthBearer);
+        self.mechanism
+            .or(by_token)
+            .or(of_profile)
+            .unwrap_or(Mechanism::ScramSha256)
+    }
+
     fn sasl(
         &self,
         profile: &Profile,
         from_environment: Option<String>,
     ) -> Result<client::Login, String> {
-        let of_profile = profile
-            .mechanism
-            .filter(|it| *it != Mechanism::OauthBearer || self.user.is_none());
-        let by_token = self.token_file.as_ref().map(|_| Mechanism::OauthBearer);
-        let mechanism = self
-            .mechanism
-            .or(by_token)
-            .or(of_profile)
-            .unwrap_or(Mechanism::ScramSha256);
+        let mechanism = self.mechanism(profile);
         if mechanism == Mechanism::OauthBearer {
             let file = self.token_file.as_ref().or(profile.token_file.as_ref());
             let file =
@@ -324,17 +387,13 @@ impl Login {
             .clone()
             .or_else(|| profile.user.clone())
             .ok_or("SASL authentication needs --user NAME or --token-file FILE")?;
-        let of_profile = profile
-            .password
-            .clone()
-            .filter(|_| profile.user.as_ref().is_none_or(|own| *own == user));
         let secret = self
             .password_file
             .as_deref()
             .map(read_secret)
             .transpose()?
             .or(from_environment)
-            .or(of_profile);
+            .or_else(|| self.saved_password(profile));
         let secret = secret.ok_or_else(|| {
             format!(
                 "authenticating as {user} needs a password: pass --password-file FILE, or set \
@@ -351,96 +410,4 @@ impl Login {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn of_admin() -> Profile {
-        let (user, password) = (Some("admin".to_owned()), Some("hunter2".to_owned()));
-        Profile {
-            protocol: Some(Protocol::SaslPlaintext),
-            user,
-            password,
-            ..Profile::default()
-        }
-    }
-
-    #[test]
-    fn flags_extend_a_profile_and_only_security_protocol_can_disable_sasl() {
-        let with_ca = Login {
-            tls_ca: Some("ca".into()),
-            ..Login::default()
-        };
-        assert_eq!(
-            Login::default().layers(&Profile::default(), None),
-            (false, false)
-        );
-        assert_eq!(
-            Login::default().layers(&of_admin(), Some(Protocol::Ssl)),
-            (true, true)
-        );
-        assert_eq!(with_ca.layers(&of_admin(), None), (true, true));
-        assert_eq!(
-            Login {
-                security_protocol: Some(Protocol::Ssl),
-                ..with_ca
-            }
-            .layers(&of_admin(), None),
-            (true, false)
-        );
-    }
-
-    #[test]
-    fn a_profile_password_is_not_used_for_another_user_or_shown_in_debug_output() {
-        let ann = Login {
-            user: Some("ann".to_owned()),
-            ..Login::default()
-        };
-        assert!(
-            ann.sasl(&of_admin(), None)
-                .is_err_and(|why| why.contains("--password-file"))
-        );
-        assert_eq!(
-            ann.sasl(&of_admin(), Some("own".to_owned()))
-                .unwrap()
-                .secret,
-            "own"
-        );
-        let login = Login::default().sasl(&of_admin(), None).unwrap();
-        assert_eq!(
-            (login.mechanism, &*login.secret),
-            (Mechanism::ScramSha256, "hunter2")
-        );
-        assert!(
-            !format!(
-                "{:?}",
-                Credentials {
-                    tls: None,
-                    login: Some(login)
-                }
-            )
-            .contains("hunter2")
-        );
-    }
-
-    #[test]
-    fn sasl_plain_without_tls_requires_an_explicit_security_protocol() {
-        let plain = Login {
-            mechanism: Some(Mechanism::Plain),
-            ..Login::default()
-        };
-        assert!(plain.credentials(&of_admin(), None).is_ok());
-        let error = plain
-            .credentials(
-                &Profile {
-                    protocol: None,
-                    ..of_admin()
-                },
-                None,
-            )
-            .unwrap_err();
-        assert!(
-            error.starts_with("PLAIN would send its secret unencrypted"),
-            "{error}"
-        );
-    }
-}
+mod tests;

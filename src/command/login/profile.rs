@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use ottla_config::{Mechanism, Protocol, lenient};
 
 use super::properties::{escaped, jaas_options, properties, unescaped};
+use crate::source::Source;
 use crate::value;
 use crate::value::normalize_path;
 
@@ -16,6 +17,8 @@ use crate::value::normalize_path;
 pub struct Profile {
     /// The bootstrap addresses, unparsed.
     pub brokers: Option<String>,
+    /// How the profile was selected.
+    pub(crate) source: Source,
     pub(super) protocol: Option<Protocol>,
     pub(super) mechanism: Option<Mechanism>,
     pub(super) user: Option<String>,
@@ -39,7 +42,10 @@ impl Profile {
     pub fn read(file: &Path) -> Result<Self, String> {
         let within = |why: String| format!("profile {}: {why}", file.display());
         let bytes = std::fs::read(file).map_err(|error| within(error.to_string()))?;
-        Self::parse(&bytes, file.parent().unwrap_or(Path::new(""))).map_err(within)
+        let mut profile =
+            Self::parse(&bytes, file.parent().unwrap_or(Path::new(""))).map_err(within)?;
+        profile.source = Source::Profile(file.display().to_string());
+        Ok(profile)
     }
 
     fn parse(bytes: &[u8], directory: &Path) -> Result<Self, String> {
@@ -75,6 +81,7 @@ impl Profile {
             brokers: keys
                 .java("bootstrap.servers")
                 .or_else(|| keys.java("metadata.broker.list")),
+            source: Source::Default,
             protocol: keys.word("security.protocol", Protocol::WORDS)?,
             mechanism: keys
                 .word("sasl.mechanism", Mechanism::WORDS)?
