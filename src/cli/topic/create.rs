@@ -1,8 +1,10 @@
 //! `ottla topic create`.
 
 use ottla_admin::outcome::{Outcome, check};
-use ottla_command::connect::{Connect, Failure, Format, config, print_json, print_table};
-use ottla_command::value;
+use ottla_command::config_value::parse_value;
+use ottla_command::connect::{Connect, Failure, Format, config, unconverted_config};
+use ottla_command::output::{print_json, print_table};
+use ottla_command::{notice, value};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{
@@ -33,7 +35,7 @@ pub struct Args {
     #[arg(short, long, default_value_t = -1, value_parser = value::number(-1, i16::MAX), hide_default_value = true, alias = "replicas")]
     replication_factor: i16,
     /// A topic config to set; may be repeated. Times and sizes may have a unit, like 7d or 1GiB.
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = config)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = topic_config)]
     config: Vec<(String, String)>,
     /// How long to keep records, like 7d. Short for --config retention.ms=DURATION.
     #[arg(long, value_name = "DURATION", value_parser = retention)]
@@ -51,12 +53,23 @@ pub struct Args {
     connect: Connect,
 }
 
+/// Keeps an invalid value, so that the broker rejects it and each topic has a result.
+fn topic_config(text: &str) -> Result<(String, String), String> {
+    config(text).or_else(|_| unconverted_config(text))
+}
+
 fn retention(text: &str) -> Result<(String, String), String> {
     let duration = ottla_config::lenient::unquoted(text);
     config(&format!("retention.ms={duration}"))
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    // The broker's error does not explain units.
+    for (name, value) in &args.config {
+        if let Err(why) = parse_value(name, value) {
+            notice!("ottla: {}", value::shown(&why));
+        }
+    }
     let mut client = args.connect.client().await?;
     let config = |(name, value): &(String, String)| CreatableTopicConfig {
         name: name.as_str().into(),
@@ -85,7 +98,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         !topic.error_code.is_error() && topic.replication_factor == 2
     };
     for topic in response.topics.iter().filter(has_two) {
-        eprintln!("ottla: topic {}: {TWO_REPLICAS}", topic.name);
+        notice!("ottla: topic {}: {TWO_REPLICAS}", topic.name);
     }
     let exists = |code| args.if_not_exists && code == ErrorCode::TOPIC_ALREADY_EXISTS;
     let created: Vec<_> = response
