@@ -8,7 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{Client, ClientError, group_by_leader};
-use ottla_command::connect::{Failure, print_table};
+use ottla_command::connect::Failure;
+use ottla_command::output::print_table;
 use ottla_protocol::messages::describe_producers::{ProducerState, TopicRequest};
 use ottla_protocol::messages::{DescribeProducersRequest, ListTransactionsRequest};
 use serde_json::{Value, json};

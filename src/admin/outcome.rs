@@ -2,6 +2,7 @@
 
 use ottla_client::ClientError;
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 use ottla_protocol::error_code::ErrorCode;
 
 /// The result for one of several topics or partitions.
@@ -49,7 +50,7 @@ pub fn check(verb: &str, outcomes: &[Outcome]) -> Result<(), Failure> {
         _ => {
             failed
                 .iter()
-                .for_each(|outcome| eprintln!("ottla: {}", refused(outcome)));
+                .for_each(|outcome| notice!("ottla: {}", refused(outcome)));
             Err(Failure::Partial {
                 failed: failed.len(),
                 of: outcomes.len(),

@@ -1,7 +1,8 @@
 //! Helpers shared by the ACL commands: parsing arguments, and fetching and printing ACLs.
 
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Failure, Format, print_json, print_table};
+use ottla_command::connect::{Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use ottla_config::lenient;
 use ottla_protocol::messages::DescribeAclsRequest;

@@ -4,12 +4,13 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_command::connect::{Failure, Format, print_json, print_text, seconds};
+use ottla_command::connect::{Failure, Format, seconds};
 use ottla_command::host::probe;
 use ottla_command::host::probe::{Bounds, Speed, SyncLatencies};
 use ottla_command::host::units::in_units;
 use ottla_command::host::volume::Volume;
-use ottla_command::value;
+use ottla_command::output::{print_json, print_text};
+use ottla_command::{notice, value};
 use serde_json::{Value, json};
 
 /// The maximum disk space for the small-write tests. It also bounds the memory for their latency
@@ -74,7 +75,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         volume.mount.as_ref().map(|mount| mount.kind.as_str()),
     );
     if volume.is_memory() {
-        eprintln!(
+        notice!(
             "ottla: {} is on an in-memory file system: the results do not reflect a disk",
             directory.display()
         );

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use ottla_client::{ClientError, Stream, newest, read_frame};
-use ottla_command::connect::{Connect, DEFAULT_TIMEOUT, Failure, print_text};
+use ottla_command::connect::{Connect, DEFAULT_TIMEOUT, Failure};
 use ottla_command::login::Login;
+use ottla_command::output::print_product;
 use ottla_command::value;
 use ottla_protocol::api::ApiKey;
 use serde_json::json;
@@ -174,7 +175,7 @@ async fn serve(address: &str) -> Result<(), Failure> {
         source,
     };
     let listener = TcpListener::bind(address).await.map_err(io)?;
-    print_text(&format!("{}\n", listener.local_addr().map_err(io)?))?;
+    print_product(&format!("{}\n", listener.local_addr().map_err(io)?))?;
     let mut connections = JoinSet::new();
     loop {
         let (stream, _) = listener.accept().await.map_err(io)?;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use ottla_client::{Connection, RETRY_PAUSE};
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 use ottla_protocol::error_code::ErrorCode;
 
 use crate::consume;
@@ -104,7 +105,7 @@ impl LatencyConsumer {
                 // really moved, the producer fails the run.
                 if data.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
                     let (partition, code) = (data.partition_index, data.error_code);
-                    eprintln!("ottla: retrying a fetch from partition {partition}: {code}");
+                    notice!("ottla: retrying a fetch from partition {partition}: {code}");
                     must_back_off = true;
                     continue;
                 }

@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 use std::{io, process};
 
 use hdrhistogram::Histogram;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text, seconds};
-use ottla_command::value;
+use ottla_command::connect::{Connect, Failure, Format, seconds};
+use ottla_command::output::{print_json, print_text};
+use ottla_command::{notice, value};
 use ottla_config::lenient;
 use serde_json::{Value, json};
 
@@ -222,9 +223,12 @@ impl Progress<'_> {
         self.second += 1;
         let rate = Rates::between(&self.last, &now);
         if !self.timing.quiet {
-            eprintln!(
+            notice!(
                 "{:>4} s  {phase}  {:>9.1} MB/s  {:>10.0} records/s  {:>8.0} responses/s",
-                self.second, rate.megabytes, rate.records, rate.answers
+                self.second,
+                rate.megabytes,
+                rate.records,
+                rate.answers
             );
         }
 

@@ -6,8 +6,9 @@ mod requests;
 
 use clap::Subcommand;
 use ottla_admin::cluster_status::fetch_detailed_health;
-use ottla_command::connect::{self, Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{self, Connect, Failure, Format};
 use ottla_command::exit::Exit;
+use ottla_command::output::{print_json, print_table};
 use serde_json::json;
 
 /// List brokers, and manage their configs and log levels.

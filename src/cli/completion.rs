@@ -1,9 +1,9 @@
 //! `ottla completion SHELL`: prints a shell completion script to stdout.
 
-use std::io::{self, Write};
-
 use clap_complete::Shell;
+use ottla_command::connect::finish;
 use ottla_command::exit::Exit;
+use ottla_command::output::print_product;
 
 /// Print a shell completion script.
 #[derive(Debug, clap::Args)]
@@ -18,8 +18,5 @@ pub struct Args {
 pub fn run(args: &Args, mut command: clap::Command) -> Exit {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, "ottla", &mut script);
-    match io::stdout().write_all(&script) {
-        Ok(()) => Exit::Done,
-        Err(_) => Exit::Failed, // stdout was closed by its reader
-    }
+    finish(print_product(&String::from_utf8_lossy(&script)))
 }

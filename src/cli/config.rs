@@ -8,7 +8,10 @@ use std::{fs, io};
 use clap::Subcommand;
 use ottla_base::clock::{Clock, SystemClock};
 use ottla_broker::check_audit;
+use ottla_command::connect::finish;
 use ottla_command::exit::Exit;
+use ottla_command::notice;
+use ottla_command::output::print_text;
 use ottla_command::value::normalize_path;
 use ottla_config::{
     Config, Flag, Problem, Problems, Secret, Sources, ValueOrigin, kafka_hint, lenient,
@@ -188,7 +191,7 @@ pub fn run(args: &Args) -> Exit {
         environment()
     };
     if let Some(hint) = kafka_hint(&env) {
-        eprintln!("ottla: KAFKA_* environment variables are ignored: {hint}");
+        notice!("ottla: KAFKA_* environment variables are ignored: {hint}");
     }
 
     let checked = load(Some(file), env, Vec::new())
@@ -204,12 +207,9 @@ pub fn run(args: &Args) -> Exit {
         });
 
     match checked {
-        Ok(()) => {
-            println!("{}: ok", file.display());
-            Exit::Done
-        }
+        Ok(()) => finish(print_text(&format!("{}: ok\n", file.display()))),
         Err(error) => {
-            eprintln!("{error}");
+            notice!("{error}");
             Exit::Usage
         }
     }

@@ -16,9 +16,10 @@ pub use args::Args;
 use decoder::Decoder;
 use member::Member;
 use ottla_client::Client;
-use ottla_command::connect;
 use ottla_command::connect::Failure;
 use ottla_command::exit::Exit;
+use ottla_command::output::stream::ignore_closed;
+use ottla_command::{connect, notice};
 use output::Output;
 use reader::Reader;
 use topics::Topics;
@@ -79,7 +80,7 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         if args.exit_at_end {
             return Err(Failure::NotFound(why.to_owned()));
         }
-        eprintln!("ottla: {why}; waiting for one to be created");
+        notice!("ottla: {why}; waiting for one to be created");
     }
 
     let mut reader = Reader::new(args, client, topics, decoder, filter, out);
@@ -99,5 +100,5 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         () = stop.requested() => Err(Failure::Interrupted),
         parted = reader.leave_group() => parted,
     };
-    outcome.and(parted)
+    ignore_closed(outcome).and(parted)
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_command::exit::Exit;
+use ottla_command::notice;
 use ottla_config::Flag;
 use ottla_log::disk::Disk;
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
@@ -27,14 +28,14 @@ pub fn open(config: Option<&Path>, data_dir: Option<&str>) -> Result<Arc<dyn Dis
         data_dir.map(flag).into_iter().collect(),
     )
     .map_err(|error| {
-        eprintln!("{error}");
+        notice!("{error}");
         Exit::Usage
     })?;
 
     let directory = config.broker.data_dir;
     if !directory.join("topics").is_dir() {
         // `MmapDisk::open` would create the directory.
-        eprintln!(
+        notice!(
             "ottla: {} is not a data directory: it has no topics/",
             directory.display()
         );
@@ -42,7 +43,7 @@ pub fn open(config: Option<&Path>, data_dir: Option<&str>) -> Result<Arc<dyn Dis
     }
 
     let disk = MmapDisk::open(directory.clone(), MmapOptions::default()).map_err(|error| {
-        eprintln!("ottla: open {}: {error}", directory.display());
+        notice!("ottla: open {}: {error}", directory.display());
         Exit::Failed
     })?;
     Ok(Arc::new(disk))

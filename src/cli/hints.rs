@@ -8,6 +8,7 @@ use ottla_admin::groups::all_groups;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::exit::Exit;
+use ottla_command::notice;
 use ottla_command::suggest::closest;
 use ottla_command::times::lacks_zone;
 use ottla_command::value::shown;
@@ -64,7 +65,7 @@ impl Hints {
     pub(crate) fn before(&self) {
         for time in &self.times {
             if lacks_zone(time.trim_start_matches('@')) {
-                eprintln!(
+                notice!(
                     "ottla: reading {} as UTC; for another time zone, append an offset like +01:00",
                     shown(time)
                 );
@@ -102,7 +103,7 @@ impl Hints {
         };
         for name in &self.configs {
             if let Some(similar) = suggest(name) {
-                eprintln!(
+                notice!(
                     "ottla: config {} is unknown; did you mean `{similar}`?",
                     shown(name)
                 );
@@ -147,7 +148,7 @@ fn suggest(kind: &str, typed: &[String], known: &[&str]) -> bool {
         .collect();
     for name in &unknown {
         if let Some(similar) = closest(name, known.iter().copied()) {
-            eprintln!(
+            notice!(
                 "ottla: instead of {kind} {}, did you mean `{}`?",
                 shown(name),
                 shown(similar)

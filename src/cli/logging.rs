@@ -30,6 +30,8 @@ pub fn init(log: &Log) -> Arc<dyn Loggers> {
     };
     let filter = format!("{quiet},{}", with_crate_targets(&log.level));
     let lines = tracing_subscriber::fmt()
+        // A failed write would be reported with `eprintln!`, which then panics.
+        .log_internal_errors(false)
         .with_env_filter(EnvFilter::new(&filter))
         .with_writer(io::stderr);
     let (reload, set) = match log.format {

@@ -7,6 +7,7 @@ use clap::Command;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 use ottla_command::exit::Exit;
+use ottla_command::notice;
 
 /// Write a man page for each command.
 #[derive(Debug, clap::Args)]
@@ -34,11 +35,11 @@ pub fn run(args: &Args, command: Command) -> Exit {
         .and_then(|()| write_pages(args, &command, None));
     match written {
         Ok(pages) => {
-            eprintln!("wrote {pages} man pages to {}", args.dir.display());
+            notice!("wrote {pages} man pages to {}", args.dir.display());
             Exit::Done
         }
         Err(why) => {
-            eprintln!("error: {why}");
+            notice!("error: {why}");
             Exit::Failed
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use http_body_util::Full;
 use hyper::{Request, header};
 use ottla_command::exit::Exit;
+use ottla_command::notice;
 use ottla_config::HostPort;
 use ottla_http::client;
 use ottla_net::{Connection, Network, TokioNetwork};
@@ -36,7 +37,7 @@ pub fn run(args: &Args) -> Exit {
     match probe(args) {
         Ok(()) => Exit::Done,
         Err((exit, why)) => {
-            eprintln!("{why}");
+            notice!("{why}");
             exit
         }
     }

@@ -4,6 +4,7 @@
 use std::io::Read;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use ottla_command::notice;
 
 const BYTES: &str = "{prefix} [{wide_bar}] {binary_bytes} of {binary_total_bytes}, {eta} left";
 const BYTES_SO_FAR: &str = "{prefix} {binary_bytes}, {binary_bytes_per_sec}";
@@ -64,7 +65,7 @@ impl Progress {
     /// Prints a message to stderr without garbling the progress bar. The message is printed even if
     /// stderr is not a terminal.
     pub(super) fn note(&self, message: &str) {
-        self.0.suspend(|| eprintln!("ottla: {message}"));
+        self.0.suspend(|| notice!("ottla: {message}"));
     }
 
     /// Erases the progress bar now, even if another thread still holds a clone.

@@ -10,7 +10,8 @@ use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
 use ottla_broker::{Broker, Env, Tuning, watchdog};
 use ottla_command::exit::Exit;
-use ottla_command::value;
+use ottla_command::output::print_text;
+use ottla_command::{notice, value};
 use ottla_config::{Config, Flag, kafka_hint};
 use ottla_console as console;
 use ottla_gateway::Gateway;
@@ -90,14 +91,14 @@ pub fn run(args: &Args) -> Exit {
     if let Some(parent) = args.end_with
         && let Err(error) = exit_with_parent(parent)
     {
-        eprintln!("ottla: cannot exit with process {parent}: {error}");
+        notice!("ottla: cannot exit with process {parent}: {error}");
         return Exit::Failed;
     }
 
     let config = match args.load() {
         Ok(config) => config,
         Err(error) => {
-            eprintln!("{error}");
+            notice!("{error}");
             return Exit::Usage;
         }
     };
@@ -297,11 +298,12 @@ fn announce(broker: &Broker, ports: [(&str, Option<SocketAddr>); 2], started: In
         .iter()
         .filter_map(|(name, address)| Some(format!(" {name}={}", (*address)?)))
         .collect();
-    println!(
-        "ottla {} ready kafka={kafka}{others}{cluster}{admin}{ports} in_ms={}",
+    // The broker serves its clients even if this line cannot be written.
+    let _ = print_text(&format!(
+        "ottla {} ready kafka={kafka}{others}{cluster}{admin}{ports} in_ms={}\n",
         env!("CARGO_PKG_VERSION"),
         started.elapsed().as_millis()
-    );
+    ));
 }
 
 fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {

@@ -9,8 +9,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use ottla_client::Client;
-use ottla_command::connect::{self, Connect, Failure, Format, print_json, print_text};
+use ottla_command::connect::{self, Connect, Failure, Format};
 use ottla_command::exit::Exit;
+use ottla_command::output::{print_json, print_text};
 use ottla_command::{quantity, value};
 
 use self::snapshot::Snapshot;

@@ -49,8 +49,9 @@ pub mod config {
 pub mod connect {
     pub use ottla_command::connect::{
         Brokers, Connect, DEFAULT_PORT, DEFAULT_TIMEOUT, Failure, Format, brokers, config, finish,
-        print_json, print_table, print_text, run, seconds, setting,
+        run, seconds, setting,
     };
+    pub use ottla_command::output::stream::{print_json, print_table, print_text};
 }
 pub mod consume {
     pub use ottla_cli::consume::{Args, run};

@@ -53,9 +53,8 @@ const LOCK_PLACES: &[&str] = &[
 ];
 /// The only files that may use `unsafe`.
 const UNSAFE_PLACES: [&str; 2] = ["log/disk/mmap/map.rs", "log/disk/mmap/writeback.rs"];
-/// The files of pure crates that start threads: for disk jobs, and to wait for work that needs a
-/// large stack.
-const THREAD_PLACES: [&str; 2] = ["log/disk/mmap/lanes.rs", "schema/json_schema/validator.rs"];
+/// The files of pure crates that start threads, for disk jobs.
+const THREAD_PLACES: [&str; 1] = ["log/disk/mmap/lanes.rs"];
 /// Files that may read the system clock. All others use the runtime's clock, which simulations
 /// control.
 const CLOCK_PLACES: &[&str] = &[
@@ -154,6 +153,7 @@ fn the_repository_passes_all_tidy_checks() {
         found.extend(system_locks(source));
         found.extend(unbiased_select(source));
         found.extend(leftovers(source));
+        found.extend(unguarded_output(source));
         found.extend(planted_flaws(source));
         found.extend(detached_tasks(source, SPAWN_PLACES));
         found.extend(test_names(source));
@@ -399,6 +399,42 @@ fn an_unbiased_select_is_reported() {
     assert_eq!(unbiased_select(&Source::new("server/mod.rs", bad)).len(), 1);
     let good = "tokio::select! {\n  // why\n  biased;\n  a = x => {}\n}";
     assert!(unbiased_select(&Source::new("server/mod.rs", good)).is_empty());
+}
+
+/// The code whose output is a stream, where a closed pipe ends the command with exit code 0.
+const STREAM_PLACES: &[&str] = &[
+    "cli/cluster/status.rs",
+    "cli/consume.rs",
+    "cli/consume/",
+    "cli/lib.rs",
+    "cli/produce/",
+    "command/output.rs",
+];
+
+/// A failed write must neither panic nor turn a command's result into success.
+fn unguarded_output(source: &Source) -> Vec<String> {
+    let mut banned = Vec::new();
+    if !source.path.ends_with("build.rs") && !source.path.contains("_tests/") {
+        banned.extend(["print!", "println!", "eprint!", "eprintln!"]);
+    }
+    if !source.is_in(STREAM_PLACES) {
+        banned.extend([
+            "Failure::stdout",
+            "stream::print_text",
+            "stream::print_json",
+            "stream::print_table",
+        ]);
+    }
+    let advice = "use `notice!`, `print_text` or `print_product` of src/command/output.rs";
+    let found = banned.iter().flat_map(|word| words(&source.shipped, word));
+    found.map(|position| source.at(position, advice)).collect()
+}
+
+#[test]
+fn output_that_can_panic_or_hide_a_failure_is_reported() {
+    let code = "eprintln!(); notice!(); write().map_err(Failure::stdout)";
+    let count = |path| unguarded_output(&Source::new(path, code)).len();
+    assert_eq!(["cli/user.rs", "cli/consume.rs"].map(count), [2, 1]);
 }
 
 /// Checks for markers of unfinished work.

@@ -6,6 +6,7 @@ use ottla_admin::outcome::{Outcome, check};
 use ottla_admin::rules;
 use ottla_admin::rules::{ALL, Resources};
 use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::notice;
 use ottla_protocol::messages::CreateAclsRequest;
 use ottla_state::access::{Acl, Operation, Pattern, Permission, ResourceType};
 
@@ -123,7 +124,7 @@ pub(super) async fn run(args: &Args, permission: Permission) -> Result<(), Failu
         .iter()
         .any(|it| it.resource_type == ResourceType::Group);
     if permission == Permission::Allow && args.consumer && !has_group {
-        eprintln!(
+        notice!(
             "ottla: a consumer that joins a group also needs Read on that group; to allow it, \
              repeat this command with --group GROUP"
         );

@@ -2,7 +2,8 @@
 
 use ottla_admin::cluster_status::BROKER_RESOURCE;
 use ottla_client::ClientError;
-use ottla_command::connect::{Connect, Failure, print_text};
+use ottla_command::connect::{Connect, Failure};
+use ottla_command::output::print_text;
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};

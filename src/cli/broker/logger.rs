@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use ottla_base::printable::shown;
 use ottla_client::Client;
-use ottla_command::connect::{Failure, Format, finish, print_json, print_table, print_text};
+use ottla_command::connect::{Failure, Format, finish};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::value;
 use serde_json::json;
 

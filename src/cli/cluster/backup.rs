@@ -3,8 +3,9 @@
 use ottla_admin::backups::{BackupCatalog, keep_deleted_text};
 use ottla_admin::storage_operation::{ALL_SCOPES, StorageOperation};
 use ottla_admin::storage_status::restorable_text;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::host::units::now_ms;
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::times::format_time;
 use ottla_command::value;
 use serde_json::json;
@@ -76,7 +77,6 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     } else {
         print_results(&report, &uncovered_line(&report))
     };
-    // A closed pipe counts as success, so it must not hide a failure.
     outcome.and(printed)
 }
 

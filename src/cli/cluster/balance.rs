@@ -1,7 +1,8 @@
 //! `ottla cluster balance`.
 
 use ottla_admin::balance::call_balancer;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::value::{self, shown};
 use ottla_protocol::messages::{OttlaBalanceRequest, OttlaBalanceResponse};
 use serde_json::{Value, json};

@@ -8,8 +8,9 @@ use ottla_admin::broker_probe::{avoid_degraded, report_of};
 use ottla_admin::cluster_status::{describe, list_reassignments, of_metadata, partitions};
 use ottla_admin::health::{Partition, Reassignment};
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure, print_text, seconds};
-use ottla_command::value;
+use ottla_command::connect::{Connect, Failure, seconds};
+use ottla_command::output::print_text;
+use ottla_command::{notice, value};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_quorum::{
     DescribeQuorumRequestPartition, DescribeQuorumRequestTopic,
@@ -114,7 +115,7 @@ async fn retry(args: &Args, reason: &mut String) -> Result<(), Failure> {
             Err(failure) => return Err(failure),
         };
         if why != *reason {
-            eprintln!("ottla: waiting: {why}");
+            notice!("ottla: waiting: {why}");
             *reason = why;
         }
         sleep(RETRY_AFTER).await;

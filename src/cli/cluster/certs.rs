@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_command::connect::{DEFAULT_PORT, Failure, print_text};
+use ottla_command::connect::{DEFAULT_PORT, Failure};
+use ottla_command::output::print_text;
 use ottla_command::value;
 use ottla_command::value::shell_quote;
 use ottla_config::{HostPort, lenient};

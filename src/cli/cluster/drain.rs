@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure, print_text};
-use ottla_command::value;
+use ottla_command::connect::{Connect, Failure};
+use ottla_command::output::print_text;
+use ottla_command::{notice, value};
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_state::metadata::configs::DRAIN;
@@ -68,7 +69,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
                     said = Some(left);
                 }
             }
-            Err(error) if error.is_retriable() => eprintln!("ottla: {error}"),
+            Err(error) if error.is_retriable() => notice!("ottla: {error}"),
             Err(error) => return Err(error.into()),
         }
         sleep(POLL_INTERVAL).await;

@@ -2,7 +2,8 @@
 
 use ottla_admin::cluster_status::describe;
 use ottla_admin::cluster_version::fetch_cluster_versions;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::value::shown;
 use serde_json::json;
 

@@ -2,10 +2,12 @@
 
 use ottla_admin::storage_operation::OperationReport;
 use ottla_base::printable::shown;
-use ottla_command::connect::{Failure, print_table, print_text};
+use ottla_command::connect::Failure;
+use ottla_command::notice;
+use ottla_command::output::{print_table, print_text};
 
 pub(super) fn print_progress(line: &str) {
-    eprintln!("ottla: {}", shown(line));
+    notice!("ottla: {}", shown(line));
 }
 
 /// Prints the partitions' problems and notes, if there are any, and then `summary`.

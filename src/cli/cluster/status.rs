@@ -6,8 +6,9 @@ use ottla_admin::cluster_status::{add_storage, fetch_detailed_health};
 use ottla_admin::health::{Health, Partition, Reassignment};
 use ottla_admin::queues::survey::add_queue_warnings;
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
-use ottla_command::value;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text, stream};
+use ottla_command::{notice, value};
 use ottla_state::metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio::time::sleep;
 
@@ -46,6 +47,14 @@ impl Args {
     fn is_watching(&self) -> bool {
         self.watch || self.exit_when_healthy
     }
+
+    /// A closed pipe ends an endless watch, but not the wait for a healthy cluster.
+    fn print_update(&self, text: &str) -> Result<(), Failure> {
+        match self.exit_when_healthy {
+            true => print_text(text),
+            false => stream::print_text(text),
+        }
+    }
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
@@ -73,12 +82,12 @@ async fn watch(args: &Args) -> Result<(), Failure> {
                     return Ok(());
                 }
             }
-            Err(Failure::Client(error)) if error.is_retriable() => eprintln!("ottla: {error}"),
+            Err(Failure::Client(error)) if error.is_retriable() => notice!("ottla: {error}"),
             Err(failure) => return Err(failure),
         }
         sleep(WATCH_INTERVAL).await;
         if args.format == Format::Table {
-            print_text("\n")?;
+            args.print_update("\n")?;
         }
     }
 }
@@ -119,7 +128,7 @@ fn print(health: &Health, args: &Args) -> Result<(), Failure> {
     if args.format == Format::Json {
         let json = health.json(args.limit);
         return if args.is_watching() {
-            print_text(&format!("{json}\n"))
+            args.print_update(&format!("{json}\n"))
         } else {
             print_json(&json)
         };

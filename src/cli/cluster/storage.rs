@@ -6,7 +6,8 @@ use ottla_admin::storage_status::{
     Ownership, StorageStatus, describe_any, fetch_ownership, fetch_storage, restorable_text,
 };
 use ottla_base::printable::shown;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use serde_json::json;
 
 /// Show the status of the object store.

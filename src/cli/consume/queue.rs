@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use ottla_client::{Acknowledge, AcquiredRecord, Client, ShareConsumer};
 use ottla_command::connect::Failure;
+use ottla_command::notice;
+use ottla_command::output::stream::ignore_closed;
 use tokio::time::{Instant, timeout};
 
 use super::args::Args;
@@ -48,7 +50,7 @@ pub(super) async fn run(
     };
     let outcome = match printer.consume(group).await {
         Err(Failure::Interrupted) => Ok(()),
-        outcome => outcome,
+        outcome => ignore_closed(outcome),
     };
     let left = printer.consumer.leave().await;
     outcome.and(left.map_err(Failure::from))
@@ -116,10 +118,10 @@ impl QueuePrinter<'_> {
             .acknowledge(printed, Acknowledge::Accept)
             .await
         {
-            eprintln!("ottla: the last records may be delivered again: {error}");
+            notice!("ottla: the last records may be delivered again: {error}");
         }
         if let Err(error) = self.consumer.undo(unseen).await {
-            eprintln!("ottla: the records that were not printed may use up a delivery: {error}");
+            notice!("ottla: the records that were not printed may use up a delivery: {error}");
         }
     }
 
@@ -166,7 +168,7 @@ impl QueuePrinter<'_> {
         let may_give_up = self.args.num.is_some() || self.args.exit_at_end;
         while !self.stop.is_requested() {
             if let Err(error) = self.consumer.renew_if_due(held).await {
-                eprintln!("ottla: cannot renew the locks: {error}");
+                notice!("ottla: cannot renew the locks: {error}");
             }
             self.consumer.keep_alive().await?;
 
@@ -181,7 +183,7 @@ impl QueuePrinter<'_> {
             }
             let is_overdue = self.waits_for_reader && began.elapsed() > READ_TIMEOUT;
             if may_give_up && is_overdue && !self.out.has_been_read() {
-                eprintln!(
+                notice!(
                     "ottla: warning: the pipe has not been read for {READ_TIMEOUT:?}, so records are \
                      accepted unread; to accept only finished jobs, use `ottla queue work`"
                 );

@@ -5,6 +5,7 @@
 use ottla_admin::queues::{describe_queue, group_configs};
 use ottla_client::{Client, ClientError, ShareConsumer};
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 use ottla_command::value::{shell_quote, shown};
 use ottla_protocol::api::ApiKey;
 use tokio::time::Instant;
@@ -56,7 +57,7 @@ impl EndCheck {
             .get("share.isolation.level")
             .is_some_and(|it| it.0 == "read_committed")
         {
-            eprintln!("ottla: {why}");
+            notice!("ottla: {why}");
             return Ok(true);
         }
         Err(Failure::Unavailable(why))

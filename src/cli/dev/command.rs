@@ -5,16 +5,16 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ottla_command::connect::print_text;
 use ottla_command::exit::Exit;
-use ottla_command::value;
+use ottla_command::output::print_text;
+use ottla_command::{notice, value};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 use super::brokers::{Brokers, Event};
 use super::control::ControlListener;
 use super::demo::{self, DemoTarget};
-use super::error::{DevError, print_stderr};
+use super::error::DevError;
 use super::http_ports::{self, HttpPorts};
 use super::logs::LogFile;
 use super::plan::{self, BROKERS_MAX, Plan};
@@ -92,7 +92,7 @@ pub fn run(args: &Args) -> Exit {
     match ended {
         Ok(()) => Exit::Done,
         Err(error) => {
-            print_stderr(format_args!("ottla: {error}"));
+            notice!("ottla: {error}");
             error.exit()
         }
     }
@@ -109,10 +109,10 @@ pub(super) async fn dev(args: &Args) -> Result<(), DevError> {
 
     // The cluster is useful even without a writable temporary directory.
     let control = ControlListener::bind(args.port).inspect_err(|error| {
-        print_stderr(format_args!(
+        notice!(
             "ottla: `ottla dev restart` cannot reach this cluster: creating a socket in {}: {error}",
             std::env::temp_dir().display()
-        ));
+        );
     });
 
     let mut brokers = Brokers::start(&plan, data, args.logs)?;
@@ -121,7 +121,7 @@ pub(super) async fn dev(args: &Args) -> Result<(), DevError> {
         () = stop.requested() => Ok(()),
         failed = Box::pin(run_cluster(args, &plan, &mut brokers, control.ok())) => failed,
     };
-    print_stderr(format_args!("ottla: stopping"));
+    notice!("ottla: stopping");
     stop_brokers(&mut brokers, &mut stop).await;
     ended
 }
@@ -192,7 +192,7 @@ async fn wait_until_ready(brokers: &mut Brokers) -> Result<(), DevError> {
             },
             () = &mut slow, if !is_reported => {
                 is_reported = true;
-                print_stderr(format_args!("ottla: the cluster is still starting; see {}", path.display()));
+                notice!("ottla: the cluster is still starting; see {}", path.display());
             }
         }
     }
@@ -219,7 +219,7 @@ async fn stop_brokers(brokers: &mut Brokers, stop: &mut Stop) {
             () = stop.requested() => return brokers.kill(),
             event = brokers.event() => event,
             () = &mut late => {
-                print_stderr(format_args!("ottla: not all brokers stopped within {} s: killing them", STOP_TIMEOUT.as_secs()));
+                notice!("ottla: not all brokers stopped within {} s: killing them", STOP_TIMEOUT.as_secs());
                 return brokers.kill();
             }
         };
@@ -230,7 +230,7 @@ async fn stop_brokers(brokers: &mut Brokers, stop: &mut Stop) {
                 is_clean: false,
                 ..
             } => {
-                print_stderr(format_args!("ottla: broker-{broker} exited ({how})"));
+                notice!("ottla: broker-{broker} exited ({how})");
             }
             Event::Ended { .. } | Event::Ready { .. } => {}
         }

@@ -1,6 +1,6 @@
 //! The errors of `ottla dev`.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 
 use ottla_command::exit::Exit;
@@ -80,9 +80,4 @@ impl DevError {
             | Self::NoneLeft => Exit::Failed,
         }
     }
-}
-
-/// Prints a line to stderr, ignoring errors such as a closed stream.
-pub(super) fn print_stderr(line: std::fmt::Arguments<'_>) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
 }

@@ -5,7 +5,9 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use super::error::{DevError, print_stderr};
+use ottla_command::notice;
+
+use super::error::DevError;
 
 /// The size at which a log is renamed to `NAME.log.1`, replacing the previous one.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -46,7 +48,7 @@ impl LogFile {
     pub(super) fn append(&mut self, line: &str) {
         let named = format!("{} | {line}", self.name);
         if self.is_shown {
-            print_stderr(format_args!("{named}"));
+            notice!("{named}");
         }
         if self.tail.len() == TAIL_LINES {
             self.tail.pop_front();
@@ -72,7 +74,7 @@ impl LogFile {
     pub(super) fn take_tail(&mut self, is_failure: bool) -> String {
         let tail = Vec::from(std::mem::take(&mut self.tail)).join("\n");
         if is_failure && !self.is_shown && !tail.is_empty() {
-            print_stderr(format_args!("{tail}"));
+            notice!("{tail}");
         }
         tail
     }

@@ -8,9 +8,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use ottla_command::connect::DEFAULT_PORT;
+use ottla_command::notice;
 use ottla_command::value::shell_quote;
 
-use super::error::{DevError, print_stderr};
+use super::error::DevError;
 use super::http_ports::HttpPorts;
 use crate::certificates::{CertificateDirectory, DAYS, LOCAL_HOSTS};
 
@@ -342,10 +343,7 @@ impl Drop for DataRoot {
             return;
         }
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            print_stderr(format_args!(
-                "ottla: could not remove {}: {error}",
-                self.path.display()
-            ));
+            notice!("ottla: could not remove {}: {error}", self.path.display());
         }
     }
 }

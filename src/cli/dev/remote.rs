@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use ottla_command::connect::{self, Failure, print_text};
+use ottla_command::connect::{self, Failure};
 use ottla_command::exit::Exit;
+use ottla_command::output::print_text;
 use ottla_command::value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_command::notice;
 use rustix::process::Signal;
 
 use super::brokers::{Brokers, Event};
 use super::control::{Action, ControlRequest};
-use super::error::{DevError, print_stderr};
+use super::error::DevError;
 use super::plan::Plan;
 
 /// The state of a cluster that has started.
@@ -91,7 +92,7 @@ impl<'a> Supervisor<'a> {
         let (id, how, tail) = match event {
             Event::Ready { broker } => {
                 let text = format!("broker-{broker} is ready (pid {})", brokers.pid(broker));
-                print_stderr(format_args!("ottla: {text}"));
+                notice!("ottla: {text}");
                 if self.pending.get(&broker).is_some_and(|it| it.is_starting)
                     && let Some(pending) = self.pending.remove(&broker)
                 {
@@ -104,7 +105,7 @@ impl<'a> Supervisor<'a> {
             } => (broker, how, tail),
         };
 
-        print_stderr(format_args!("ottla: broker-{id} exited ({how})"));
+        notice!("ottla: broker-{id} exited ({how})");
         let restart = self.plan.control_command("restart", id);
         let hint = format!("to restart broker-{id}, run:\n  {restart}");
         match self.pending.remove(&id) {
@@ -122,7 +123,7 @@ impl<'a> Supervisor<'a> {
             None if brokers.running() == 0 => return Err(DevError::NoneLeft),
             None => {}
         }
-        print_stderr(format_args!("ottla: {hint}"));
+        notice!("ottla: {hint}");
         Ok(())
     }
 }

@@ -2,8 +2,9 @@
 
 use clap::ValueEnum as _;
 use ottla_command::connect;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::exit::Exit;
+use ottla_command::output::{print_json, print_text};
 
 use super::examine::examine;
 use super::finding::{Check, Finding, Severity};

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_admin::group_description::{Group, describe_group};
 use ottla_admin::group_offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::value;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use serde_json::{Value, json};

@@ -2,7 +2,8 @@
 
 use ottla_admin::group_description::describe_group;
 use ottla_admin::group_offsets::committed;
-use ottla_command::connect::{Connect, Failure, print_json};
+use ottla_command::connect::{Connect, Failure};
+use ottla_command::output::{json_text, print_product};
 use ottla_command::value;
 use serde_json::json;
 
@@ -22,7 +23,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     describe_group(&mut client, &args.group).await?;
     let offsets = committed(&mut client, &args.group).await?;
     let offset = |((topic, partition), offset): (&(String, i32), &i64)| json!({"topic": topic, "partition": partition, "offset": offset});
-    print_json(
+    print_product(&json_text(
         &json!({"group": args.group, "offsets": offsets.iter().map(offset).collect::<Vec<_>>()}),
-    )
+    ))
 }

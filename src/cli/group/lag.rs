@@ -2,7 +2,8 @@
 
 use ottla_admin::group_description::describe_group;
 use ottla_admin::group_offsets::{COLUMNS, fetch_progress};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use serde_json::json;
 

@@ -1,7 +1,8 @@
 //! `ottla group list`.
 
 use ottla_admin::groups::all_groups;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use ottla_protocol::messages::list_groups::ListedGroup;
 use ottla_protocol::value::Text;

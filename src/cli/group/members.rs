@@ -1,7 +1,8 @@
 //! `ottla group members`.
 
 use ottla_admin::group_description::{Assignment, Kind, Member, describe_group};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use serde_json::{Value, json};
 

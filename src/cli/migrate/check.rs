@@ -12,9 +12,10 @@ mod topics;
 use std::time::Duration;
 
 use findings::{Check, Findings};
-use ottla_command::connect::{self, Failure, Format, print_json, print_text};
+use ottla_command::connect::{self, Failure, Format};
 use ottla_command::exit::Exit;
 use ottla_command::login::Login;
+use ottla_command::output::{print_json, print_text};
 use ottla_command::value;
 use reqwest::Url;
 
@@ -71,7 +72,6 @@ pub struct Args {
 pub(super) fn run(args: &Args) -> Exit {
     let mut verdict = Exit::Done;
     match connect::run(Box::pin(check(args, &mut verdict))) {
-        // The verdict also applies if a reader such as `head` closed the output.
         Exit::Done => verdict,
         failed => failed,
     }

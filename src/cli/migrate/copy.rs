@@ -6,8 +6,9 @@ mod results;
 mod topics;
 
 use clap::ValueEnum;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::login::Login;
+use ottla_command::output::{print_json, print_text};
 use ottla_command::value;
 use results::{Kind, Outcome, Results};
 

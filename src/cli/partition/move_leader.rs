@@ -2,7 +2,8 @@
 
 use ottla_admin::outcome::check;
 use ottla_client::{Client, RETRY_PAUSE};
-use ottla_command::connect::{Connect, Failure, print_text};
+use ottla_command::connect::{Connect, Failure};
+use ottla_command::output::print_text;
 use ottla_command::value;
 use tokio::time::{Duration, Instant, sleep};
 

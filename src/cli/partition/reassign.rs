@@ -7,9 +7,10 @@ use clap::ArgGroup;
 use ottla_admin::balance::call_balancer;
 use ottla_admin::outcome::check;
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::host::units::in_units;
-use ottla_command::value;
+use ottla_command::output::{print_json, print_table, print_text};
+use ottla_command::{notice, value};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::OttlaBalanceRequest;
 use ottla_protocol::value::Text;
@@ -99,7 +100,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             let removed = set_throttle(&mut client, &involved, None).await;
             outcome = outcome.and(removed.map_err(Failure::from));
         } else {
-            eprintln!(
+            notice!(
                 "ottla: brokers {} are throttled to {}/s until you run `ottla partition throttle off`",
                 id_list(&involved),
                 in_units(rate)
@@ -226,7 +227,7 @@ fn print_plan(args: &Args, changes: &[Change]) -> Result<(), Failure> {
         .iter()
         .any(|it| it.to.len() == 2 && it.from.len() != 2)
     {
-        eprintln!("ottla: with two replicas, writes are rejected while either broker is offline");
+        notice!("ottla: with two replicas, writes are rejected while either broker is offline");
     }
     if args.format == Format::Json {
         let mut plan = to_json(changes, |it| &it.to);
@@ -286,7 +287,7 @@ async fn execute(
             ..Default::default()
         };
         if let Err(error) = Box::pin(call_balancer(client, &request)).await {
-            eprintln!(
+            notice!(
                 "ottla: these topics are not balanced until you run `ottla cluster balance --release`: {error}"
             );
         }

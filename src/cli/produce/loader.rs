@@ -7,6 +7,7 @@ use ottla_admin::serdes::Part;
 use ottla_command::connect::Failure;
 use ottla_command::host::units::now_ms;
 use ottla_command::notice;
+use ottla_command::output::stream::ignore_closed;
 use ottla_input::Converter;
 use ottla_protocol::record::{Header, Record};
 use tokio::sync::mpsc;
@@ -229,7 +230,7 @@ impl<'a, S: Sink> RecordLoader<'a, S> {
     /// returns the error.
     async fn flush_and_fail(&mut self, failure: Failure) -> Result<(), Failure> {
         if self.args.transactional_id.is_none() {
-            self.sink.flush().await?;
+            ignore_closed(self.sink.flush().await)?;
         }
         if let Some(written) = self.sink.written() {
             self.progress.note(&format!(
@@ -264,7 +265,7 @@ impl<'a, S: Sink> RecordLoader<'a, S> {
             .as_ref()
             .and_then(|keys| keys.missing_separator_error(written));
         if missed.is_none() || written > 0 {
-            self.sink.flush().await?;
+            ignore_closed(self.sink.flush().await)?;
         }
         missed.map_or(Ok(()), Err)
     }

@@ -8,8 +8,9 @@ use ottla_admin::queues::risks::{Risk, Risks, find_risks};
 use ottla_admin::queues::survey::retention_warning;
 use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem, topics_of};
 use ottla_base::printable::shown;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
-use ottla_command::value;
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
+use ottla_command::{notice, value};
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_state::groups::share::SHARE;
 use serde_json::{Map, Value, json};
@@ -121,7 +122,7 @@ fn print_problems(queue: &Queue) -> Result<(), Failure> {
 /// Prints to standard error, so that scripts that read the tables see no other lines.
 fn warn_of_retention(queue: &Queue) {
     if let Some(warning) = retention_warning(&queue.group, &queue.partitions) {
-        eprintln!("ottla: warning: {warning}");
+        notice!("ottla: warning: {warning}");
     }
 }
 
@@ -136,7 +137,7 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
         match describe_queue(&mut client, &group.group_id).await {
             Ok(queue) => queues.push(queue),
             Err(Failure::NoGroup(_)) => {}
-            Err(failure) if failure.is_unauthorized() => eprintln!("ottla: {failure}"),
+            Err(failure) if failure.is_unauthorized() => notice!("ottla: {failure}"),
             Err(failure) => return Err(failure),
         }
     }

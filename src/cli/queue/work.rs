@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ottla_client::{Acknowledge, AcquiredRecord, ShareConsumer};
 use ottla_command::connect::{Connect, Failure};
-use ottla_command::value;
+use ottla_command::{notice, value};
 use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::sleep;
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut stop = StopSignals::new()?;
     let mut consumer = ShareConsumer::join(client, &args.group, &args.topic, member).await?;
     if matches!(skips, Ok(true)) {
-        eprintln!(
+        notice!(
             "ottla: group {} skips the records that are already in topic {}, because \
              {OFFSET_RESET} defaults to latest. To deliver all records, stop its workers and run \
              `{}`",
@@ -112,7 +112,7 @@ async fn work(
     while left > 0 && !is_stopping && !stop.is_requested() {
         let records = match consumer.poll(1).await {
             Err(error) if error.is_transient() => {
-                eprintln!("ottla: {error}; retrying");
+                notice!("ottla: {error}; retrying");
                 continue;
             }
             polled => polled?,
@@ -120,7 +120,7 @@ async fn work(
         if records.is_empty() {
             let skipped = consumer.take_skipped();
             if let Some(error) = skipped.as_ref().filter(|_| !was_skipping) {
-                eprintln!("ottla: {error}; continuing with the other partitions");
+                notice!("ottla: {error}; continuing with the other partitions");
             }
             was_skipping = skipped.is_some();
         }
@@ -142,7 +142,7 @@ async fn work(
             };
             let (partition, offset) = (record.partition, record.record.offset);
             if !status.success() {
-                eprintln!(
+                notice!(
                     "ottla: partition {partition} offset {offset}, delivery {}: {status}",
                     record.deliveries
                 );
@@ -153,7 +153,7 @@ async fn work(
                 () = second_signal(stop, &mut is_stopping) => return Err(Failure::Interrupted),
             };
             if let Err(error) = acknowledged {
-                eprintln!(
+                notice!(
                     "ottla: partition {partition} offset {offset} may be delivered again: {error}"
                 );
             }
@@ -229,11 +229,11 @@ async fn supervise(
         }
 
         if let Err(error) = consumer.keep_alive().await {
-            eprintln!("ottla: {error}");
+            notice!("ottla: {error}");
             *is_stopping = true;
         }
         if let Err(error) = consumer.renew_if_due(slice::from_ref(record)).await {
-            eprintln!("ottla: cannot renew the lock: {error}");
+            notice!("ottla: cannot renew the lock: {error}");
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::registry::{RegisteredSchema, Registry, RegistryError, call, escape};
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 use ottla_command::value::shown;
 use ottla_state::schemas::names::{context_of, qualify};
 use serde_json::{Value, json};
@@ -64,7 +65,7 @@ pub(super) async fn run(
     import.restore_modes().await;
     if outcome.is_err() {
         let (done, all) = (import.changes.imported, plan.additions.len());
-        eprintln!(
+        notice!(
             "ottla: the import is incomplete, with {done} of {all} versions: run it again to continue"
         );
     }
@@ -272,7 +273,7 @@ impl Import<'_> {
                     .into_iter()
                     .chain(&self.unlocked)
                     .map(|it| describe_scope(it));
-                eprintln!(
+                notice!(
                     "ottla: still in IMPORT mode, which rejects new schemas until the import is repeated: {}: {error}",
                     shown(&scopes.collect::<Vec<_>>().join(", "))
                 );

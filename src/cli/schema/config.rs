@@ -1,7 +1,8 @@
 //! `ottla schema config`.
 
 use ottla_admin::registry::call;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use ottla_config::COMPATIBILITY_LEVELS;
 use serde_json::{Map, Value, json};

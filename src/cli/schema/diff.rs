@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use ottla_admin::registry::{self, RegisteredSchema, Registry, call, escape};
 use ottla_admin::schema_diff::{diff, pretty, unified};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_text};
 use ottla_command::value::shown;
 use ottla_schema::{Schema, Strictness};
 use serde_json::{Value, json};

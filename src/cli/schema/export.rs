@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ottla_command::connect::{Connect, Failure};
+use ottla_command::notice;
 use serde_json::json;
 
 use super::{common, download, records};
@@ -53,7 +54,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         catalog.configs.len(),
         catalog.modes.len(),
     );
-    eprintln!("ottla: exported: versions {versions}, configs {configs}, modes {modes}");
+    notice!("ottla: exported: versions {versions}, configs {configs}, modes {modes}");
     Ok(())
 }
 

@@ -4,7 +4,8 @@ use std::io::{self, IsTerminal};
 
 use ottla_admin::registry::{self, RegisteredSchema, call, escape};
 use ottla_admin::schema_diff::pretty;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{json_text, print_product};
 use ottla_command::value;
 use serde_json::json;
 
@@ -59,12 +60,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if args.format == Format::Json {
         // An id may belong to many versions.
         let version = args.id.is_none().then_some(&found);
-        return print_json(&json!({
+        return print_product(&json_text(&json!({
             "subject": version.map(|it| &it.subject), "version": version.map(|it| it.version),
             "deleted": version.map(|it| it.deleted), "id": args.id.unwrap_or(found.id), "guid": found.guid,
             "type": found.schema_type(), "references": found.references.as_deref().unwrap_or_default(),
             "metadata": found.metadata, "rule_set": found.rule_set, "schema": found.schema,
-        }));
+        })));
     }
     let text = match args.raw {
         true => found.schema,
@@ -76,7 +77,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         }
     };
     match io::stdout().is_terminal() {
-        true => print_text(&printable(&text)),
-        false => print_text(&text),
+        true => print_product(&printable(&text)),
+        false => print_product(&text),
     }
 }

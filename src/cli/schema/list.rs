@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_admin::registry::{self, RegisteredSchema, Registry, call, escape};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use serde_json::json;
 
 use super::common::{self, if_found, summary};

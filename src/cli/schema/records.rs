@@ -2,6 +2,7 @@
 //! their state. Keys and values are JSON, and a null value removes its key.
 
 use ottla_admin::registry::RegisteredSchema;
+use ottla_command::notice;
 use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -123,7 +124,7 @@ impl Replay {
             ));
         }
         if ignored > 0 {
-            eprintln!(
+            notice!(
                 "ottla: records skipped, as Redpanda does, because they are not at the offsets that their keys name: {ignored}"
             );
         }

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use ottla_admin::registry::{Reference, RegisteredSchema, RegistryError, call, escape};
-use ottla_command::connect::{
-    Connect, Failure, Format, print_json, print_table, print_text, setting,
-};
+use ottla_command::connect::{Connect, Failure, Format, setting};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::value::{self, shown};
 use ottla_config::lenient;
 use serde::Deserialize;
@@ -162,7 +161,6 @@ pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
                 .collect::<String>(),
         ),
     };
-    // A closed pipe must not turn an incompatible schema into exit code 0.
     match is_compatible {
         true => printed,
         false => Err(Failure::Rejected(format!(

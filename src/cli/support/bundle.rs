@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use ottla_base::ids::Timestamp;
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, print_text};
+use ottla_command::connect::{Connect, Failure};
 use ottla_command::host::units::now_ms;
+use ottla_command::output::print_text;
 use ottla_command::value;
 use ottla_security::audit::rfc_3339;
 

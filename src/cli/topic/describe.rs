@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_client::{Client, ClientError, ListedOffset, OffsetSpec, SOURCE_TOPIC};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::value;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use ottla_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};

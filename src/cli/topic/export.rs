@@ -9,7 +9,7 @@ use ottla_admin::groups::all_groups;
 use ottla_client::{Client, SOURCE_TOPIC};
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::host::units::now_ms;
-use ottla_command::value;
+use ottla_command::{notice, value};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -134,7 +134,7 @@ async fn export(args: &Args, output: Output, has_terminal: bool) -> Result<(), F
         .map(|group| &group.name)
         .collect::<BTreeSet<_>>()
         .len();
-    eprintln!(
+    notice!(
         "ottla: exported: topics {}, records {records}, groups {groups}",
         head.topics.len()
     );
@@ -253,7 +253,7 @@ async fn stable_ranges(client: &mut Client, topic: &Topic) -> Result<Ranges, Fai
         .filter(|(index, it)| all.get(index).is_some_and(|all| all.end > it.end))
     {
         let end = range.end;
-        eprintln!(
+        notice!(
             "ottla: partition {partition} of topic {name} is exported up to an open transaction \
              at offset {end}"
         );

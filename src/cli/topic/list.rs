@@ -2,7 +2,8 @@
 
 use std::cmp::Ordering;
 
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use serde_json::{Value, json};

@@ -2,7 +2,8 @@
 
 use ottla_admin::transactions::{TransactionDescription, in_seconds};
 use ottla_client::TransactionCoordinator;
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_text};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_text};
 use ottla_command::value;
 use serde_json::json;
 

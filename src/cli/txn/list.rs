@@ -3,7 +3,8 @@
 use ottla_admin::hanging::{HangingTransaction, Scope};
 use ottla_admin::transactions::{TransactionDescription, with_retries};
 use ottla_admin::{hanging, transactions};
-use ottla_command::connect::{Connect, Failure, Format, print_json, print_table};
+use ottla_command::connect::{Connect, Failure, Format};
+use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use ottla_protocol::messages::ListTransactionsRequest;
 use ottla_state::transactions::State;

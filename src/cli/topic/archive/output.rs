@@ -148,6 +148,6 @@ fn failure(name: Option<&str>, error: io::Error) -> Failure {
             what: name.to_owned(),
             problem: error.to_string(),
         },
-        None => Failure::stdout(error),
+        None => Failure::lost_product(error),
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_admin::group_offsets::{active_members, commit_with_metadata, committed};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
+use ottla_command::notice;
 use ottla_command::value::shown;
 
 use super::contents::{SelectedTopics, TopicContents};
@@ -56,7 +57,7 @@ pub(super) async fn commit(
                     .filter(|present| **present >= offset)
                 {
                     None => drop(offsets.insert(partition, (offset, exported.metadata.clone()))),
-                    Some(present) if *present > offset => eprintln!(
+                    Some(present) if *present > offset => notice!(
                         "ottla: group {} has consumed further in partition {} of {}, and stays at \
                          offset {present}, not {offset}",
                         shown(&group.name),
