@@ -2,10 +2,20 @@
 //! a schema's canonical text. `serde_json` keeps them only with features that would change every
 //! other crate's output.
 
-use std::collections::BTreeMap;
+mod mistakes;
+pub(crate) mod parser;
+
 use std::fmt::{self, Write as _};
 
 use crate::common::DEPTH_MAX;
+pub use mistakes::between_values as mistake_between_values;
+use parser::Sink;
+
+/// A text up to this size is assumed to be as dense as possible, and is not scanned.
+const SMALL_TEXT_BYTES_MAX: usize = 1 << 10;
+/// The peak for a value or key while a tree is built: its slot in the stack, which doubles, its
+/// slot in its parent, and the smallest allocation.
+const TREE_BYTES_PER_VALUE: usize = 120;
 
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,12 +49,39 @@ impl Json {
     /// # Errors
     /// Fails if the text is not JSON or is nested more than [`DEPTH_MAX`] levels deep.
     pub fn parse(text: &str) -> Result<Self, JsonError> {
-        Parser::run(text, false)
+        Ok(Tree::parse(text, false)?.0)
+    }
+
+    /// Parses like [`Json::parse`], and also returns a key that an object repeats with
+    /// another value. Only its last value is kept, which the caller should report.
+    ///
+    /// # Errors
+    /// Fails as [`Json::parse`] does.
+    pub fn parse_with_repeated_key(text: &str) -> Result<(Self, Option<String>), JsonError> {
+        Tree::parse(text, false)
+    }
+
+    /// Returns an upper bound of the memory that [`Json::parse`] needs, without allocating.
+    #[must_use]
+    pub fn tree_bytes(text: &[u8]) -> usize {
+        values_max(text) * TREE_BYTES_PER_VALUE + text.len() * 5 / 4 + unescaping_bytes(text)
+    }
+
+    /// Returns an upper estimate of the memory that the tree occupies.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let member = |it: &(String, Self)| string_bytes(&it.0) + it.1.memory_bytes();
+        size_of::<Self>() * 5 / 4
+            + match self {
+                Self::Null | Self::Bool(_) => 0,
+                Self::Number(text) | Self::String(text) => string_bytes(text) - size_of::<String>(),
+                Self::Array(items) => items.iter().map(Self::memory_bytes).sum(),
+                Self::Object(members) => members.iter().map(member).sum(),
+            }
     }
 
     /// Parses like [`Json::parse`], but skips `//` and `/* */` comments, as Avro does.
     pub(crate) fn parse_with_comments(text: &str) -> Result<Self, JsonError> {
-        Parser::run(text, true)
+        Ok(Tree::parse(text, true)?.0)
     }
 
     /// Returns an object's member. The time is linear in the number of members.
@@ -167,207 +204,161 @@ pub fn write_string(out: &mut String, text: &str) {
     out.push('"');
 }
 
-struct Parser<'a> {
-    text: &'a str,
-    at: usize,
-    has_comments: bool,
-}
-
-impl<'a> Parser<'a> {
-    fn run(text: &'a str, has_comments: bool) -> Result<Json, JsonError> {
-        let mut parser = Self {
-            text,
-            at: 0,
-            has_comments,
-        };
-        let value = parser.value(0)?;
-        match parser.peek() {
-            None => Ok(value),
-            Some(_) => Err(parser.error("unexpected text after the value")),
-        }
-    }
-
-    fn error(&self, reason: &str) -> JsonError {
-        let before = &self.text[..self.text.floor_char_boundary(self.at)];
-        JsonError {
-            line: before.matches('\n').count() + 1,
-            column: before.chars().rev().take_while(|it| *it != '\n').count() + 1,
-            reason: reason.to_owned(),
-        }
-    }
-
-    /// Skips whitespace and returns the next byte.
-    fn peek(&mut self) -> Option<u8> {
-        loop {
-            let rest = &self.text[self.at..];
-            self.at += match rest.as_bytes() {
-                [b' ' | b'\t' | b'\n' | b'\r', ..] => 1,
-                [b'/', b'/', ..] if self.has_comments => rest.find('\n').unwrap_or(rest.len()),
-                [b'/', b'*', ..] if self.has_comments => match rest[2..].find("*/") {
-                    Some(end) => end + 4,
-                    None => return Some(b'/'),
-                },
-                other => return other.first().copied(),
-            };
-        }
-    }
-
-    fn accept(&mut self, byte: u8) -> bool {
-        let is_next = self.peek() == Some(byte);
-        self.at += usize::from(is_next);
-        is_next
-    }
-
-    fn value(&mut self, depth: usize) -> Result<Json, JsonError> {
-        match self.peek() {
-            Some(b'[' | b'{') if depth >= DEPTH_MAX => {
-                Err(self.error(&format!("nested more than {DEPTH_MAX} levels deep")))
-            }
-            Some(b'[') => self.array(depth + 1),
-            Some(b'{') => self.object(depth + 1),
-            Some(b'"') => self.string().map(Json::String),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            Some(_) => {
-                let words = [
-                    ("null", Json::Null),
-                    ("true", Json::Bool(true)),
-                    ("false", Json::Bool(false)),
-                ];
-                let rest = &self.text[self.at..];
-                let word = words.into_iter().find(|it| rest.starts_with(it.0));
-                let (word, value) = word.ok_or_else(|| self.error("expected a value"))?;
-                self.at += word.len();
-                Ok(value)
-            }
-            None => Err(self.error("the text ends where a value is expected")),
-        }
-    }
-
-    fn array(&mut self, depth: usize) -> Result<Json, JsonError> {
-        self.at += 1;
-        let mut items = Vec::new();
-        while !self.accept(b']') {
-            if !items.is_empty() && !self.accept(b',') {
-                return Err(self.error("expected , or ]"));
-            }
-            items.push(self.value(depth)?);
-        }
-        Ok(Json::Array(items))
-    }
-
-    fn object(&mut self, depth: usize) -> Result<Json, JsonError> {
-        self.at += 1;
-        let mut members = Vec::new();
-        while !self.accept(b'}') {
-            if !members.is_empty() && !self.accept(b',') {
-                return Err(self.error("expected , or }"));
-            }
-            if self.peek() != Some(b'"') {
-                return Err(self.error("expected a key in double quotes"));
-            }
-            let key = self.string()?;
-            if !self.accept(b':') {
-                return Err(self.error("expected :"));
-            }
-            members.push((key, self.value(depth)?));
-        }
-        Ok(Json::Object(without_repeated_keys(members)))
-    }
-
-    fn string(&mut self) -> Result<String, JsonError> {
-        let bytes = self.text.as_bytes();
-        let (mut end, mut is_plain) = (self.at + 1, true);
-        loop {
-            match bytes.get(end) {
-                None => return Err(self.error("the string does not end")),
-                Some(b'"') => break,
-                Some(b'\\') => (end, is_plain) = (end + 2, false),
-                Some(byte) => (end, is_plain) = (end + 1, is_plain && *byte >= b' '),
-            }
-        }
-        let text = match is_plain {
-            true => self.text[self.at + 1..end].to_owned(),
-            false => serde_json::from_str(&self.text[self.at..=end]).map_err(|_| {
-                self.error("the string has an invalid escape or a control character")
-            })?,
-        };
-        self.at = end + 1;
-        Ok(text)
-    }
-
-    fn number(&mut self) -> Result<Json, JsonError> {
-        let rest = &self.text[self.at..];
-        let is_part = |byte: &u8| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E');
-        let text = &rest[..rest.bytes().take_while(is_part).count()];
-        if !is_number(text) {
-            return Err(self.error("invalid number"));
-        }
-        self.at += text.len();
-        Ok(Json::Number(text.to_owned()))
-    }
-}
-
 /// Returns whether `text` is a JSON number.
 pub(crate) fn is_number(text: &str) -> bool {
-    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
-    let unsigned = text.strip_prefix('-').unwrap_or(text);
-    let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
-    is_digits(whole)
-        && (whole == "0" || !whole.starts_with('0'))
-        && is_digits(fraction)
-        && is_digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent))
+    parser::scan_number(text.as_bytes()).is_some_and(|it| it.0 == text.len())
 }
 
-fn without_repeated_keys(members: Vec<(String, Json)>) -> Vec<(String, Json)> {
-    let is_first = |at: usize| members[..at].iter().all(|it| it.0 != members[at].0);
-    if members.len() <= 16 && (1..members.len()).all(is_first) {
-        return members;
+/// Returns the memory of a `String`. The allocator rounds a size up by at most a quarter.
+pub(crate) const fn string_bytes(text: &str) -> usize {
+    size_of::<String>() + 16 + text.len() * 5 / 4
+}
+
+/// Returns an upper bound of the number of values and keys that the parser finds in a text.
+pub(crate) fn values_max(text: &[u8]) -> usize {
+    // Each takes two bytes, except for brackets that are never closed.
+    let densest = (text.len() + text.len().min(DEPTH_MAX)) / 2 + 2;
+    if text.len() <= SMALL_TEXT_BYTES_MAX {
+        return densest;
     }
-    let mut positions: BTreeMap<String, usize> = BTreeMap::new();
-    let mut unique: Vec<(String, Json)> = Vec::with_capacity(members.len());
-    for (key, value) in members {
-        match positions.get(&key) {
-            Some(position) => unique[*position].1 = value,
-            None => {
-                positions.insert(key.clone(), unique.len());
-                unique.push((key, value));
+    // Counting in strings too, and without branches, lets the compiler vectorize the loop.
+    let is_opener = |it: &u8| u8::from((*it == b',') | (*it == b':') | (it | 0x20 == b'{'));
+    let count = |chunk: &[u8]| usize::from(chunk.iter().map(is_opener).fold(0, u8::wrapping_add));
+    let (chunks, rest) = text.as_chunks::<128>();
+    densest.min(4 + count(rest) + chunks.iter().map(|it| count(it)).sum::<usize>())
+}
+
+/// Returns an upper bound of the size of a buffer for the text's strings with escapes.
+pub(crate) fn unescaping_bytes(text: &[u8]) -> usize {
+    match text.len() <= SMALL_TEXT_BYTES_MAX || text.contains(&b'\\') {
+        true => text.len(),
+        false => 0,
+    }
+}
+
+/// Returns the compact form of a text, which is never longer. Repeated keys are kept.
+pub(crate) fn compact(text: &str) -> Result<String, JsonError> {
+    let mut out = Compact(String::with_capacity(text.len()));
+    parser::parse(text, false, &mut out)?;
+    Ok(out.0)
+}
+
+struct Compact(String);
+
+impl Compact {
+    fn separated(&mut self) -> &mut String {
+        if !matches!(self.0.as_bytes(), [] | [.., b'[' | b'{' | b':']) {
+            self.0.push(',');
+        }
+        &mut self.0
+    }
+}
+
+impl Sink for Compact {
+    type Open = ();
+
+    fn literal(&mut self, value: Option<bool>) {
+        let json = value.map_or(Json::Null, Json::Bool);
+        json.write(self.separated(), None);
+    }
+
+    fn number(&mut self, text: &str, _: bool) -> bool {
+        self.separated().push_str(text);
+        true
+    }
+
+    fn string(&mut self, text: &str, _: Option<usize>) {
+        write_string(self.separated(), text);
+    }
+
+    fn key(&mut self, text: &str, offset: Option<usize>) {
+        self.string(text, offset);
+        self.0.push(':');
+    }
+
+    fn open(&mut self, is_object: bool) {
+        self.separated().push(if is_object { '{' } else { '[' });
+    }
+
+    fn close(&mut self, (): (), is_object: bool, _: usize) {
+        self.0.push(if is_object { '}' } else { ']' });
+    }
+}
+
+/// Builds a tree. Children wait on stacks, so that each parent is allocated with its exact size.
+#[derive(Default)]
+struct Tree {
+    values: Vec<Json>,
+    keys: Vec<String>,
+    repeated_key: Option<String>,
+}
+
+impl Tree {
+    fn parse(text: &str, has_comments: bool) -> Result<(Json, Option<String>), JsonError> {
+        let mut tree = Self::default();
+        parser::parse(text, has_comments, &mut tree)?;
+        Ok((tree.values.pop().unwrap_or(Json::Null), tree.repeated_key))
+    }
+
+    fn merge_repeated_keys(&mut self, members: &mut Vec<(String, Json)>) {
+        let is_first = |at: usize| members[..at].iter().all(|it| it.0 != members[at].0);
+        if members.len() <= 16 && (1..members.len()).all(is_first) {
+            return;
+        }
+        let mut order: Vec<_> = (0..members.len()).collect();
+        order.sort_unstable_by_key(|at| (&members[*at].0, *at));
+        let mut is_kept = vec![true; members.len()];
+        for pair in order.windows(2).rev() {
+            let (earlier, later) = (pair[0], pair[1]);
+            if members[earlier].0 == members[later].0 {
+                members.swap(earlier, later);
+                is_kept[later] = false;
+                if self.repeated_key.is_none() && members[earlier].1 != members[later].1 {
+                    self.repeated_key = Some(std::mem::take(&mut members[later].0));
+                }
             }
         }
+        let mut is_kept = is_kept.into_iter();
+        members.retain(|_| is_kept.next() == Some(true));
+        members.shrink_to_fit();
     }
-    unique
+}
+
+impl Sink for Tree {
+    type Open = ();
+
+    fn literal(&mut self, value: Option<bool>) {
+        self.values.push(value.map_or(Json::Null, Json::Bool));
+    }
+
+    fn number(&mut self, text: &str, _: bool) -> bool {
+        self.values.push(Json::Number(text.to_owned()));
+        true
+    }
+
+    fn string(&mut self, text: &str, _: Option<usize>) {
+        self.values.push(Json::String(text.to_owned()));
+    }
+
+    fn key(&mut self, text: &str, _: Option<usize>) {
+        self.keys.push(text.to_owned());
+    }
+
+    fn open(&mut self, _: bool) {}
+
+    fn close(&mut self, (): (), is_object: bool, length: usize) {
+        let values = self.values.drain(self.values.len() - length..);
+        let parent = if is_object {
+            let keys = self.keys.drain(self.keys.len() - length..);
+            let mut members = keys.zip(values).collect();
+            self.merge_repeated_keys(&mut members);
+            Json::Object(members)
+        } else {
+            Json::Array(values.collect())
+        };
+        self.values.push(parent);
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn key_order_and_number_spelling_are_kept() {
-        let json = Json::parse(r#" {"b": 1.50, "a": [1E+3, "\u001f\u00e9"], "b": -0} "#).unwrap();
-        assert_eq!(json.to_string(), r#"{"b":-0,"a":[1E+3,"\u001Fé"]}"#);
-        assert_eq!(Json::parse(&json.pretty()), Ok(json));
-    }
-
-    #[test]
-    fn errors_name_the_position() {
-        let error = Json::parse("{\n \"a\": [1,]}").unwrap_err().to_string();
-        assert_eq!(error, "invalid JSON at line 2, column 10: expected a value");
-        assert!(Json::parse(&"[".repeat(1 << 20)).is_err());
-        assert!(Json::parse("/**/1").is_err() && Json::parse_with_comments("/**/1//").is_ok());
-    }
-
-    proptest! {
-        #[test]
-        fn the_parser_agrees_with_serde_json(
-            text in r#"([\[\]{},:"\\ é]|"a"|"a":|-|0|1|\.|e|null|true|\\u00e9){0,10}"#
-        ) {
-            let ours = Json::parse(&text).ok().map(|it| it.to_string());
-            let read = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
-            prop_assert_eq!(ours.as_deref().and_then(read), read(&text));
-            prop_assert!(ours.is_none() || text.contains('e') || read(&text).is_some());
-        }
-    }
-}
+mod tests;
