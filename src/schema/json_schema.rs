@@ -1,18 +1,20 @@
 //! JSON Schema, drafts 4, 6, 7, 2019-09 and 2020-12.
 //!
 //! A schema and its dependencies are parsed into one graph of subschemas, in which references are
-//! resolved and the drafts no longer differ. The compatibility check works on that graph, and the
-//! validator is built from it when the first record arrives.
+//! resolved and the drafts no longer differ. Validation and the compatibility check work on it.
 
 mod analysis;
 mod compare;
 mod documents;
 mod graph;
 mod keywords;
-mod lowering;
+mod memory;
 mod messages;
+mod meta_schemas;
 mod meter;
 mod pattern;
+mod pattern_set;
+mod record;
 mod row;
 #[cfg(test)]
 mod tests;
@@ -20,22 +22,27 @@ mod uri;
 mod validator;
 mod value;
 
-use std::sync::Arc;
+use std::sync::OnceLock;
 
 use crate::common::{
-    Budget, DECODED_BYTES_MAX, Dependency, Incompatibility, Input, InvalidSchema, PayloadError,
-    Policy, Strictness, TooComplex, excerpt,
+    Budget, Dependency, Incompatibility, Input, InvalidSchema, PayloadError, Policy, Strictness,
+    TooComplex, excerpt,
 };
-use crate::json::Json;
-use documents::Documents;
+use crate::json::{self, Json};
+use crate::options::{DecodeOptions, EncodeOptions};
+use crate::warnings::Warnings;
+use documents::{Documents, Overrides};
 use graph::Graph;
-use validator::Validator;
+use memory::Footprint;
+use row::Table;
 
 /// A parsed JSON Schema.
 pub(crate) struct JsonSchema {
     json: Json,
-    graph: Arc<Graph>,
-    validator: Validator,
+    graph: Graph,
+    footprint: Footprint,
+    new_feature: Option<&'static str>,
+    table: OnceLock<Table>,
 }
 
 impl JsonSchema {
@@ -55,13 +62,42 @@ impl JsonSchema {
             }
         }
 
-        let nodes = keywords::read(Documents::index(&json, &parsed)?, strictness)?;
-        let graph = Arc::new(analysis::analyze(nodes)?);
+        let read = |overrides| {
+            let documents = Documents::index(&json, &parsed, overrides)?;
+            let (nodes, new_feature) = keywords::read(documents, strictness)?;
+            Ok((analysis::analyze(nodes)?, new_feature))
+        };
+        let (graph, new_feature) =
+            read(Overrides::Outermost).or_else(|error| match strictness {
+                Strictness::Strict => Err(error),
+                // A stored schema stays usable even if its dynamic scopes exceed a limit.
+                Strictness::Lenient => read(Overrides::TopLevel),
+            })?;
+        let mut footprint = Footprint::of(&graph);
+        footprint.bytes += size_of::<Self>() + json.memory_bytes();
         Ok(Self {
             json,
-            validator: Validator::new(Arc::clone(&graph)),
             graph,
+            footprint,
+            new_feature,
+            table: OnceLock::new(),
         })
+    }
+
+    pub(crate) const fn new_feature(&self) -> Option<&'static str> {
+        self.new_feature
+    }
+
+    pub(crate) const fn memory_bytes(&self) -> usize {
+        self.footprint.bytes
+    }
+
+    pub(crate) fn validation_bytes(&self, payload: &[u8]) -> usize {
+        validator::memory_bytes(payload) + self.footprint.matching_bytes
+    }
+
+    pub(crate) fn decoding_bytes(&self, payload: &[u8]) -> usize {
+        json::unescaping_bytes(payload)
     }
 
     pub(crate) fn canonical(&self) -> String {
@@ -88,35 +124,46 @@ impl JsonSchema {
     }
 
     pub(crate) fn validate(&self, _message: &[i32], payload: &[u8]) -> Result<(), PayloadError> {
-        self.validator.validate(payload)
+        validator::validate(&self.graph, as_text(payload)?)
     }
 
     /// Checks only that the payload is JSON, so that people can look at invalid records.
-    pub(crate) fn decode(&self, _message: &[i32], payload: &[u8]) -> Result<String, PayloadError> {
-        if payload.len() > DECODED_BYTES_MAX {
-            return Err(PayloadError::new(format!(
-                "the record is larger than {DECODED_BYTES_MAX} bytes"
-            )));
+    pub(crate) fn decode_with(
+        &self,
+        _message: &[i32],
+        payload: &[u8],
+        options: DecodeOptions,
+        _warnings: &mut Warnings,
+    ) -> Result<String, PayloadError> {
+        if payload.len() > options.bytes_max {
+            return Err(PayloadError::too_large(options.bytes_max));
         }
-        let text = std::str::from_utf8(payload)
-            .map_err(|error| PayloadError::new(format!("invalid JSON: {error}")))?;
-        let json = Json::parse(text).map_err(|error| PayloadError::new(error.to_string()))?;
-        Ok(json.to_string())
+        json::compact(as_text(payload)?).map_err(|error| PayloadError::new(error.to_string()))
     }
 
-    pub(crate) fn encode(
+    pub(crate) fn encode_with(
         &self,
-        message: &[i32],
+        _message: &[i32],
         value: &Json,
-        input: Input,
+        options: &EncodeOptions,
+        warnings: &mut Warnings,
         out: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        let text = match input {
-            Input::Json => value.to_string(),
-            Input::Text => row::convert(&self.graph, value)?.to_string(),
-        };
-        self.validate(message, text.as_bytes())?;
+        let mut text = String::new();
+        match options.input {
+            Input::Json => value.write(&mut text, None),
+            Input::Text => {
+                let table = self.table.get_or_init(|| Table::new(&self.graph));
+                let converted = table.convert(&self.graph, value, &options.text, warnings)?;
+                converted.write(&mut text, None);
+            }
+        }
+        validator::validate(&self.graph, &text)?;
         out.extend_from_slice(text.as_bytes());
         Ok(())
     }
+}
+
+fn as_text(payload: &[u8]) -> Result<&str, PayloadError> {
+    str::from_utf8(payload).map_err(|error| PayloadError::new(format!("invalid JSON: {error}")))
 }

@@ -3,7 +3,8 @@
 
 use super::graph::{ANYTHING, Assertions, DOCUMENT, Graph, Node, NodeId};
 use super::value::Types;
-use crate::common::InvalidSchema;
+use crate::common::{DEPTH_MAX, InvalidSchema};
+use crate::text::TimeType;
 
 /// The maximum nesting of subschemas that apply to the same value. A subschema that is only a
 /// `$ref` does not count.
@@ -11,8 +12,11 @@ const IN_PLACE_DEPTH_MAX: usize = 32;
 /// The maximum weight of the subschemas that apply to one value, with references expanded.
 const EXPANSION_MAX: usize = 1_000_000;
 /// The maximum sum of the expansions of subschemas with `unevaluatedProperties` or
-/// `unevaluatedItems`, each of which the validator compiles separately.
+/// `unevaluatedItems`, each of which the validator walks again.
 const UNEVALUATED_EXPANSION_MAX: usize = 250_000;
+/// The maximum number of subschemas that are being applied at once, which bounds the stack. With
+/// a recursive schema, this can limit the depth of records to less than [`DEPTH_MAX`].
+const NESTING_MAX: usize = 400;
 /// Reading this many bytes of names and values counts as one step.
 const BYTES_PER_STEP: usize = 32;
 
@@ -23,9 +27,17 @@ pub(super) fn analyze(mut nodes: Vec<Node>) -> Result<Graph, InvalidSchema> {
     for id in &order {
         nodes[*id].possible_types = possible_types(&nodes, &nodes[*id]);
         nodes[*id].weight = weight(&nodes[*id]);
+        nodes[*id].discriminator = discriminator(&nodes, &nodes[*id]);
+        nodes[*id].time_type = time_type(&nodes, &nodes[*id]);
     }
     check_expansion(&nodes, &order)?;
-    Ok(Graph { nodes, root, order })
+    count_references(&mut nodes, root);
+    nodes.shrink_to_fit();
+    Ok(Graph {
+        record_depth_max: record_depth_max(&nodes, &order, root),
+        nodes,
+        root,
+    })
 }
 
 /// Sorts the nodes topologically, without recursion.
@@ -145,4 +157,54 @@ fn check_expansion(nodes: &[Node], order: &[NodeId]) -> Result<(), InvalidSchema
         }
     }
     Ok(())
+}
+
+fn discriminator(nodes: &[Node], node: &Node) -> Option<(String, NodeId)> {
+    let count = |id: NodeId| nodes[id].assertions.values.as_ref().map(|it| it.len());
+    let mut properties = node.properties.iter();
+    let found = properties.find(|it| count(*it.1) == Some(1) && it.0.len() <= BYTES_PER_STEP)?;
+    Some((found.0.clone(), *found.1))
+}
+
+fn time_type(nodes: &[Node], node: &Node) -> Option<TimeType> {
+    let branches = node.any_of.iter().chain(&node.one_of).map(|id| &nodes[*id]);
+    let strings = branches.filter(|it| it.possible_types.contains(Types::STRING));
+    let common = strings
+        .map(|it| it.time_type)
+        .reduce(|a, b| a.filter(|_| a == b));
+    let inherited = node.conjuncts().find_map(|id| nodes[id].time_type);
+    node.time_type.or(inherited).or(common.flatten())
+}
+
+fn count_references(nodes: &mut [Node], root: NodeId) {
+    let mut counts = vec![0_usize; nodes.len()];
+    for id in nodes.iter().flat_map(Node::children).chain([root]) {
+        counts[id] += 1;
+    }
+    for (node, count) in nodes.iter_mut().zip(counts) {
+        node.has_children = node.children().count() > 0;
+        // To find what is unevaluated, an enclosing subschema tries its branches again.
+        node.is_shared = count > 1 || node.has_unevaluated();
+    }
+}
+
+/// Returns the greatest depth of a record whose validation stays within [`NESTING_MAX`].
+fn record_depth_max(nodes: &[Node], order: &[NodeId], root: NodeId) -> usize {
+    let mut shallower = vec![0; nodes.len()];
+    for depth in 0..=DEPTH_MAX {
+        let mut nesting = vec![1; nodes.len()];
+        for &id in order.iter().filter(|id| nodes[**id].has_children) {
+            let in_place = nodes[id].in_place().map(|it| nesting[it]);
+            let nested = nodes[id].nested().map(|it| shallower[it]);
+            nesting[id] = 1 + in_place.chain(nested).max().unwrap_or(0);
+        }
+        if nesting[root] > NESTING_MAX {
+            return depth.saturating_sub(1);
+        }
+        if nesting == shallower {
+            break;
+        }
+        shallower = nesting;
+    }
+    DEPTH_MAX
 }

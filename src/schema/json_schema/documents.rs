@@ -1,9 +1,9 @@
-//! Finds the targets of references in a schema and its dependencies. Nothing else is consulted:
-//! no URI is fetched and no file is read.
+//! Finds the targets of references in a schema, its dependencies and the drafts' meta-schemas.
+//! No URI is fetched and no file is read.
 
 use std::collections::BTreeMap;
 
-use super::uri;
+use super::{meta_schemas, uri};
 use crate::common::{InvalidSchema, excerpt};
 use crate::json::Json;
 
@@ -11,6 +11,21 @@ use crate::json::Json;
 const URI_BYTES_MAX: usize = 2048;
 /// The maximum number of documents and of subschemas with a URI of their own.
 const RESOURCES_MAX: usize = 10_000;
+/// The maximum number of dynamic anchors that are examined to tell the dynamic scopes apart.
+const BINDINGS_MAX: usize = 200_000;
+
+/// Which resources override a dynamic anchor.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Overrides {
+    /// The outermost on the way to the reference, as the drafts specify.
+    #[default]
+    Outermost,
+    /// Only the top-level schema, so that no subschema is read twice.
+    TopLevel,
+}
+
+/// The resource that defines each dynamic anchor.
+type DynamicScope<'a> = BTreeMap<&'a str, usize>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Draft {
@@ -62,6 +77,14 @@ pub(super) struct Documents<'a> {
     by_address: BTreeMap<usize, usize>,
     /// The members of the objects that pointers pass through, because `Json::get` is linear.
     members: BTreeMap<usize, BTreeMap<&'a str, &'a Json>>,
+    overrides: Overrides,
+    /// The first is that of the top-level schema.
+    scopes: Vec<DynamicScope<'a>>,
+    scope_indexes: BTreeMap<DynamicScope<'a>, usize>,
+    /// The scope that results from entering a resource in a scope.
+    entered: BTreeMap<(usize, usize), usize>,
+    bindings: usize,
+    pub(super) has_meta_schema: bool,
 }
 
 /// Identifies a value within the documents.
@@ -73,8 +96,12 @@ impl<'a> Documents<'a> {
     pub(super) fn index(
         root: &'a Json,
         dependencies: &'a [(&'a str, Json)],
+        overrides: Overrides,
     ) -> Result<Self, InvalidSchema> {
-        let mut documents = Self::default();
+        let mut documents = Self {
+            overrides,
+            ..Self::default()
+        };
         documents.add_resource(root, "", Draft::V7, None)?;
         let (base, draft) = (
             documents.resources[0].uri.clone(),
@@ -100,6 +127,8 @@ impl<'a> Documents<'a> {
         for resource in 0..documents.resources.len() {
             documents.index_schema(documents.resources[resource].json, resource)?;
         }
+        let anchors = documents.resources[0].dynamic_anchors.keys();
+        documents.scopes.push(anchors.map(|it| (*it, 0)).collect());
         Ok(documents)
     }
 
@@ -136,7 +165,9 @@ impl<'a> Documents<'a> {
         if !address.is_empty() {
             let bases = [self.resources[resource].uri.as_str(), ""];
             let find = |base| self.by_uri.get(&uri::resolve(base, address));
-            resource = *bases.into_iter().find_map(find).ok_or_else(|| {
+            let registered = bases.into_iter().find_map(find).copied();
+            let found = registered.or_else(|| self.add_meta_schema(resource, address));
+            resource = found.ok_or_else(|| {
                 format!(
                     "{:?} is not among the schema's references. Remote schemas are never fetched: \
                      register it under a subject and add it as a reference with this name",
@@ -157,15 +188,51 @@ impl<'a> Documents<'a> {
     }
 
     /// Returns the target of a `$dynamicRef` or `$recursiveRef`, given its target as a `$ref`.
-    ///
-    /// Only the top-level schema overrides an anchor, so that a reference has one target.
-    pub(super) fn overridden(&self, target: Place<'a>, reference: &str) -> Place<'a> {
+    pub(super) fn overridden(&self, scope: usize, target: Place<'a>, reference: &str) -> Place<'a> {
         let name = uri::split_fragment(reference).1;
-        let anchor = |resource: usize| self.resources[resource].dynamic_anchors.get(name);
-        match (anchor(target.resource), anchor(0)) {
-            (Some(_), Some(json)) => Place { json, resource: 0 },
-            _ => target,
+        let anchor = |resource: usize| {
+            let json = self.resources[resource].dynamic_anchors.get(name)?;
+            Some(Place { json, resource })
+        };
+        let outermost = anchor(target.resource).and(self.scopes[scope].get(name));
+        outermost.and_then(|it| anchor(*it)).unwrap_or(target)
+    }
+
+    /// Returns the dynamic scope of a place that is reached from `outer`, or `None` at the limit.
+    pub(super) fn enter(&mut self, outer: usize, place: Place<'a>) -> Option<usize> {
+        let anchors = &self.resources[place.resource].dynamic_anchors;
+        if anchors.is_empty() || self.overrides == Overrides::TopLevel {
+            return Some(outer);
         }
+        if let Some(index) = self.entered.get(&(outer, place.resource)) {
+            return Some(*index);
+        }
+        let mut scope = self.scopes[outer].clone();
+        let names = scope.keys().chain(anchors.keys());
+        self.bindings += 10 + names.map(|it| 1 + it.len() / 64).sum::<usize>();
+        for name in anchors.keys() {
+            scope.entry(name).or_insert(place.resource);
+        }
+        let mut index = outer;
+        if scope.len() > self.scopes[outer].len() {
+            index = *self.scope_indexes.entry(scope).or_insert_with_key(|scope| {
+                self.scopes.push(scope.clone());
+                self.scopes.len() - 1
+            });
+        }
+        self.entered.insert((outer, place.resource), index);
+        (self.bindings <= BINDINGS_MAX).then_some(index)
+    }
+
+    fn add_meta_schema(&mut self, from: usize, reference: &str) -> Option<usize> {
+        let (uri, json) = meta_schemas::find(&uri::resolve(&self.resources[from].uri, reference))?;
+        if let Some(resource) = self.by_address.get(&address(json)) {
+            return Some(*resource);
+        }
+        let resource = self.add_resource(json, uri, Draft::V7, Some(uri)).ok()?;
+        self.index_schema(json, resource).ok()?;
+        self.has_meta_schema = true;
+        Some(resource)
     }
 
     fn resource_root(&self, resource: usize) -> Place<'a> {

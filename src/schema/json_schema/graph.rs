@@ -7,8 +7,10 @@ use std::sync::Arc;
 use serde_json::{Number, Value};
 
 use super::pattern::Pattern;
+use super::record::ValueSet;
 use super::value::Types;
 use crate::common::InvalidSchema;
+use crate::text::TimeType;
 
 /// The index of a [`Node`] in its [`Graph`].
 pub(super) type NodeId = usize;
@@ -27,8 +29,8 @@ pub(super) const BOUNDS: [&str; 4] = ["minimum", "exclusiveMinimum", "maximum", 
 pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
     pub(super) root: NodeId,
-    /// All nodes, each after those that it applies in place.
-    pub(super) order: Vec<NodeId>,
+    /// The greatest depth of a record whose validation fits the stack.
+    pub(super) record_depth_max: usize,
 }
 
 /// One subschema.
@@ -37,7 +39,11 @@ pub(super) struct Node {
     /// The place in the text, for messages.
     pub(super) location: String,
     pub(super) assertions: Assertions,
+    /// The assertions' values, in the form in which records are compared with them.
+    pub(super) allowed_values: Option<Box<ValueSet>>,
     pub(super) has_default: bool,
+    /// The `format` of a date or timestamp. It is not asserted, but tables are converted to it.
+    pub(super) time_type: Option<TimeType>,
 
     pub(super) reference: Option<NodeId>,
     pub(super) all_of: Vec<NodeId>,
@@ -66,6 +72,11 @@ pub(super) struct Node {
     pub(super) defaults: BTreeSet<String>,
     /// The steps that it takes to read this node's own keywords.
     pub(super) weight: usize,
+    /// A property with a constant value, which quickly rules out most branches of a union.
+    pub(super) discriminator: Option<(String, NodeId)>,
+    pub(super) has_children: bool,
+    /// Whether validation can apply it to the same value more than once.
+    pub(super) is_shared: bool,
 }
 
 /// The keywords that have no subschema.

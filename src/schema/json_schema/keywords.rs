@@ -8,22 +8,30 @@ use serde_json::{Number, Value};
 
 use super::documents::{Documents, Draft, Place, address};
 use super::graph::{ANYTHING, Assertions, BOUNDS, CountRange, NOTHING, Node, NodeId};
+use super::memory::node_bytes;
 use super::pattern::Pattern;
+use super::pattern_set::PatternSet;
+use super::record::ValueSet;
 use super::value::{self, Types};
 use crate::common::{InvalidSchema, Strictness, excerpt};
 use crate::json::Json;
+use crate::text::TimeType;
 
 /// The maximum number of subschemas, including those that are used from dependencies.
 const SUBSCHEMAS_MAX: usize = 50_000;
-/// The maximum estimated size of all regular expressions after compilation.
-const PATTERNS_BYTES_MAX: usize = 64 << 20;
+/// The maximum size of the subschemas that are read again for another dynamic scope.
+const COPIED_BYTES_MAX: usize = 32 << 20;
 /// A longer location loses its beginning.
 const LOCATION_BYTES_MAX: usize = 200;
 
 type Parsed<T> = Result<T, InvalidSchema>;
 
-/// Returns the nodes of the top-level schema and of all that it refers to.
-pub(super) fn read(documents: Documents<'_>, strictness: Strictness) -> Parsed<Vec<Node>> {
+/// Returns the nodes of the top-level schema and of all that it refers to, and a feature of
+/// theirs that earlier brokers cannot parse.
+pub(super) fn read(
+    documents: Documents<'_>,
+    strictness: Strictness,
+) -> Parsed<(Vec<Node>, Option<&'static str>)> {
     let root = documents.root();
     if !is_schema(root.json) {
         return Err(InvalidSchema(format!(
@@ -36,32 +44,46 @@ pub(super) fn read(documents: Documents<'_>, strictness: Strictness) -> Parsed<V
     let mut reader = Reader {
         documents,
         strictness,
-        ids: BTreeMap::from([(address(root.json), nodes.len())]),
-        queue: vec![(root, "#".to_owned())],
-        patterns: BTreeMap::new(),
-        pattern_bytes: 0,
+        ids: BTreeMap::from([((address(root.json), 0), nodes.len())]),
+        queue: vec![(root, 0, "#".to_owned())],
+        patterns: PatternSet::default(),
+        scope: 0,
         place: root,
         location: String::new(),
     };
 
     // A queue, because chains of references can be far longer than the stack allows.
-    while let Some((place, location)) = reader.queue.get_mut(nodes.len() - 2) {
-        (reader.place, reader.location) = (*place, std::mem::take(location));
-        nodes.push(reader.read_node()?);
+    let (mut seen, mut copied_bytes) = (BTreeSet::new(), 0);
+    while let Some((place, scope, location)) = reader.queue.get_mut(nodes.len() - 2) {
+        (reader.place, reader.scope, reader.location) = (*place, *scope, std::mem::take(location));
+        let node = reader.read_node()?;
+        if !seen.insert(address(reader.place.json)) {
+            copied_bytes += node_bytes(&node).max(reader.place.json.memory_bytes());
+        }
+        if copied_bytes > COPIED_BYTES_MAX {
+            return Err(too_many_scopes());
+        }
+        nodes.push(node);
     }
-    Ok(nodes)
+    let meta_schema = (reader.documents.has_meta_schema).then_some("a reference to a meta-schema");
+    Ok((nodes, meta_schema.or(reader.patterns.new_feature())))
+}
+
+fn too_many_scopes() -> InvalidSchema {
+    InvalidSchema("the dynamic anchors combine in too many ways; replace some with $ref".to_owned())
 }
 
 struct Reader<'a> {
     documents: Documents<'a>,
     strictness: Strictness,
-    ids: BTreeMap<usize, NodeId>,
+    /// A subschema has a node for each dynamic scope, so that each reference has one target.
+    ids: BTreeMap<(usize, usize), NodeId>,
     /// The subschemas in the order of their ids, after `true` and `false`.
-    queue: Vec<(Place<'a>, String)>,
-    patterns: BTreeMap<&'a str, Arc<Pattern>>,
-    pattern_bytes: usize,
+    queue: Vec<(Place<'a>, usize, String)>,
+    patterns: PatternSet<'a>,
     /// The subschema that is being read.
     place: Place<'a>,
+    scope: usize,
     location: String,
 }
 
@@ -71,6 +93,11 @@ impl<'a> Reader<'a> {
             location: self.location.clone(),
             has_default: self.get("default").is_some(),
             reference: self.reference("$ref")?,
+            time_type: match self.get("format").and_then(Json::as_str) {
+                Some("date") => Some(TimeType::Date),
+                Some("date-time") => Some(TimeType::Timestamp(9)),
+                _ => None,
+            },
             ..Node::default()
         };
         if *self.place.json == Json::Bool(false) {
@@ -92,6 +119,10 @@ impl<'a> Reader<'a> {
             self.read_object(&mut node)?;
             self.read_dependencies(&mut node)?;
             self.read_array(&mut node)?;
+        }
+        if let Some(values) = &node.assertions.values {
+            let set = ValueSet::new(&Vec::from_iter(values.keys().map(String::as_str)));
+            node.allowed_values = Some(set.map_err(|it| self.invalid("enum", &it.reason))?.into());
         }
         Ok(node)
     }
@@ -295,23 +326,8 @@ impl<'a> Reader<'a> {
     }
 
     fn pattern(&mut self, keyword: &str, source: &'a str) -> Parsed<Arc<Pattern>> {
-        if let Some(pattern) = self.patterns.get(source) {
-            return Ok(Arc::clone(pattern));
-        }
-        let pattern = Arc::new(Pattern::new(source));
-        self.pattern_bytes += pattern.compiled_bytes();
-        if self.pattern_bytes > PATTERNS_BYTES_MAX {
-            let reason = format!(
-                "the schema's regular expressions need more than {PATTERNS_BYTES_MAX} bytes"
-            );
-            return Err(self.invalid(keyword, &reason));
-        }
-        if self.is_strict() && !pattern.is_valid() {
-            let reason = format!("{:?} is not a regular expression", excerpt(source));
-            return Err(self.invalid(keyword, &reason));
-        }
-        self.patterns.insert(source, Arc::clone(&pattern));
-        Ok(pattern)
+        let pattern = self.patterns.get(source, self.is_strict());
+        pattern.map_err(|reason| self.invalid(keyword, &reason))
     }
 
     fn reference(&mut self, keyword: &str) -> Parsed<Option<NodeId>> {
@@ -321,7 +337,7 @@ impl<'a> Reader<'a> {
         let target = self.documents.resolve(self.place, reference);
         let mut target = target.map_err(|reason| self.invalid(keyword, &reason))?;
         if keyword != "$ref" {
-            target = self.documents.overridden(target, reference);
+            target = self.documents.overridden(self.scope, target, reference);
         }
         if !is_schema(target.json) {
             let reason = format!("the target of {:?} is not a schema", excerpt(reference));
@@ -377,7 +393,11 @@ impl<'a> Reader<'a> {
         if let Json::Bool(value) = place.json {
             return Ok(if *value { ANYTHING } else { NOTHING });
         }
-        if let Some(id) = self.ids.get(&address(place.json)) {
+        let scope = self
+            .documents
+            .enter(self.scope, place)
+            .ok_or_else(too_many_scopes)?;
+        if let Some(id) = self.ids.get(&(address(place.json), scope)) {
             return Ok(*id);
         }
         if self.queue.len() == SUBSCHEMAS_MAX {
@@ -391,8 +411,8 @@ impl<'a> Reader<'a> {
             location = format!("...{}", &location[start..]);
         }
         let id = self.queue.len() + 2;
-        self.ids.insert(address(place.json), id);
-        self.queue.push((place, location));
+        self.ids.insert((address(place.json), scope), id);
+        self.queue.push((place, scope, location));
         Ok(id)
     }
 }

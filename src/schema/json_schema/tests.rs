@@ -1,8 +1,9 @@
-//! Tests through the methods of `JsonSchema`.
+//! Tests through the methods of `Schema`.
 
 mod compatibility;
 mod generated;
 mod limits;
+mod oracle;
 mod parsing;
 mod records;
 mod support;

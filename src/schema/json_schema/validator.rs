@@ -1,245 +1,318 @@
-//! Validates records with the `jsonschema` crate.
+//! Validates a record by walking the graph. Nothing is compiled, and all work is metered.
 
-use std::sync::{Arc, OnceLock};
-use std::thread;
+mod assertions;
+mod unevaluated;
 
-use jsonschema::{Keyword, ValidationError};
-use serde_json::Value;
+use super::graph::{ANYTHING, Graph, NOTHING, Node, NodeId};
+use super::messages::{self, Fault};
+use super::meter::{BYTES_PER_STEP, Halt, Meter};
+use super::pattern::Pattern;
+use super::record::{self, Instance, Record, Token, compare_names};
+use super::value::Types;
+use crate::common::PayloadError;
+use crate::json::values_max;
 
-use super::graph::{ANYTHING, Graph, Node, NodeId};
-use super::lowering::{CHECK, FAIL, Layout, PAY};
-use super::meter::{self, Cost, Halt};
-use super::{messages, pattern, value};
-use crate::common::{DEPTH_MAX, PayloadError, excerpt};
+/// A verdict that took this many steps is remembered. Without that, the branches of a recursive
+/// schema would take exponential time.
+const REMEMBERED_STEPS_MIN: usize = 64;
+/// There are this many slots for verdicts, and one more for every four values.
+const VERDICTS_MIN: usize = 1 << 10;
+/// For each value: its share of those slots, a place in the order of `uniqueItems`, and a bit for
+/// each `unevaluatedItems` or `unevaluatedProperties` that is being applied to its parent.
+const BYTES_PER_VALUE: usize = 4 + 4 + 4;
+/// The memory of an error with the longest path.
+const MESSAGE_BYTES: usize = 40 << 10;
 
-/// The maximum number of subschemas that are being applied at once, which bounds the stack. With
-/// a recursive schema, this can limit the depth of records to less than [`DEPTH_MAX`].
-const NESTING_MAX: usize = 400;
-/// The crate recurses along references when it compiles a schema and when it drops one, further
-/// than an ordinary stack allows. Both run on a thread with this much, mostly untouched, stack.
-const LARGE_STACK_BYTES: usize = 128 << 20;
-/// The validator of a schema with at most this many subschemas is dropped without a thread.
-const SMALL_SCHEMA_NODES_MAX: usize = 100;
-
-type Compiled<'a> = Result<Box<dyn for<'i> Keyword<'i>>, ValidationError<'a>>;
-
-/// A validator that is compiled when it is first used.
-pub(super) struct Validator {
-    graph: Arc<Graph>,
-    program: OnceLock<Result<Program, PayloadError>>,
+/// The validator holds the details, so that the recursion's frames stay small.
+#[derive(Clone, Copy)]
+enum Stop {
+    Mismatch,
+    Halt(Halt),
 }
 
-impl Validator {
-    pub(super) const fn new(graph: Arc<Graph>) -> Self {
-        Self {
-            graph,
-            program: OnceLock::new(),
-        }
-    }
-
-    pub(super) fn validate(&self, payload: &[u8]) -> Result<(), PayloadError> {
-        if self.program.get().is_none() {
-            on_large_stack(|| {
-                self.program.get_or_init(|| Program::compile(&self.graph));
-            });
-        }
-        match self.program.get() {
-            Some(Ok(program)) => program.validate(&self.graph, payload),
-            Some(Err(error)) => Err(error.clone()),
-            None => Err(PayloadError::new(
-                "the thread that compiles the schema failed",
-            )),
-        }
+impl From<Halt> for Stop {
+    fn from(halt: Halt) -> Self {
+        Self::Halt(halt)
     }
 }
 
-impl Drop for Validator {
-    fn drop(&mut self) {
-        if self.graph.nodes.len() > SMALL_SCHEMA_NODES_MAX && self.program.get().is_some() {
-            on_large_stack(|| drop(self.program.take()));
-            // Without a thread, a leak is better than a stack overflow.
-            std::mem::forget(self.program.take());
+type Checked<T = ()> = Result<T, Stop>;
+
+struct Validator<'a> {
+    graph: &'a Graph,
+    root: Instance<'a>,
+    meter: Meter,
+    /// The index of the last value that did not match, and the reason.
+    fault: (u32, Fault<'a>),
+    /// Whether a mismatch only selects a branch, and needs no reason.
+    is_trial: bool,
+    /// A hash table of subschemas and values, in which a new entry replaces an old one.
+    verdicts: Vec<(NodeId, u32, bool)>,
+}
+
+/// Returns an upper bound of the memory of [`validate`], apart from matching patterns.
+pub(super) fn memory_bytes(payload: &[u8]) -> usize {
+    let values = values_max(payload) * (record::BYTES_PER_VALUE + BYTES_PER_VALUE);
+    values
+        + Record::buffer_bytes(payload)
+        + 20 * VERDICTS_MIN
+        + MESSAGE_BYTES.min(8 * payload.len())
+}
+
+pub(super) fn validate(graph: &Graph, text: &str) -> Result<(), PayloadError> {
+    let record = Record::parse(text)?;
+    if record.depth > graph.record_depth_max {
+        return Err(PayloadError::new(format!(
+            "the record is nested more than {} levels deep",
+            graph.record_depth_max
+        )));
+    }
+    let root = record.at(0);
+    let mut validator = Validator {
+        graph,
+        root,
+        meter: Meter::for_record(text.len()),
+        fault: (0, Fault::Type(Types::NONE)),
+        is_trial: false,
+        verdicts: Vec::new(),
+    };
+    validator.apply(graph.root, root).map_err(|stop| {
+        let (index, fault) = validator.fault;
+        let error = match (stop, fault) {
+            (Stop::Mismatch, _) => messages::explain(fault, record.at(index)),
+            (Stop::Halt(halt), Fault::Undecided(it)) => {
+                messages::halted(halt, Some(it), text.len())
+            }
+            (Stop::Halt(halt), _) => return messages::halted(halt, None, text.len()),
+        };
+        messages::locate(error, root, index)
+    })
+}
+
+impl<'a> Validator<'a> {
+    fn require(&mut self, holds: bool, value: Instance<'a>, fault: Fault<'a>) -> Checked {
+        if !holds {
+            self.fault = (value.index, fault);
+            return Err(Stop::Mismatch);
+        }
+        Ok(())
+    }
+
+    fn is_valid(&mut self, id: NodeId, value: Instance<'a>) -> Checked<bool> {
+        let was_trial = std::mem::replace(&mut self.is_trial, true);
+        let result = self.apply(id, value);
+        self.is_trial = was_trial;
+        match result {
+            Err(Stop::Mismatch) => Ok(false),
+            other => other.map(|()| true),
         }
     }
-}
 
-/// Runs `work` and waits for it, unless no thread can be started.
-fn on_large_stack(work: impl FnOnce() + Send) {
-    thread::scope(|scope| {
-        let builder = thread::Builder::new().name("json-schema".to_owned());
-        let spawned = builder
-            .stack_size(LARGE_STACK_BYTES)
-            .spawn_scoped(scope, work);
-        // The callers see a failure in the work that is left undone.
-        let _ = spawned.map(thread::ScopedJoinHandle::join);
-    });
-}
-
-struct Program {
-    compiled: jsonschema::Validator,
-    depth_max: usize,
-}
-
-impl Program {
-    fn compile(graph: &Arc<Graph>) -> Result<Self, PayloadError> {
-        let layout = Layout::new(graph);
-        let schema = layout.write()?;
-        let costs = Cost::of_nodes(graph, &layout.is_reachable);
-        let shared = Arc::clone(graph);
-        let compiled = pattern::options(pattern::COMPILED_BYTES_MAX)
-            .with_keyword(PAY, move |_, id, _| custom(Pay(costs[node_id(id)])))
-            .with_keyword(CHECK, move |_, id, _| {
-                custom(Check(Arc::clone(&shared), node_id(id)))
+    fn matches(&mut self, pattern: &'a Pattern, string: Instance<'a>) -> Checked<bool> {
+        pattern
+            .matches(string.text(), &mut self.meter)
+            .map_err(|halt| {
+                self.fault = (string.index, Fault::Undecided(pattern));
+                halt.into()
             })
-            .with_keyword(FAIL, |_, message, _| {
-                custom(Fail(message.as_str().unwrap_or_default().to_owned()))
-            })
-            .build(&schema)
-            .map_err(|error| {
-                let reason = excerpt(&error.to_string());
-                PayloadError::new(format!("the schema cannot be compiled: {reason}"))
-            })?;
-        Ok(Self {
-            compiled,
-            depth_max: depth_max(graph),
-        })
     }
 
-    fn validate(&self, graph: &Graph, payload: &[u8]) -> Result<(), PayloadError> {
-        let record: Value = serde_json::from_slice(payload)
-            .map_err(|error| PayloadError::new(format!("invalid JSON: {error}")))?;
-        if value::depth(&record) > self.depth_max {
-            return Err(PayloadError::new(format!(
-                "the record is nested more than {} levels deep",
-                self.depth_max
-            )));
-        }
-
-        match meter::run(payload.len(), || self.compiled.is_valid(&record)) {
-            Ok(true) => return Ok(()),
-            Ok(false) => {}
-            Err(halt) => return Err(messages::halted(graph, halt, payload.len())),
-        }
-        match meter::run(payload.len(), || self.compiled.validate(&record).err()) {
-            Ok(Some(error)) => Err(messages::mismatch(&error, &record)),
-            _ => Err(PayloadError::new("the record does not match the schema")),
-        }
-    }
-}
-
-/// Returns the greatest depth of a record whose validation stays within [`NESTING_MAX`].
-fn depth_max(graph: &Graph) -> usize {
-    let mut shallower = vec![0; graph.nodes.len()];
-    for depth in 0..=DEPTH_MAX {
-        let mut nesting = vec![0; graph.nodes.len()];
-        for &id in &graph.order {
-            let in_place = graph[id].in_place().map(|it| nesting[it]);
-            let nested = graph[id].nested().map(|it| shallower[it]);
-            nesting[id] = 1 + in_place.chain(nested).max().unwrap_or(0);
-        }
-        if nesting[graph.root] > NESTING_MAX {
-            return depth.saturating_sub(1);
-        }
-        if nesting == shallower {
-            break;
-        }
-        shallower = nesting;
-    }
-    DEPTH_MAX
-}
-
-fn node_id(value: &Value) -> NodeId {
-    let id = value.as_u64().and_then(|id| NodeId::try_from(id).ok());
-    id.unwrap_or(ANYTHING)
-}
-
-fn custom<'a>(keyword: impl for<'i> Keyword<'i> + 'static) -> Compiled<'a> {
-    Ok(Box::new(keyword))
-}
-
-struct Pay(Cost);
-
-impl<'i> Keyword<'i> for Pay {
-    fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
-        match self.is_valid(value) {
-            true => Ok(()),
-            false => Err(ValidationError::custom("no steps are left")),
-        }
-    }
-
-    fn is_valid(&self, value: &'i Value) -> bool {
-        self.0.pay(value)
-    }
-}
-
-struct Fail(String);
-
-impl<'i> Keyword<'i> for Fail {
-    fn validate(&self, _: &'i Value) -> Result<(), ValidationError<'i>> {
-        Err(ValidationError::custom(&self.0))
-    }
-
-    fn is_valid(&self, _: &'i Value) -> bool {
-        false
-    }
-}
-
-struct Check(Arc<Graph>, NodeId);
-
-impl Check {
-    fn node(&self) -> &Node {
-        &self.0[self.1]
-    }
-}
-
-impl<'i> Keyword<'i> for Check {
-    fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
-        if self.is_valid(value) {
+    #[inline]
+    fn apply(&mut self, id: NodeId, value: Instance<'a>) -> Checked {
+        self.meter.spend(1)?;
+        if id == ANYTHING {
             return Ok(());
         }
-        let message = match (value, &self.node().assertions.pattern) {
-            (Value::String(_), Some(pattern)) => {
-                let (value, source) = (messages::describe(value), excerpt(&pattern.source));
-                format!("{value} does not match the pattern {source}")
-            }
-            (Value::Array(_), _) => "the items are not unique".to_owned(),
-            _ => format!("expected integer, found {}", messages::describe(value)),
-        };
-        Err(ValidationError::custom(message))
-    }
-
-    fn is_valid(&self, value: &'i Value) -> bool {
-        let assertions = &self.node().assertions;
-        match (value, &assertions.pattern) {
-            (Value::String(_), Some(pattern)) => pattern.matches(value).unwrap_or_else(|| {
-                meter::halt(Halt::Pattern(self.1));
-                false
-            }),
-            (Value::Array(items), _) if assertions.needs_unique_items => are_unique(items),
-            (Value::Number(number), _) if assertions.needs_integer_literal => {
-                // An integer beyond 64 bits is parsed as a float, however it was written.
-                !number.is_f64() || value::float(number).abs() >= 2_f64.powi(63)
-            }
-            _ => true,
+        let node = &self.graph[id];
+        self.check_assertions(node, value)?;
+        match node.has_children {
+            true => self.apply_or_recall(id, value),
+            false => Ok(()),
         }
     }
-}
 
-/// Sorts the items. The crate hashes them in a way that ignores how arrays are nested, so that a
-/// record can make its check quadratic.
-fn are_unique(items: &[Value]) -> bool {
-    let mut text = String::new();
-    let mut ranges = Vec::with_capacity(items.len());
-    for item in items {
-        let start = text.len();
-        value::write_identity(&mut text, item);
-        ranges.push(start..text.len());
+    fn apply_or_recall(&mut self, id: NodeId, value: Instance<'a>) -> Checked {
+        let node = &self.graph[id];
+        if !node.is_shared {
+            return self.apply_children(node, value);
+        }
+        let slots = VERDICTS_MIN + self.root.end() as usize / 4;
+        let slot = (id
+            .wrapping_mul(0x9E37_79B1)
+            .wrapping_add(value.index as usize))
+            % slots;
+        match self
+            .verdicts
+            .get(slot)
+            .filter(|it| (it.0, it.1) == (id, value.index))
+        {
+            Some((.., true)) => return Ok(()),
+            Some(_) if self.is_trial => return Err(Stop::Mismatch),
+            _ => {}
+        }
+        let steps = self.meter.0;
+        let result = self.apply_children(node, value);
+        if steps - self.meter.0 >= REMEMBERED_STEPS_MIN {
+            self.verdicts.resize(slots, (ANYTHING, 0, true));
+            self.verdicts[slot] = (id, value.index, result.is_ok());
+        }
+        result
     }
-    let comparisons = items.len() * items.len().max(1).ilog2() as usize;
-    if !meter::spend(text.len() + comparisons) {
-        return false;
+
+    fn apply_children(&mut self, node: &'a Node, value: Instance<'a>) -> Checked {
+        match value.token() {
+            Token::Object { .. } => self.apply_to_members(node, value)?,
+            Token::Array { .. } => self.apply_to_items(node, value)?,
+            _ => {}
+        }
+        for id in node.conjuncts() {
+            self.apply(id, value)?;
+        }
+        if !node.any_of.is_empty() {
+            self.apply_union(&node.any_of, false, value)?;
+        }
+        if !node.one_of.is_empty() {
+            self.apply_union(&node.one_of, true, value)?;
+        }
+        if let Some(id) = node.not {
+            let is_valid = self.is_valid(id, value)?;
+            self.require(!is_valid, value, Fault::Not)?;
+        }
+        if let Some([condition, then, otherwise]) = node.conditional {
+            let holds = self.is_valid(condition, value)?;
+            self.apply(if holds { then } else { otherwise }, value)?;
+        }
+        match node.has_unevaluated() {
+            true => self.apply_unevaluated(node, value),
+            false => Ok(()),
+        }
     }
-    let mut identities: Vec<_> = ranges.into_iter().map(|range| &text[range]).collect();
-    identities.sort_unstable();
-    identities.windows(2).all(|pair| pair[0] != pair[1])
+
+    fn apply_union(
+        &mut self,
+        branches: &[NodeId],
+        is_exclusive: bool,
+        value: Instance<'a>,
+    ) -> Checked {
+        let (graph, own_types) = (self.graph, value.types());
+        let types = |id: &NodeId| graph[*id].possible_types.widened();
+        let mut candidates = branches.iter().filter(|id| types(id).contains(own_types));
+        self.meter.spend(branches.len() / 2)?;
+
+        // The usual nullable field: the error comes from the one branch that has the value's type.
+        if graph.have_distinct_types(branches) {
+            return match candidates.next() {
+                Some(id) => self.apply(*id, value),
+                None => self.require(
+                    false,
+                    value,
+                    Fault::Type(branches.iter().map(types).collect::<Types>()),
+                ),
+            };
+        }
+        let mut count = 0;
+        for id in candidates {
+            if let Some((name, constant)) = &graph[*id].discriminator
+                && let Some(member) = value.get(name).filter(|it| it.child_count() == 0)
+                && !self.is_valid(*constant, member)?
+            {
+                continue;
+            }
+            count += usize::from(self.is_valid(*id, value)?);
+            if count > usize::from(is_exclusive) {
+                break;
+            }
+        }
+        self.require(
+            count == 1,
+            value,
+            Fault::Union(branches.len(), is_exclusive),
+        )
+    }
+
+    fn apply_to_members(&mut self, node: &'a Node, object: Instance<'a>) -> Checked {
+        // Both are sorted, so one pass pairs them. That is faster unless most properties are absent.
+        let is_dense = node.properties.len() <= 8 * object.members().len();
+        let mut properties = node.properties.iter();
+        let mut property = properties.next();
+        for (key, value) in object.members() {
+            let name = key.text();
+            self.meter.spend(1 + name.len() / BYTES_PER_STEP)?;
+            let mut declared = if is_dense {
+                None
+            } else {
+                node.properties.get(name)
+            };
+            while let (true, None, Some((other, id))) = (is_dense, declared, property) {
+                let order = compare_names(other, name);
+                if order.is_gt() {
+                    break;
+                }
+                (declared, property) = (order.is_eq().then_some(id), properties.next());
+            }
+            self.apply_to_member(node, declared.copied(), key, value)?;
+        }
+        for (name, id) in &node.dependent_schemas {
+            if self.has_key(object, name)? {
+                self.apply(*id, object)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_to_member(
+        &mut self,
+        node: &'a Node,
+        mut declared: Option<NodeId>,
+        key: Instance<'a>,
+        value: Instance<'a>,
+    ) -> Checked {
+        if let Some(id) = declared {
+            self.apply(id, value)?;
+        }
+        for (pattern, id) in &node.pattern_properties {
+            if self.matches(pattern, key)? {
+                declared = Some(*id);
+                self.apply(*id, value)?;
+            }
+        }
+        if let (None, Some(id)) = (declared, node.additional_properties) {
+            self.require(id != NOTHING, key, Fault::Undeclared)?;
+            self.apply(id, value)?;
+        }
+        if let Some(id) = node.property_names {
+            let is_valid = self.is_valid(id, key)?;
+            self.require(is_valid, key, Fault::Name)?;
+        }
+        Ok(())
+    }
+
+    fn has_key(&mut self, object: Instance<'a>, name: &str) -> Checked<bool> {
+        self.meter.spend(1 + name.len() / (2 * BYTES_PER_STEP))?;
+        Ok(object.get(name).is_some())
+    }
+
+    fn apply_to_items(&mut self, node: &'a Node, array: Instance<'a>) -> Checked {
+        for (index, item) in array.items().enumerate() {
+            match node.prefix_items.get(index).copied().or(node.items) {
+                Some(id) => self.apply(id, item)?,
+                None => break,
+            }
+        }
+        let Some(id) = node.contains else {
+            return Ok(());
+        };
+        let range = node.assertions.contains_count;
+        let (min, mut count) = (range.min.unwrap_or(1), 0);
+        for item in array.items() {
+            if count >= min && range.max.is_none() {
+                break;
+            }
+            count += u64::from(self.is_valid(id, item)?);
+        }
+        let keyword = range.min.map_or("contains", |_| "minContains");
+        self.require(count >= min, array, Fault::Violates(keyword))?;
+        let is_within = range.max.is_none_or(|max| count <= max);
+        self.require(is_within, array, Fault::Violates("maxContains"))
+    }
 }

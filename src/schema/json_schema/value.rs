@@ -40,11 +40,17 @@ impl Types {
         match value {
             Value::Null => Self::NULL,
             Value::Bool(_) => Self::BOOLEAN,
-            Value::Number(number) if float(number).fract() == 0.0 => Self::INTEGER,
-            Value::Number(_) => Self::FRACTION,
+            Value::Number(number) => Self::of_number(number),
             Value::String(_) => Self::STRING,
             Value::Array(_) => Self::ARRAY,
             Value::Object(_) => Self::OBJECT,
+        }
+    }
+
+    pub(super) fn of_number(number: &Number) -> Self {
+        match !number.is_f64() || float(number).fract() == 0.0 {
+            true => Self::INTEGER,
+            false => Self::FRACTION,
         }
     }
 
@@ -159,15 +165,6 @@ pub(super) fn write_identity(out: &mut String, value: &Value) {
     }
 }
 
-/// Returns the number of arrays and objects around the most deeply nested value.
-pub(super) fn depth(value: &Value) -> usize {
-    match value {
-        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
-        Value::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
-        _ => 0,
-    }
-}
-
 pub(super) fn float(number: &Number) -> f64 {
     number.as_f64().unwrap_or_default()
 }
@@ -181,9 +178,11 @@ pub(super) fn integer(number: &Number) -> Option<i128> {
 }
 
 pub(super) fn compare_numbers(a: &Number, b: &Number) -> Ordering {
-    match (integer(a), integer(b)) {
-        (Some(a), Some(b)) => a.cmp(&b),
-        _ => float(a).total_cmp(&float(b)),
+    match (float(a), float(b)) {
+        (a, b) if a != b => a.total_cmp(&b),
+        // Different integers can round to the same float.
+        (a, _) if a.abs() < 1e15 => Ordering::Equal,
+        _ => integer(a).cmp(&integer(b)),
     }
 }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::state::{Comparison, Goal, Mode, Outcome};
 use crate::common::excerpt;
 use crate::json_schema::graph::{ANYTHING, Graph, NOTHING, Node, NodeId, Scope};
-use crate::json_schema::pattern::{Pattern, matching_steps};
+use crate::json_schema::meter::Meter;
+use crate::json_schema::pattern::Pattern;
 use crate::json_schema::value::Types;
 
 /// Compiling this many bytes of a regular expression counts as one step.
@@ -81,10 +82,13 @@ impl<'a> Comparison<'a> {
     /// Returns `None` if the expression cannot be evaluated.
     fn matches(&mut self, pattern: &Pattern, name: &str) -> Outcome<Option<bool>> {
         if (self.paid_patterns).insert(std::ptr::from_ref(pattern).addr()) {
-            self.spend(pattern.compiled_bytes() / COMPILED_BYTES_PER_STEP)?;
+            self.spend(pattern.memory_bytes / COMPILED_BYTES_PER_STEP)?;
         }
-        self.spend(2 + matching_steps(pattern.states(), name.len()))?;
-        Ok(pattern.matches(&name.into()))
+        let mut meter = Meter::for_record(name.len());
+        let steps = meter.0;
+        let matches = pattern.matches(name, &mut meter);
+        self.spend(2 + steps - meter.0)?;
+        Ok(matches.ok())
     }
 
     /// Returns whether a subschema has a schema for the property, or `if_unknown`.

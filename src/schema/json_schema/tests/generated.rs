@@ -2,9 +2,9 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use super::support::{DRAFT_2020, compare};
+use crate::Schema;
 use crate::common::{Input, Policy, Strictness};
 use crate::json::Json;
-use crate::json_schema::JsonSchema;
 
 const KEYWORDS: &str = "$ref $id $anchor $dynamicRef $defs type enum const allOf anyOf oneOf not if \
     then else properties patternProperties additionalProperties unevaluatedProperties required \
@@ -40,24 +40,20 @@ fn mutated(text: &'static str) -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-fn exercise(schema: &JsonSchema, strictness: Strictness, record: &[u8]) {
-    let canonical = JsonSchema::parse(&schema.canonical(), &[], strictness).unwrap();
+fn exercise(schema: &Schema, strictness: Strictness, record: &[u8]) {
+    let canonical = Schema::parse("JSON", &schema.canonical(), &[], strictness).unwrap();
     assert_eq!(canonical.canonical(), schema.canonical());
-    let normalized = JsonSchema::parse(&schema.normalized(), &[], strictness).unwrap();
+    let normalized = Schema::parse("JSON", &schema.normalized(), &[], strictness).unwrap();
     assert_eq!(normalized.canonical(), schema.normalized());
     assert_eq!(compare(&normalized, schema, Policy::Strict), Ok(Vec::new()));
 
     let verdict = schema.validate(&[], record);
-    assert!(
-        !format!("{verdict:?}").contains("cannot be compiled"),
-        "{verdict:?}"
-    );
     let Ok(line) = schema.decode(&[], record) else {
         return assert!(verdict.is_err());
     };
     let (value, mut out) = (Json::parse(&line).unwrap(), Vec::new());
     let encoded = schema.encode(&[], &value, Input::Json, &mut out);
-    assert!(verdict.is_err() || (encoded.is_ok() && out == line.as_bytes()));
+    assert!(verdict.is_err() || (encoded.is_ok() && out == value.to_string().as_bytes()));
     let _ = schema.encode(&[], &value, Input::Text, &mut out);
 }
 
@@ -72,7 +68,7 @@ proptest! {
     ) {
         let parse = |text| {
             let text = format!(r#"{{"$schema":"{DRAFT_2020}","$defs":{{"a":{{}}}},"allOf":[{text}]}}"#);
-            JsonSchema::parse(&text, &[], Strictness::Lenient)
+            Schema::parse("JSON", &text, &[], Strictness::Lenient)
         };
         if let (Ok(old), Ok(new)) = (parse(old), parse(new)) {
             exercise(&old, Strictness::Lenient, record.as_bytes());
@@ -86,7 +82,7 @@ proptest! {
         record in prop_oneof![mutated(r#"{"a":[{"é":1.0},{"a":null}]}"#), any::<Vec<u8>>()],
     ) {
         let text = String::from_utf8_lossy(&schema);
-        if let Ok(schema) = JsonSchema::parse(&text, &[], Strictness::Strict) {
+        if let Ok(schema) = Schema::parse("JSON", &text, &[], Strictness::Strict) {
             exercise(&schema, Strictness::Strict, &record);
         }
     }

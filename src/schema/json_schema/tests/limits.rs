@@ -49,7 +49,7 @@ fn schemas_that_expand_too_far_are_rejected() {
     assert!(rejection(&deep).contains("levels deep"));
     let unevaluated = |next| json!({"anyOf": [next, next], "unevaluatedItems": false});
     assert!(rejection(&chain(16, unevaluated, json!({}))).contains("unevaluatedItems"));
-    let patterns: Vec<_> = (0..9)
+    let patterns: Vec<_> = (0..200)
         .map(|it| json!({"pattern": format!("{it}.{{9999}}")}))
         .collect();
     assert!(rejection(&json!({"allOf": patterns})).contains("regular expressions need"));
@@ -71,9 +71,8 @@ fn long_chains_of_references_need_little_stack() {
 }
 
 #[test]
-fn a_validator_with_a_long_chain_of_definitions_is_dropped_safely() {
+fn a_long_chain_of_definitions_needs_no_large_stack() {
     on_stack(128 << 10, || {
-        // Listing the last link first makes each compiled definition own the next.
         let schema = |length: usize| {
             let mut schema = chain(length, |next| json!({"items": next}), json!({}));
             let reference = |index| json!({"$ref": format!("#/$defs/{index}")});
@@ -81,8 +80,7 @@ fn a_validator_with_a_long_chain_of_definitions_is_dropped_safely() {
             schema.as_object_mut().unwrap().remove("$ref");
             parse(&schema)
         };
-        assert_eq!(check(&schema(400), &json!([[1]])), "");
-        assert!(check(&schema(2100), &json!([])).contains("too large to validate"));
+        assert_eq!(check(&schema(2100), &json!([[1]])), "");
     });
 }
 
@@ -159,13 +157,47 @@ fn the_work_for_a_record_is_limited_by_its_size() {
 }
 
 #[test]
-fn regular_expressions_never_backtrack() {
-    let text = json!(format!("{}!", "a".repeat(5000)));
+fn a_pattern_that_reaches_a_limit_is_not_a_mismatch() {
+    let text = json!(format!("{}!", "a".repeat(20_000)));
     assert!(check(&parse(&json!({"pattern": "^(a+)+$"})), &text).contains("does not match"));
-    let backreference = parse(&json!({"not": {"pattern": r"^(a+)+\1$"}}));
-    assert!(check(&backreference, &text).contains("expression at #/not of the schema"));
-    let keys = parse(&json!({"patternProperties": {"a(?!b)": false}}));
-    assert!(check(&keys, &json!({"a": 1})).contains("cannot be validated"));
+    for (pattern, expected) in [
+        (r"^(a+)+\1$", "simplify the pattern"),
+        (r"(?=.*b)", "simplify the pattern"),
+        (r"^(a|b)*\1$", "backtracks too far"),
+        (r"\p{Alnum}", "unknown Unicode property"),
+        (
+            &format!("{}{}", "(".repeat(99), ")".repeat(99)),
+            "nested too deeply",
+        ),
+    ] {
+        let error = check(&parse(&json!({"not": {"pattern": pattern}})), &text);
+        assert!(error.contains(expected), "{pattern}: {error}");
+    }
+}
+
+#[test]
+fn the_branches_of_a_recursive_schema_share_their_verdicts() {
+    let branch = |kind| json!({"properties": {"a": {"$ref": "#"}, "kind": {"const": kind}}});
+    let schema = parse(&json!({"oneOf": [branch(1), branch(2), branch(3)]}));
+    let record = nest(
+        60,
+        json!({"kind": 1}),
+        |inner| json!({"a": inner, "kind": 3}),
+    );
+    assert_eq!(check(&schema, &record), "");
+}
+
+#[test]
+fn patterns_and_dense_records_need_little_memory() {
+    let name = |min| json!({"pattern": format!(r"^\p{{L}}[\p{{L}} .'-]{{{min},120}}$")});
+    let schema = parse(&json!({"allOf": Vec::from_iter((0..5).map(name))}));
+    assert_eq!(check(&schema, &json!("Zoë Lee")), "");
+    assert!((100 << 10..1 << 20).contains(&schema.memory_bytes()));
+
+    let densest = format!("[{}0]", "0,".repeat(1 << 19)).into_bytes();
+    assert!((8 << 20..24 << 20).contains(&schema.validation_bytes(&densest)));
+    assert_eq!(schema.decoding_bytes(&densest), 0);
+    assert!(schema.validation_bytes(&vec![b' '; 1 << 20]) < 128 << 10);
 }
 
 #[test]

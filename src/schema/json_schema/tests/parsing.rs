@@ -1,14 +1,14 @@
 use serde_json::json;
 
 use super::support::{DRAFT_4, DRAFT_2019, DRAFT_2020, check, parse, parse_with, rejection};
+use crate::Schema;
 use crate::common::Strictness;
-use crate::json_schema::JsonSchema;
 
 #[test]
 fn the_canonical_text_keeps_order_and_spelling_and_normalizing_sorts() {
     fn is_shareable(_: &(impl Send + Sync)) {}
     let text = r#"{ "title": "Price", "maximum": 1.50 }"#;
-    let schema = JsonSchema::parse(text, &[], Strictness::Strict).unwrap();
+    let schema = Schema::parse("JSON", text, &[], Strictness::Strict).unwrap();
     assert_eq!(schema.canonical(), r#"{"title":"Price","maximum":1.50}"#);
     assert_eq!(schema.normalized(), r#"{"maximum":1.50,"title":"Price"}"#);
     assert_eq!(schema.record_name(&[]).as_deref(), Some("Price"));
@@ -53,7 +53,7 @@ fn malformed_keywords_are_rejected_in_new_schemas_and_tolerated_in_stored_ones()
             "{}",
             rejection(&schema)
         );
-        assert!(JsonSchema::parse(&schema.to_string(), &[], Strictness::Lenient).is_ok());
+        assert!(Schema::parse("JSON", &schema.to_string(), &[], Strictness::Lenient).is_ok());
     }
     assert!(rejection(&json!("string")).contains("an object or a boolean"));
 }
@@ -159,4 +159,66 @@ fn the_top_level_schema_overrides_a_dynamic_anchor() {
         check(&schema, &json!([[1, 2]])),
         "field [0]: the array has more than 1 items"
     );
+}
+
+#[test]
+fn each_use_of_a_generic_schema_has_its_own_dynamic_anchor() {
+    let page =
+        json!({"items": {"$dynamicRef": "#entry"}, "$defs": {"a": {"$dynamicAnchor": "entry"}}});
+    let of = |kind| {
+        let entry = json!({"$dynamicAnchor": "entry", "type": kind});
+        json!({"$id": kind, "$ref": "page", "$defs": {"a": entry}})
+    };
+    let schema = json!({"$schema": DRAFT_2020, "prefixItems": [of("integer"), of("string")]});
+    let schema = parse_with(&schema, &[("page", page)]).unwrap();
+    assert_eq!(check(&schema, &json!([[1], ["a"]])), "");
+    assert!(check(&schema, &json!([["a"], []])).contains("[0][0]: expected integer"));
+    assert!(check(&schema, &json!([[], [1]])).contains("[1][0]: expected string"));
+}
+
+#[test]
+fn only_a_new_schema_is_refused_for_its_number_of_dynamic_scopes() {
+    let resource =
+        |it| json!({"$id": format!("r{it}"), "$dynamicAnchor": format!("a{it}"), "$ref": "all"});
+    let resources = Vec::from_iter((0..30).map(resource));
+    let schema = json!({"$schema": DRAFT_2020, "$id": "all", "prefixItems": resources});
+    assert!(rejection(&schema).contains("dynamic anchors"));
+    assert!(Schema::parse("JSON", &schema.to_string(), &[], Strictness::Lenient).is_ok());
+}
+
+#[test]
+fn meta_schemas_are_built_in_unless_they_are_registered() {
+    for uri in [
+        DRAFT_4,
+        "https://json-schema.org/draft-07/schema",
+        DRAFT_2019,
+        DRAFT_2020,
+    ] {
+        let reference = json!({"$ref": uri});
+        let schema = parse(&reference);
+        assert_eq!(check(&schema, &json!({"not": {"type": "null"}})), "");
+        assert!(check(&schema, &json!({"not": {"type": 5}})).starts_with("field not.type"));
+        assert!(schema.new_feature().is_some());
+
+        let registered = parse_with(&reference, &[(uri, json!({}))]).unwrap();
+        assert_eq!(check(&registered, &json!({"type": 5})), "");
+        assert_eq!(registered.new_feature(), None);
+    }
+}
+
+#[test]
+fn patterns_that_earlier_brokers_refuse_are_a_new_feature() {
+    for (pattern, count, is_new) in [
+        (r"[\w-.]", 1, true),
+        ("{a}", 1, true),
+        ("](?!a)", 1, true),
+        (r"\p{L}{200}", 7, true),
+        (r"\p{L}{200}", 6, false),
+        (r"(?i)[\w-]\_\z", 1, false),
+        (r"(a)(?!\1)", 1, false),
+    ] {
+        let all = (0..count).map(|it| json!({"pattern": format!("{it}{pattern}")}));
+        let schema = parse(&json!({"allOf": Vec::from_iter(all)}));
+        assert_eq!(schema.new_feature().is_some(), is_new, "{pattern}");
+    }
 }

@@ -3,9 +3,9 @@ use serde_json::json;
 use super::support::{DRAFT_2020, check, parse};
 use crate::common::Input;
 use crate::json::Json;
-use crate::json_schema::JsonSchema;
+use crate::{DecodeOptions, EncodeOptions, Schema, Warnings};
 
-fn order() -> JsonSchema {
+fn order() -> Schema {
     parse(&json!({
         "type": "object",
         "required": ["id"],
@@ -28,7 +28,7 @@ fn order() -> JsonSchema {
     }))
 }
 
-fn encode(schema: &JsonSchema, text: &str, input: Input) -> String {
+fn encode(schema: &Schema, text: &str, input: Input) -> String {
     let mut out = b">".to_vec();
     match schema.encode(&[], &Json::parse(text).unwrap(), input, &mut out) {
         Ok(()) => String::from_utf8(out).unwrap(),
@@ -134,7 +134,7 @@ fn cells_are_converted_to_the_types_of_their_fields() {
         ),
         (
             r#"{"id":"seven"}"#,
-            r#"field id: expected integer, found "seven""#,
+            r#"field id: expected integer, but found "seven""#,
         ),
         (r#"{"id":""}"#, "field id: the required field is missing"),
         (
@@ -149,4 +149,126 @@ fn cells_are_converted_to_the_types_of_their_fields() {
         encode(&union, r#"{"a":"1","b":"2"}"#, Input::Text),
         r#">{"a":1,"b":"2"}"#
     );
+}
+
+#[test]
+fn decoding_keeps_repeated_keys_and_obeys_its_limit() {
+    let (schema, text) = (order(), r#"{"id":"a","\u0069d":1}"#);
+    assert_eq!(schema.validate(&[], text.as_bytes()), Ok(()));
+    assert_eq!(
+        schema.decode(&[], text.as_bytes()).unwrap(),
+        r#"{"id":"a","id":1}"#
+    );
+    let options = DecodeOptions {
+        bytes_max: 9,
+        ..DecodeOptions::default()
+    };
+    let decoded = schema.decode_with(&[], text.as_bytes(), options, &mut Warnings::default());
+    assert!(decoded.unwrap_err().is_too_large());
+}
+
+/// Returns the record with its warnings, or the error.
+fn convert(schema: &serde_json::Value, value: &serde_json::Value, is_german: bool) -> String {
+    let mut options = EncodeOptions::from(Input::Text);
+    if is_german {
+        options.text.has_decimal_comma = true;
+        options.text.date_format = "%d.%m.%Y".parse().ok();
+        options.text.null_markers = vec!["NULL".to_owned()];
+    }
+    let value = Json::parse(&value.to_string()).unwrap();
+    let (mut warnings, mut out) = (Warnings::default(), Vec::new());
+    match parse(schema).encode_with(&[], &value, &options, &mut warnings, &mut out) {
+        Ok(()) => (warnings.iter()).fold(String::from_utf8(out).unwrap(), |all, it| {
+            format!("{all} ! {it}")
+        }),
+        Err(error) => format!("! {error}"),
+    }
+}
+
+#[test]
+fn keys_and_columns_follow_the_shared_rules_for_cells() {
+    for (kind, cell, is_german, stored, remark) in [
+        ("integer", "12.0", false, "12.0", ""),
+        ("integer", "12.000", false, "12.000", "thousands"),
+        ("integer", "12.000", true, "12000", ""),
+        ("integer", "4.00638E+12", false, "4.00638E+12", "exponent"),
+        ("number", "1.234,50", true, "1234.50", ""),
+        ("number", "12,5", false, "", "decimal comma"),
+        ("boolean", "t", false, "true", ""),
+        ("string", "NULL", true, "null", ""),
+        ("string", "NULL", false, r#""NULL""#, "null marker"),
+        (
+            "string",
+            "31.01.2024",
+            true,
+            r#""31.01.2024""#,
+            "format date",
+        ),
+        ("date", "31.01.2024", true, r#""2024-01-31""#, ""),
+        ("date", "31.02.2024", true, "", "calendar"),
+        ("date", "45322", false, r#""45322""#, "date format"),
+        (
+            "date-time",
+            "31.01.2024 13:45+01",
+            true,
+            r#""2024-01-31T12:45:00Z""#,
+            "",
+        ),
+        (
+            "date-time",
+            "2024-01-31T13:45:00+01:00",
+            true,
+            r#""2024-01-31T13:45:00+01:00""#,
+            "",
+        ),
+        ("array", "['a']", false, "", "single quotes"),
+        (
+            "object",
+            r#"{"b":1,"b":2}"#,
+            false,
+            r#"{"b":2}"#,
+            "repeated",
+        ),
+    ] {
+        let base = if kind.starts_with("date") {
+            "string"
+        } else {
+            kind
+        };
+        let field = json!({"oneOf": [{"type": "null"}, {"type": base, "format": kind}]});
+        let key = convert(&field, &json!(cell), is_german);
+        let (record, said) = key.split_once('!').unwrap_or((&key, ""));
+        assert_eq!(
+            (record.trim(), said.is_empty()),
+            (stored, remark.is_empty()),
+            "{key}"
+        );
+        assert!(said.contains(remark), "{key}");
+
+        let row = convert(
+            &json!({"properties": {"a": field}}),
+            &json!({"a": cell}),
+            is_german,
+        );
+        assert!(
+            row.contains(stored) && (said.is_empty() || row.ends_with(&format!("field a:{said}"))),
+            "{row}"
+        );
+    }
+}
+
+#[test]
+fn a_column_is_renamed_only_if_the_row_would_be_invalid() {
+    for (keyword, value, expected) in [
+        ("required", json!(["order_id"]), r#"{"order_id":7}"#),
+        ("additionalProperties", json!(false), r#"{"order_id":7}"#),
+        (
+            "additionalProperties",
+            json!(true),
+            r#"{"Order ID":"7"} ! "#,
+        ),
+    ] {
+        let schema = json!({"properties": {"order_id": {"type": "integer"}}, keyword: value});
+        assert!(convert(&schema, &json!({"Order ID": "7"}), false).starts_with(expected));
+    }
 }

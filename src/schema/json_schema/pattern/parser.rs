@@ -1,0 +1,367 @@
+//! Parses ECMA-262's syntax as with the flag `u`, and by its Annex B where that flag forbids it.
+//!
+//! Registered schemas also rely on `(?i)`, `\A`, `\z`, `\pL`, `\x{...}` and repeated quantifiers.
+
+use std::collections::BTreeMap;
+
+use super::class::{Class, Scanner};
+use super::term::{Anchor, Expression, Lookaround, Repeat, Term};
+use crate::json_schema::meter::Defect;
+
+/// The maximum nesting of groups, which bounds the stack.
+const GROUP_DEPTH_MAX: usize = 50;
+/// The maximum number of quantifiers after one atom.
+const QUANTIFIERS_MAX: usize = 3;
+/// The memory of a term, with what it owns apart from ranges and other terms.
+const TERM_BYTES: usize = 96;
+
+type Parsed<T> = Result<T, Defect>;
+
+/// What is known about an expression, even one with a defect.
+pub(in crate::json_schema) struct Summary {
+    pub(super) tree_bytes: usize,
+    /// Whether neither the flag `u` nor the `regex` crate allows its syntax.
+    pub(in crate::json_schema) has_legacy_syntax: bool,
+    /// What brokers that compile it to an automaton over UTF-8 count against their limit.
+    pub(in crate::json_schema) utf8_bytes: usize,
+}
+
+pub(super) fn parse(source: &str, bytes_max: usize) -> (Parsed<Expression>, Summary) {
+    let mut parser = Parser::new(source, bytes_max, Groups::default());
+    let mut result = parser.expression();
+    // The meaning of `\1` and `\k` depends on the groups, including later ones.
+    if result.is_ok() && parser.needs_groups {
+        parser = Parser::new(source, bytes_max, parser.groups);
+        result = parser.expression();
+    }
+    let Expression {
+        lookarounds,
+        clauses,
+        ..
+    } = &parser.expression;
+    let is_irregular = parser.needs_groups || lookarounds.len() > clauses.len();
+    let summary = Summary {
+        tree_bytes: parser.scanner.bytes,
+        has_legacy_syntax: parser.scanner.has_annex_b || (parser.is_lax && is_irregular),
+        utf8_bytes: parser.utf8_bytes.saturating_add(16 << 10).min(10 << 20),
+    };
+    (result.map(|()| parser.expression), summary)
+}
+
+#[derive(Default)]
+struct Groups<'a> {
+    count: usize,
+    named: BTreeMap<&'a str, Vec<usize>>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Flags {
+    ignores_case: bool,
+    is_multiline: bool,
+    is_dot_all: bool,
+}
+
+struct Parser<'a> {
+    scanner: Scanner<'a>,
+    expression: Expression,
+    class_indexes: BTreeMap<Class, usize>,
+    flags: Flags,
+    /// The groups so far.
+    groups: Groups<'a>,
+    /// All groups, in the second pass.
+    all_groups: Groups<'a>,
+    needs_groups: bool,
+    /// Whether there was syntax that the `regex` crate allows, but not JavaScript's flag `u`.
+    is_lax: bool,
+    utf8_bytes: usize,
+}
+
+impl<'a> Parser<'a> {
+    fn new(rest: &'a str, bytes_max: usize, all_groups: Groups<'a>) -> Self {
+        Self {
+            scanner: Scanner {
+                rest,
+                bytes: 8 * TERM_BYTES,
+                bytes_max,
+                has_annex_b: false,
+            },
+            expression: Expression::default(),
+            class_indexes: BTreeMap::new(),
+            flags: Flags::default(),
+            groups: Groups::default(),
+            all_groups,
+            needs_groups: false,
+            is_lax: false,
+            utf8_bytes: 0,
+        }
+    }
+
+    fn expression(&mut self) -> Parsed<()> {
+        let mut body = self.choice(0)?;
+        if !self.scanner.rest.is_empty() {
+            return Err(Defect::Parentheses);
+        }
+        if !body.is_anchored() {
+            let skip = Repeat {
+                term: self.class(Class::dot(true)),
+                min: 0,
+                max: None,
+                is_greedy: false,
+                groups: 0..0,
+            };
+            body = Term::Sequence([Term::Repeat(skip.into()), body].into());
+        } else if let Term::Sequence(terms) = &mut body {
+            // Counting is faster than a state for each character of `^.{1,2000}$`.
+            if let [
+                Term::Anchor(Anchor::Start),
+                Term::Repeat(repeat),
+                Term::Anchor(Anchor::End),
+            ] = &mut **terms
+                && let (Term::Class(_), Some(max)) = (&repeat.term, repeat.max)
+            {
+                self.expression.length = Some(repeat.min..=max);
+                (repeat.min, repeat.max) = (0, None);
+            }
+            // Without its leading lookaheads, the body can become a table.
+            for term in terms {
+                match *term {
+                    Term::Lookaround(index) => self.expression.clauses.push(index),
+                    Term::Anchor(Anchor::Start) => {}
+                    _ => break,
+                }
+                *term = Term::Anchor(Anchor::Start);
+            }
+        }
+        self.expression
+            .clauses
+            .push(self.expression.lookarounds.len());
+        self.lookaround(body, false, false);
+        self.expression.group_count = self.groups.count;
+        Ok(())
+    }
+
+    fn choice(&mut self, depth: usize) -> Parsed<Term> {
+        let mut branches = Vec::new();
+        loop {
+            self.scanner.charge(TERM_BYTES)?;
+            self.utf8_bytes += if branches.is_empty() { 128 } else { 64 };
+            let mut terms = Vec::new();
+            while !matches!(self.scanner.rest.as_bytes(), [] | [b'|' | b')', ..]) {
+                terms.push(self.quantified(depth)?);
+            }
+            let sequence = Term::Sequence(terms.into());
+            let is_last = !self.scanner.accept("|");
+            if is_last && branches.is_empty() {
+                return Ok(sequence);
+            }
+            branches.push(sequence);
+            if is_last {
+                return Ok(Term::Choice(branches.into()));
+            }
+        }
+    }
+
+    fn quantified(&mut self, depth: usize) -> Parsed<Term> {
+        if self.quantifier().is_some() {
+            return Err(Defect::Quantifier);
+        }
+        let (first_group, bytes_before) = (self.groups.count, self.utf8_bytes);
+        let mut term = match self.scanner.accept("(") {
+            true => self.group(depth + 1)?,
+            false => self.atom()?,
+        };
+        for _ in 0..=QUANTIFIERS_MAX {
+            self.scanner.charge(TERM_BYTES)?;
+            let Some((min, max)) = self.quantifier() else {
+                return Ok(term);
+            };
+            if max.is_some_and(|max| max < min) {
+                return Err(Defect::Range);
+            }
+            let copied = (self.utf8_bytes - bytes_before).saturating_mul(max.unwrap_or(min).max(1));
+            self.utf8_bytes = bytes_before + copied.min(10 << 20) + 64;
+            self.scanner.has_annex_b |= matches!(term, Term::Lookaround(_));
+            self.is_lax |= matches!(term, Term::Anchor(_) | Term::Repeat(_));
+            let (is_greedy, groups) = (!self.scanner.accept("?"), first_group..self.groups.count);
+            term = Term::Repeat(Box::new(Repeat {
+                term,
+                min,
+                max,
+                is_greedy,
+                groups,
+            }));
+        }
+        Err(Defect::TooLarge)
+    }
+
+    fn quantifier(&mut self) -> Option<(usize, Option<usize>)> {
+        let symbols = [("*", 0, None), ("+", 1, None), ("?", 0, Some(1))];
+        if let Some((_, min, max)) = symbols.into_iter().find(|it| self.scanner.accept(it.0)) {
+            return Some((min, max));
+        }
+        let start = self.scanner.rest;
+        let counts = self
+            .scanner
+            .enclosed(['{', '}'], |it| matches!(it, '0'..='9' | ',' | ' '))?;
+        let count = |text: &str| {
+            let is_count = !text.is_empty() && !text.contains([',', ' ']);
+            is_count.then(|| text.parse().unwrap_or(usize::MAX))
+        };
+        let (min, max) = counts.split_once(',').unwrap_or((counts, counts));
+        match (count(min.trim()), count(max.trim())) {
+            (Some(min), limit) if limit.is_some() || max.is_empty() => Some((min, limit)),
+            _ => {
+                self.scanner.rest = start;
+                None
+            }
+        }
+    }
+
+    fn group(&mut self, depth: usize) -> Parsed<Term> {
+        if depth > GROUP_DEPTH_MAX {
+            return Err(Defect::TooLarge);
+        }
+        let (outer_flags, index) = (self.flags, self.groups.count);
+        let look = ["?=", "?!", "?<=", "?<!"]
+            .into_iter()
+            .find(|it| self.scanner.accept(it));
+        let mut captures = look.is_none();
+        if captures && self.scanner.accept("?") {
+            if let Some(name) = self.name() {
+                self.groups.named.entry(name).or_default().push(index);
+            } else {
+                captures = false;
+                if self.read_flags()? == b')' {
+                    self.is_lax = true;
+                    return Ok(Term::Sequence([].into()));
+                }
+            }
+        }
+        self.groups.count += usize::from(captures);
+        let term = self.choice(depth)?;
+        self.flags = outer_flags;
+        match look {
+            _ if !self.scanner.accept(")") => Err(Defect::Parentheses),
+            Some(kind) => Ok(self.lookaround(term, kind.contains('<'), kind.contains('!'))),
+            None if captures => Ok(Term::Group(index, term.into())),
+            None => Ok(term),
+        }
+    }
+
+    fn name(&mut self) -> Option<&'a str> {
+        let is_part = |it: char| it.is_alphanumeric() || !it.is_ascii() || r"_$.[]\{}".contains(it);
+        self.scanner.enclosed(['<', '>'], is_part)
+    }
+
+    /// Returns the byte that ends the flags.
+    fn read_flags(&mut self) -> Parsed<u8> {
+        let mut is_on = true;
+        for (index, byte) in self.scanner.rest.bytes().enumerate() {
+            match byte {
+                b'i' => self.flags.ignores_case = is_on,
+                b'm' => self.flags.is_multiline = is_on,
+                b's' => self.flags.is_dot_all = is_on,
+                b'u' => {}
+                b'-' if is_on => is_on = false,
+                b')' if index == 0 || self.flags.is_multiline => break,
+                b':' | b')' => {
+                    self.scanner.take(index + 1);
+                    return Ok(byte);
+                }
+                _ => break,
+            }
+        }
+        Err(Defect::Group)
+    }
+
+    fn atom(&mut self) -> Parsed<Term> {
+        let anchors = [
+            ("^", Anchor::Start),
+            ("$", Anchor::End),
+            (r"\A", Anchor::Start),
+            (r"\z", Anchor::End),
+            (r"\b", Anchor::Boundary),
+            (r"\B", Anchor::NoBoundary),
+        ];
+        let start = self.scanner.rest;
+        self.is_lax |= matches!(
+            start.as_bytes(),
+            [b']' | b'}', ..] | [b'\\', b'A' | b'z', ..]
+        );
+        let term = match anchors.into_iter().find(|it| self.scanner.accept(it.0)) {
+            Some(("^" | "$", anchor)) if self.flags.is_multiline => {
+                let within_line = self.class(Class::dot(false));
+                self.lookaround(within_line, anchor == Anchor::Start, true)
+            }
+            Some((_, anchor)) => Term::Anchor(anchor),
+            None if self.scanner.accept(".") => self.class(Class::dot(self.flags.is_dot_all)),
+            None => match self.backreference()? {
+                Some(groups) => Term::Backreference {
+                    groups,
+                    ignores_case: self.flags.ignores_case,
+                },
+                None => {
+                    self.scanner.has_annex_b |= start.starts_with('{');
+                    let class = self.scanner.class(self.flags.ignores_case)?;
+                    self.class(class)
+                }
+            },
+        };
+        self.utf8_bytes += utf8_bytes(&start[..start.len() - self.scanner.rest.len()]);
+        Ok(term)
+    }
+
+    fn backreference(&mut self) -> Parsed<Option<Box<[usize]>>> {
+        let [b'\\', rest @ ..] = self.scanner.rest.as_bytes() else {
+            return Ok(None);
+        };
+        self.needs_groups |= matches!(rest, [b'1'..=b'9' | b'k', ..]);
+        if !self.all_groups.named.is_empty() && self.scanner.accept(r"\k") {
+            let groups = self.name().and_then(|it| self.all_groups.named.get(it));
+            let groups = groups.ok_or(Defect::Group)?.as_slice();
+            self.scanner.charge(2 * size_of_val(groups))?;
+            return Ok(Some(groups.into()));
+        }
+        let end = 1 + rest.iter().take_while(|it| it.is_ascii_digit()).count();
+        match self.scanner.rest[1..end].parse::<usize>() {
+            Ok(number) if rest[0] != b'0' && number <= self.all_groups.count => {
+                self.scanner.take(end);
+                Ok(Some([number - 1].into()))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn class(&mut self, class: Class) -> Term {
+        let classes = &mut self.expression.classes;
+        Term::Class(
+            *self.class_indexes.entry(class).or_insert_with_key(|class| {
+                classes.push(class.clone());
+                classes.len() - 1
+            }),
+        )
+    }
+
+    fn lookaround(&mut self, term: Term, is_behind: bool, is_negated: bool) -> Term {
+        let lookarounds = &mut self.expression.lookarounds;
+        lookarounds.push(Lookaround {
+            term,
+            is_behind,
+            is_negated,
+        });
+        Term::Lookaround(lookarounds.len() - 1)
+    }
+}
+
+/// Returns an atom's part of [`Summary::utf8_bytes`].
+fn utf8_bytes(atom: &str) -> usize {
+    let count = |wanted: &[u8]| {
+        let pairs = atom.as_bytes().windows(2);
+        pairs
+            .filter(|it| it[0] == b'\\' && wanted.contains(&it[1]))
+            .count()
+    };
+    let is_wide = atom == "." || atom.starts_with("[^") || (atom.len() > 4 && !atom.is_ascii());
+    let wide = usize::from(is_wide) + count(b"sSDWux");
+    256 + 32 * atom.len() + (2 << 10) * wide + (64 << 10) * count(b"pP")
+}
