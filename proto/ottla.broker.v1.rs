@@ -1122,6 +1122,9 @@ pub struct QueueReply {
     /// Whether the member holds records (ACTION_RESERVE_MEMBER), or is still reserved.
     #[prost(bool, tag = "2")]
     pub is_member_busy: bool,
+    /// The time since a lock of the member expired, unless it has acknowledged records since.
+    #[prost(uint64, optional, tag = "3")]
+    pub since_expiry_ms: ::core::option::Option<u64>,
 }
 /// A share group's delivery state on one partition. An open or a reset sets only the error code.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -12,7 +12,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 use ottla_replica::Replica;
 use ottla_rpc::queue_calls::{
-    self, PARTITIONS_PER_CALL, QueueAction, QueueHandler, QueueResult, QueueStatus,
+    self, MemberActivity, PARTITIONS_PER_CALL, QueueAction, QueueHandler, QueueResult, QueueStatus,
 };
 use ottla_state::metadata::ClusterMetadata;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
@@ -165,7 +165,7 @@ impl QueueHandler for Queues {
         Box::pin(self.environment.append_here(partition, batch))
     }
 
-    fn reserve_member(&self, group: Text, member: Text, by: BrokerId) -> bool {
+    fn reserve_member(&self, group: Text, member: Text, by: BrokerId) -> MemberActivity {
         self.add_reservation(&group, &member, by)
     }
 

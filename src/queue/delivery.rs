@@ -58,9 +58,9 @@ pub(crate) struct Delivery {
     members: BTreeMap<MemberId, i64>,
     /// The members that only fetch for other holders, and so need no share of the records.
     relays: BTreeSet<MemberId>,
-    /// The members that have acknowledged nothing since a lock of theirs expired. A client whose
-    /// application hangs may still fetch.
-    silent: BTreeSet<MemberId>,
+    /// The members whose locks have expired since [`Delivery::take_expired_holders`].
+    expired_holders: BTreeSet<MemberId>,
+    last_acquisition: Moment,
     changes: Changes,
     has_acquired: bool,
 }
@@ -88,7 +88,8 @@ impl Delivery {
             keys: BTreeSet::new(),
             members: BTreeMap::new(),
             relays: BTreeSet::new(),
-            silent: BTreeSet::new(),
+            expired_holders: BTreeSet::new(),
+            last_acquisition: now.moment,
             changes: Changes::default(),
             has_acquired: false,
         };
@@ -118,8 +119,12 @@ impl Delivery {
         self.window.held_by(member)
     }
 
-    pub(crate) fn is_silent(&self, member: MemberId) -> bool {
-        self.silent.contains(&member)
+    pub(crate) fn take_expired_holders(&mut self) -> BTreeSet<MemberId> {
+        std::mem::take(&mut self.expired_holders)
+    }
+
+    pub(crate) const fn last_acquisition(&self) -> Moment {
+        self.last_acquisition
     }
 
     /// Returns whether nothing would be lost if the state were loaded again.
@@ -236,8 +241,7 @@ impl Delivery {
                 .lock()
                 .filter(|it| it.kind == LockKind::Local)
                 .map(|it| it.holder);
-            self.silent
-                .extend(holder.filter(|it| self.members.contains_key(it)));
+            self.expired_holders.extend(holder);
             self.end_lock(span, None, now);
         }
         for _ in 0..TIMER_PAGES_MAX {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use bytes::Bytes;
 use ottla_base::clock::Clock;
 use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
+use ottla_base::sync::Mutex;
 use ottla_controller::handle::ControllerHandle;
 use ottla_protocol::batch::check_client_header;
 use ottla_protocol::error_code::ErrorCode;
@@ -21,6 +22,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::delivery::SCAN_SPANS;
 use crate::error::QueueError;
+use crate::suspects::Suspects;
 
 /// The maximum number of spans of one group on one partition, while the broker or the partition is
 /// at its limit. Groups without a backlog of waiting records stay below it.
@@ -63,6 +65,7 @@ pub(crate) struct Environment {
     pub(crate) settings: QueueSettings,
     /// Set when the broker begins to stop, after which it delivers no records.
     pub(crate) is_stopping: AtomicBool,
+    pub(crate) suspects: Mutex<Suspects>,
 }
 
 impl Environment {

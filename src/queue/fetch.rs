@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ottla_base::ids::PartitionId;
 use ottla_protocol::error_code::ErrorCode;
-use tokio::time::Instant;
 
 use crate::acquire::{AcquireOutcome, AcquiredBatches, FetchLimits};
 use crate::delivery::{AcquiredRange, Fetcher};
@@ -141,8 +140,8 @@ impl Queues {
         id: PartitionId,
         is_last_delivery: bool,
     ) -> bool {
+        let reserved_by = self.reservations.add_acquisition(session, id);
         let mut state = session.state.lock();
-        state.holding.insert(id, Instant::now());
         if is_last_delivery {
             state.isolation = Some(Isolation {
                 partition: id,
@@ -150,12 +149,7 @@ impl Queues {
                 stage: Stage::Delivered,
             });
         }
-        let is_closed = state.is_closed;
-        drop(state);
-        !is_closed
-            && self
-                .blocking_reservation(session, is_last_delivery)
-                .is_none()
+        !state.is_closed && !reserved_by.is_some_and(|it| self.yields_to(it, is_last_delivery))
     }
 
     /// Undoes an acquisition whose records are not sent.

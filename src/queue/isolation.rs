@@ -2,17 +2,20 @@
 //! the record's own failure makes it a dead letter (decision 36).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use futures::future::join_all;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex};
 use ottla_protocol::value::Text;
-use ottla_rpc::queue_calls;
+use ottla_raft::transport::link::Link;
+use ottla_rpc::queue_calls::{self, MemberActivity};
 use tokio::time::{Duration, Instant};
 
 use crate::delivery::Fetcher;
 use crate::environment::GroupView;
 use crate::mailbox::PendingFetch;
+use crate::partition::GroupAccess;
 use crate::queues::Queues;
 use crate::sessions::{Isolation, ShareSession, Stage};
 use crate::span::{LockKind, MemberId};
@@ -20,7 +23,7 @@ use crate::span::{LockKind, MemberId};
 /// Added to the lock duration, so that the locks that a member does not renew expire first.
 const LOCK_MARGIN: Duration = Duration::from_secs(1);
 /// For how many more lock durations a member that seems to hang leaves a last delivery to others.
-const HUNG_LOCK_DURATIONS: u32 = 10;
+const HUNG_LOCK_DURATIONS: u64 = 10;
 
 pub(crate) fn isolation_deadline(view: &GroupView) -> Instant {
     Instant::now() + Duration::from_millis(view.config.lock_ms.unsigned_abs().into()) + LOCK_MARGIN
@@ -51,17 +54,9 @@ impl Queues {
         (Instant::now() < isolation.until).then_some(isolation)
     }
 
-    /// Returns another broker's reservation that keeps a member from getting records here.
-    pub(crate) fn blocking_reservation(
-        &self,
-        session: &ShareSession,
-        is_isolating: bool,
-    ) -> Option<(BrokerId, u64)> {
-        let first = self
-            .reservations
-            .lock()
-            .first(&session.group, session.member);
-        first.filter(|(broker, _)| !is_isolating || *broker < self.environment.node.me())
+    /// Returns whether another broker's reservation keeps a member from getting records here.
+    pub(crate) fn yields_to(&self, broker: BrokerId, is_isolating: bool) -> bool {
+        !is_isolating || broker < self.environment.node.me()
     }
 
     /// Returns whether a last delivery on this broker keeps a member from a partition's records.
@@ -77,25 +72,27 @@ impl Queues {
         fetch: &mut PendingFetch,
     ) -> bool {
         let is_isolating = self.isolation(session).is_some();
-        while let Some((broker, number)) = self.blocking_reservation(session, is_isolating) {
+        while let Some((broker, number)) = self.reservations.first(&session.group, session.member)
+            && self.yields_to(broker, is_isolating)
+        {
             // Even after the reservation, that broker probably has more last deliveries.
             fetch.is_held_back = true;
-            if Box::pin(self.ask(broker, session, None)).await {
+            if let Some(link) = self.link(broker)
+                && let call =
+                    queue_calls::reserves_member(&link, &session.group, &session.member_name)
+                && Box::pin(call).await.unwrap_or(false)
+            {
                 return true;
             }
-            self.reservations.lock().remove(number);
+            self.reservations.remove(number);
         }
         false
     }
 
     /// A broker that does not respond delivers nothing either, so it counts as not using the member.
-    async fn ask(&self, broker: BrokerId, session: &ShareSession, by: Option<BrokerId>) -> bool {
+    fn link(&self, broker: BrokerId) -> Option<Arc<Link>> {
         let node = &self.environment.node;
-        let Some(link) = node.peers().link(broker).filter(|_| node.is_alive(broker)) else {
-            return false;
-        };
-        let call = queue_calls::reservation(&link, &session.group, &session.member_name, by);
-        call.await.unwrap_or(false)
+        node.peers().link(broker).filter(|_| node.is_alive(broker))
     }
 
     /// Reserves a member for a partition's next record. Returns whether it may get the record now.
@@ -106,9 +103,7 @@ impl Queues {
         view: &GroupView,
         id: PartitionId,
     ) -> bool {
-        let lock = Duration::from_millis(view.config.lock_ms.unsigned_abs().into());
-        let extra = lock * HUNG_LOCK_DURATIONS * u32::from(self.hangs_beside_others(session, id));
-        let is_overdue = {
+        let until = {
             let mut state = session.state.lock();
             let waiting = state.isolation.filter(|it| it.stage != Stage::Delivered);
             let until = waiting.map_or_else(|| isolation_deadline(view), |it| it.until);
@@ -117,71 +112,102 @@ impl Queues {
                 until,
                 stage: Stage::Acquiring,
             });
-            until + extra <= Instant::now()
+            until
         };
 
-        let node = &self.environment.node;
-        let mut holds = self.is_busy(session);
+        let (node, now) = (&self.environment.node, Instant::now());
+        let mut activities = vec![self.activity(session.member, Some(session))];
         if fetcher.kind == LockKind::Local
             && view.counts_outcomes
             && !node.flaws().has(Flaw::QueueLastAttemptNotIsolated)
         {
-            let others = self.other_leaders(&session.group).into_iter();
-            let calls = others.map(|broker| self.ask(broker, session, Some(node.me())));
-            holds |= join_all(calls).await.contains(&true);
+            let calls = self
+                .other_brokers(session, view)
+                .into_iter()
+                .map(|broker| async move {
+                    let (link, member) = (self.link(broker)?, &session.member_name);
+                    queue_calls::reserve_member(&link, &session.group, member, node.me())
+                        .await
+                        .ok()
+                });
+            activities.extend(join_all(calls).await.into_iter().flatten());
         }
+
+        let acknowledged = session.state.lock().last_acknowledgement;
+        let mut expiries = activities.iter().filter_map(|it| it.since_expiry);
+        if expiries.any(|since| acknowledged.is_none_or(|at| at.elapsed() > since)) {
+            // The member may only have lost a response, so the wait must end.
+            return until <= now && self.has_no_other_taker(view, id, now - until);
+        }
+
+        let holds = activities.iter().any(|it| it.holds_records);
         let renews_until = &mut session.state.lock().renews_others_until;
-        if !holds || is_overdue {
+        if !holds || until <= now {
             *renews_until = holds.then(|| isolation_deadline(view));
         }
-        !holds || is_overdue || (extra.is_zero() && *renews_until > Some(Instant::now()))
+        !holds || *renews_until > Some(now)
     }
 
-    /// Returns whether a member has let its locks expire, and others fetch the partition.
-    fn hangs_beside_others(&self, session: &ShareSession, id: PartitionId) -> bool {
-        let members = self
-            .loaded(id)
-            .and_then(|it| it.with_group(&session.group, |it| it.group.delivery.member_count()));
-        members > Some(1) && self.holding_since(session).is_none() && self.is_busy(session)
+    /// Returns whether a partition has only one member, or the others leave its records waiting.
+    fn has_no_other_taker(&self, view: &GroupView, id: PartitionId, waited: Duration) -> bool {
+        let wait_ms = u64::from(view.config.lock_ms.unsigned_abs()) * HUNG_LOCK_DURATIONS;
+        let check = |GroupAccess { group, now, .. }: GroupAccess<'_>| {
+            group.delivery.member_count() <= 1
+                || (waited >= Duration::from_millis(wait_ms)
+                    && group.delivery.last_acquisition().after(wait_ms) <= now.moment)
+        };
+        self.loaded(id)
+            .and_then(|it| it.with_group(&view.name, check))
+            == Some(true)
     }
 
-    /// Returns the other brokers from which a group's members can get records.
-    fn other_leaders(&self, group: &Text) -> BTreeSet<BrokerId> {
-        let node = &self.environment.node;
-        let (topics, brokers): (Vec<_>, _) = self.environment.controller.read(|metadata| {
-            let topics = metadata
-                .queues()
-                .topics_of(group)
-                .filter_map(|id| metadata.topic_by_id(id));
-            (
-                topics.map(|it| (it.id, it.partitions.len())).collect(),
-                metadata.brokers().count(),
-            )
-        });
-        let mut partitions = topics.into_iter().flat_map(|(topic, count)| {
-            (0..).take(count).map(move |index| PartitionId {
-                topic,
-                partition: PartitionIndex(index),
-            })
-        });
-        let mut leaders = BTreeSet::from([node.me()]);
-        while leaders.len() < brokers
-            && let Some(id) = partitions.next()
+    /// Returns the other brokers from which a member can get records, or got them before a leader
+    /// change.
+    fn other_brokers(&self, session: &ShareSession, view: &GroupView) -> BTreeSet<BrokerId> {
+        if let Some((version, brokers)) = &session.state.lock().other_brokers
+            && *version == view.version
         {
-            leaders.extend(node.leader(id).map(|it| it.0));
+            return brokers.clone();
         }
-        leaders.remove(&node.me());
-        leaders
+        let mut brokers = BTreeSet::new();
+        self.environment.controller.read(|metadata| {
+            for topic in metadata.queues().topics_of(&session.group) {
+                let replicas = (0..)
+                    .map(PartitionIndex)
+                    .map_while(|partition| metadata.replicas(PartitionId { topic, partition }));
+                brokers.extend(replicas.flatten().map(|it| it.broker));
+            }
+        });
+        brokers.remove(&self.environment.node.me());
+        session.state.lock().other_brokers = Some((view.version, brokers.clone()));
+        brokers
     }
 
-    /// Records another broker's reservation, and returns whether the member holds records here. A
-    /// concurrent fetch takes the same two steps in the opposite order, so one sees the other.
-    pub(crate) fn add_reservation(&self, group: &Text, member: &Text, by: BrokerId) -> bool {
-        let (id, now) = (MemberId::of(member), self.environment.now().moment);
-        self.reservations.lock().add(group.clone(), id, by);
-        self.find_session(group, member)
-            .is_some_and(|it| self.is_busy(&it))
-            || self.reservations.lock().has_crashed(id, now)
+    fn activity(&self, member: MemberId, session: Option<&ShareSession>) -> MemberActivity {
+        // This comes first, because it also ends the locks that are due.
+        let holds_records = session.is_some_and(|it| self.holding_since(it).is_some());
+        let now = self.environment.now().moment;
+        let mut suspects = self.environment.suspects.lock();
+        MemberActivity {
+            holds_records: holds_records
+                || (session.is_none() && suspects.has_crashed(member, now)),
+            since_expiry: suspects
+                .expiry(member)
+                .map(|at| Duration::from_millis(now.0.saturating_sub(at.0))),
+        }
+    }
+
+    /// Records another broker's reservation, and returns what this broker knows of the member.
+    pub(crate) fn add_reservation(
+        &self,
+        group: &Text,
+        member: &Text,
+        by: BrokerId,
+    ) -> MemberActivity {
+        let id = MemberId::of(member);
+        self.reservations.add(group.clone(), id, by, || {
+            self.activity(id, self.find_session(group, member).as_deref())
+        })
     }
 
     pub(crate) fn is_isolating(&self, group: &Text, member: &Text) -> bool {

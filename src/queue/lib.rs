@@ -6,7 +6,7 @@
 //!   their timers.
 //! - `fetch`, `acquire`, `scan` and `batches`: read the log, and classify and return its records.
 //! - `receipts`: acknowledges deliveries without a session.
-//! - `isolation` and `reservations`: keep a record's last delivery apart from other records.
+//! - `isolation`, `reservations` and `suspects`: choose the member for a record's last delivery.
 //! - `drain`: prepares for a planned change of the leader.
 //! - `dead_letters`: copies failed records to the dead-letter topic.
 //! - `sessions` and `mailbox`: the members' share sessions, and how a waiting fetch is woken.
@@ -36,6 +36,7 @@ mod scan;
 mod sessions;
 mod span;
 mod status;
+mod suspects;
 mod task;
 mod window;
 

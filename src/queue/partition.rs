@@ -300,6 +300,13 @@ impl PartitionQueues {
         let is_sealed = state.drain.is_some_and(|it| it.is_sealed);
         if !is_sealed {
             group.delivery.expire(now);
+            // Under the partition's lock, so that the member never appears idle in between.
+            for member in group.delivery.take_expired_holders() {
+                self.environment
+                    .suspects
+                    .lock()
+                    .add_expiry(member, now.moment);
+            }
         }
 
         let result = change(GroupAccess {

@@ -19,11 +19,10 @@ use tokio::time::Instant;
 
 use crate::acknowledgement;
 use crate::environment::{Environment, GroupView, QueueSettings};
-use crate::reservations::Reservations;
-
 use crate::error::QueueError;
 use crate::oldest_records::OldestRecords;
 use crate::partition::{GroupAccess, PartitionQueues, PendingCommit};
+use crate::reservations::Reservations;
 use crate::sessions::{SessionRequest, Sessions, ShareSession};
 
 /// The share groups of the partitions that this broker leads, and their members' sessions.
@@ -34,7 +33,7 @@ pub struct Queues {
     starting: Mutex<Vec<Arc<PartitionQueues>>>,
     started: Notify,
     sessions: Mutex<Sessions>,
-    pub(crate) reservations: Mutex<Reservations>,
+    pub(crate) reservations: Reservations,
     pub(crate) oldest_records: OldestRecords,
 }
 
@@ -57,6 +56,7 @@ impl Queues {
             spans: 0.into(),
             settings,
             is_stopping: false.into(),
+            suspects: Mutex::default(),
         };
         Arc::new(Self {
             environment: Arc::new(environment),
@@ -64,7 +64,7 @@ impl Queues {
             starting: Mutex::default(),
             started: Notify::new(),
             sessions: Mutex::default(),
-            reservations: Mutex::default(),
+            reservations: Reservations::default(),
             oldest_records: OldestRecords::default(),
         })
     }
@@ -234,9 +234,12 @@ impl Queues {
 
     /// Ends a session and releases its member's locks.
     pub fn close_session(&self, session: &ShareSession) {
-        if self.is_busy(session) {
+        if self.holding_since(session).is_some() {
             let now = self.environment.now().moment;
-            self.reservations.lock().add_crash(session.member, now);
+            self.environment
+                .suspects
+                .lock()
+                .add_crash(session.member, now);
         }
         let joined = {
             let mut state = session.state.lock();
@@ -280,6 +283,12 @@ impl Queues {
         may_renew: bool,
     ) -> Result<PendingCommit, QueueError> {
         let acknowledgements = acknowledgement::parse(batches, may_renew)?;
+        // Even one that comes too late shows that the member's application is running.
+        session.state.lock().last_acknowledgement = Some(Instant::now());
+        self.environment
+            .suspects
+            .lock()
+            .remove_expiry(session.member);
         let view = self.environment.view(&session.group, id)?;
         let partition = self.led(id)?;
         if !partition.load(&view)? {
@@ -299,31 +308,20 @@ impl Queues {
             .is_some_and(|it| self.holding_since(&it).is_some())
     }
 
-    /// Returns whether a member holds records, or may still be working on ones that it has lost.
-    pub(crate) fn is_busy(&self, session: &ShareSession) -> bool {
-        self.holding_since(session).is_some() || !session.state.lock().holding.is_empty()
-    }
-
     /// Returns the time of the member's latest acquisition, if it still holds records.
     #[must_use]
     pub fn holding_since(&self, session: &ShareSession) -> Option<Instant> {
         let (group, mut latest) = (&session.group, None);
         let holding = session.state.lock().holding.clone();
         for (id, at) in holding {
-            let check = |it: GroupAccess<'_>| {
-                let delivery = &it.group.delivery;
-                (
-                    delivery.held_by(session.member),
-                    delivery.is_silent(session.member),
-                )
-            };
-            let (held, is_silent) = self
+            let check = |it: GroupAccess<'_>| it.group.delivery.held_by(session.member);
+            let held = self
                 .loaded(id)
                 .and_then(|it| it.with_group(group, check))
                 .unwrap_or_default();
             if held > 0 {
                 latest = latest.max(Some(at));
-            } else if !is_silent {
+            } else {
                 // A concurrent fetch may have acquired records since they were counted.
                 let holding = &mut session.state.lock().holding;
                 if holding.get(&id) == Some(&at) {

@@ -1,75 +1,81 @@
-//! The members that other brokers have reserved for a record's last delivery, or should not.
+//! The members that other brokers have reserved for a record's last delivery.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 
-use ottla_base::ids::BrokerId;
+use ottla_base::ids::{BrokerId, PartitionId};
+use ottla_base::sync::Mutex;
 use ottla_protocol::value::Text;
-use ottla_state::shard::Moment;
+use tokio::time::Instant;
 
+use crate::sessions::ShareSession;
 use crate::span::MemberId;
 
 type Key = (MemberId, Text, BrokerId);
 
 /// The most reservations that are kept. One stays behind if its member never fetches here again.
 const RESERVATIONS_MAX: usize = 10_000;
-/// How much later than this broker another one may notice a member's crash, in milliseconds.
-const CRASH_NOTICE_MS: u64 = 2_000;
+
+/// A reservation and an acquisition each record themselves before they look for the other, so at
+/// least one of them sees the other.
+#[derive(Default)]
+pub(crate) struct Reservations(Mutex<Table>);
 
 /// Each reservation has a sequence number, so that a late response cannot remove a newer one.
 #[derive(Default)]
-pub(crate) struct Reservations {
+struct Table {
     by_member: BTreeMap<Key, u64>,
     by_number: BTreeMap<u64, Key>,
     last_number: u64,
-    /// The members whose sessions have just ended while they held records, and until when.
-    crashed: BTreeSet<MemberId>,
-    crash_expiries: VecDeque<(Moment, MemberId)>,
 }
 
 impl Reservations {
-    pub(crate) fn add(&mut self, group: Text, member: MemberId, by: BrokerId) {
-        self.last_number += 1;
-        let key = (member, group, by);
-        if let Some(replaced) = self.by_member.insert(key.clone(), self.last_number) {
-            self.by_number.remove(&replaced);
+    /// Reserves a member, and then calls `inspect` to find out what it holds.
+    pub(crate) fn add<T>(
+        &self,
+        group: Text,
+        member: MemberId,
+        by: BrokerId,
+        inspect: impl FnOnce() -> T,
+    ) -> T {
+        let mut table = self.0.lock();
+        table.last_number += 1;
+        let (key, number) = ((member, group, by), table.last_number);
+        if let Some(replaced) = table.by_member.insert(key.clone(), number) {
+            table.by_number.remove(&replaced);
         }
-        self.by_number.insert(self.last_number, key);
-        if self.by_number.len() > RESERVATIONS_MAX
-            && let Some((_, oldest)) = self.by_number.pop_first()
+        table.by_number.insert(number, key);
+        if table.by_number.len() > RESERVATIONS_MAX
+            && let Some((_, oldest)) = table.by_number.pop_first()
         {
-            self.by_member.remove(&oldest);
+            table.by_member.remove(&oldest);
         }
+        drop(table);
+        inspect()
     }
 
-    pub(crate) fn remove(&mut self, number: u64) {
-        if let Some(key) = self.by_number.remove(&number) {
-            self.by_member.remove(&key);
-        }
+    /// Records that a member holds records, and then returns the lowest broker that reserves it.
+    pub(crate) fn add_acquisition(
+        &self,
+        session: &ShareSession,
+        id: PartitionId,
+    ) -> Option<BrokerId> {
+        session.state.lock().holding.insert(id, Instant::now());
+        self.first(&session.group, session.member).map(|it| it.0)
     }
 
-    pub(crate) fn add_crash(&mut self, member: MemberId, now: Moment) {
-        if !self.has_crashed(member, now) {
-            self.crashed.insert(member);
-            self.crash_expiries
-                .push_back((now.after(CRASH_NOTICE_MS), member));
+    pub(crate) fn remove(&self, number: u64) {
+        let mut table = self.0.lock();
+        if let Some(key) = table.by_number.remove(&number) {
+            table.by_member.remove(&key);
         }
-    }
-
-    /// Returns whether a member has just crashed. Its fetch at another broker may still be waiting.
-    pub(crate) fn has_crashed(&mut self, member: MemberId, now: Moment) -> bool {
-        while let Some(&(_, expired)) = self.crash_expiries.front().filter(|it| it.0 <= now) {
-            self.crash_expiries.pop_front();
-            self.crashed.remove(&expired);
-        }
-        self.crashed.contains(&member)
     }
 
     /// Returns the lowest broker that has reserved a member, and the reservation's number.
     pub(crate) fn first(&self, group: &Text, member: MemberId) -> Option<(BrokerId, u64)> {
-        let from = self
+        let table = self.0.lock();
+        let (key, number) = table
             .by_member
-            .range((member, Text::default(), BrokerId(i32::MIN))..);
-        let (key, number) = from
+            .range((member, Text::default(), BrokerId(i32::MIN))..)
             .take_while(|(key, _)| key.0 == member)
             .find(|(key, _)| key.1 == *group)?;
         Some((key.2, *number))
@@ -77,14 +83,17 @@ impl Reservations {
 }
 
 #[cfg(test)]
+mod interleavings;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_late_removal_keeps_the_newer_reservation() {
-        let (mut all, group, member) = (Reservations::default(), Text::from("g"), MemberId(1));
+        let (all, group, member) = (Reservations::default(), Text::from("g"), MemberId(1));
         for broker in [3, 2, 2] {
-            all.add(group.clone(), member, BrokerId(broker));
+            all.add(group.clone(), member, BrokerId(broker), || ());
         }
         all.remove(2);
         assert_eq!(all.first(&group, member), Some((BrokerId(2), 3)));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ottla_base::ids::PartitionId;
+use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
 use ottla_base::sync::Mutex;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
@@ -87,6 +87,9 @@ pub(crate) struct SessionState {
     /// Set if the member kept other records for a whole lock duration while a last delivery waited.
     /// Until this time, further ones do not wait for it.
     pub(crate) renews_others_until: Option<Instant>,
+    pub(crate) last_acknowledgement: Option<Instant>,
+    /// The other brokers with replicas of the group's partitions, as of this metadata version.
+    pub(crate) other_brokers: Option<(RaftIndex, BTreeSet<BrokerId>)>,
 }
 
 /// A record's last delivery, which a member waits for or holds. It gets no other records.

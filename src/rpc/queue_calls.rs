@@ -38,6 +38,15 @@ pub enum QueueAction {
 /// The outcome of an action on one partition. Only [`QueueAction::Describe`] fills in the status.
 pub type QueueResult = Result<QueueStatus, ErrorCode>;
 
+/// What one broker knows of a member's work.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MemberActivity {
+    /// Whether it holds records, or has just crashed with them.
+    pub holds_records: bool,
+    /// The time since one of its locks expired, unless it has acknowledged records since.
+    pub since_expiry: Option<Duration>,
+}
+
 /// Handles share group RPCs from other brokers.
 pub trait QueueHandler: Send + Sync + 'static {
     /// Runs an action on partitions that this broker leads, once it has applied the cluster metadata
@@ -57,9 +66,9 @@ pub trait QueueHandler: Send + Sync + 'static {
         batch: Bytes,
     ) -> BoxFuture<'_, Result<(), ErrorCode>>;
 
-    /// Gives a member no records while broker `by` reserves it. Returns whether it holds any.
-    fn reserve_member(&self, _group: Text, _member: Text, _by: BrokerId) -> bool {
-        false
+    /// Gives a member no records while broker `by` reserves it.
+    fn reserve_member(&self, _group: Text, _member: Text, _by: BrokerId) -> MemberActivity {
+        MemberActivity::default()
     }
 
     /// Returns whether this broker reserves a member for a record's last delivery.
@@ -110,17 +119,37 @@ pub async fn run(
     Ok(reply.partitions.into_iter().map(decode).collect())
 }
 
-/// Calls [`QueueHandler::reserve_member`] on another broker if `by` is set, and otherwise
-/// [`QueueHandler::reserves_member`].
+/// Calls [`QueueHandler::reserve_member`] on another broker.
 ///
 /// # Errors
 /// Fails if the broker does not respond.
-pub async fn reservation(
+pub async fn reserve_member(
+    link: &Link,
+    group: &str,
+    member: &str,
+    by: BrokerId,
+) -> Result<MemberActivity, CallFailed> {
+    let reply = reservation(link, group, member, Some(by)).await?;
+    Ok(MemberActivity {
+        holds_records: reply.is_member_busy,
+        since_expiry: reply.since_expiry_ms.map(Duration::from_millis),
+    })
+}
+
+/// Calls [`QueueHandler::reserves_member`] on another broker.
+///
+/// # Errors
+/// Fails if the broker does not respond.
+pub async fn reserves_member(link: &Link, group: &str, member: &str) -> Result<bool, CallFailed> {
+    Ok(reservation(link, group, member, None).await?.is_member_busy)
+}
+
+async fn reservation(
     link: &Link,
     group: &str,
     member: &str,
     by: Option<BrokerId>,
-) -> Result<bool, CallFailed> {
+) -> Result<proto::QueueReply, CallFailed> {
     let action = by.map_or(Action::CheckReservation, |_| Action::ReserveMember);
     let request = link.request(proto::QueueRequest {
         action: action.into(),
@@ -129,8 +158,7 @@ pub async fn reservation(
         reserved_by: by.map_or(0, |it| it.0),
         ..Default::default()
     });
-    let reply = call_with_timeout(RESERVATION_TIMEOUT, link.coordinators().queue(request)).await?;
-    Ok(reply.is_member_busy)
+    call_with_timeout(RESERVATION_TIMEOUT, link.coordinators().queue(request)).await
 }
 
 pub(super) async fn serve_run(
@@ -141,16 +169,21 @@ pub(super) async fn serve_run(
         Action::Open => QueueAction::Open,
         Action::Reset => QueueAction::Reset,
         Action::Describe => QueueAction::Describe,
-        action @ (Action::ReserveMember | Action::CheckReservation) => {
+        Action::ReserveMember => {
             let (group, member) = (request.share_group.into(), request.member.into());
-            let is_member_busy = match action {
-                Action::ReserveMember => {
-                    handler.reserve_member(group, member, BrokerId(request.reserved_by))
-                }
-                _ => handler.reserves_member(group, member),
-            };
+            let activity = handler.reserve_member(group, member, BrokerId(request.reserved_by));
             return Ok(proto::QueueReply {
-                is_member_busy,
+                is_member_busy: activity.holds_records,
+                since_expiry_ms: activity
+                    .since_expiry
+                    .and_then(|it| it.as_millis().try_into().ok()),
+                ..Default::default()
+            });
+        }
+        Action::CheckReservation => {
+            let (group, member) = (request.share_group.into(), request.member.into());
+            return Ok(proto::QueueReply {
+                is_member_busy: handler.reserves_member(group, member),
                 ..Default::default()
             });
         }

@@ -103,7 +103,6 @@ impl Delivery {
     pub(crate) fn leave(&mut self, member: MemberId) {
         self.members.remove(&member);
         self.relays.remove(&member);
-        self.silent.remove(&member);
     }
 
     /// Returns how many more of `records` a holder may lock, so that the others also get work.
@@ -188,7 +187,7 @@ impl Delivery {
             };
             self.window.put(locked);
             taken.add(&locked, limits.range_records);
-            self.has_acquired = true;
+            (self.has_acquired, self.last_acquisition) = (true, now.moment);
         }
 
         if let Some(most) = self.members.get_mut(&member)

@@ -35,7 +35,6 @@ impl Delivery {
         end: i64,
         now: Now,
     ) -> Result<(), QueueError> {
-        self.silent.remove(&member);
         // As in Kafka, offsets below the start offset are ignored.
         let start = self.start();
         let relevant = acknowledgements

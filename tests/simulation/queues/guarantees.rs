@@ -62,6 +62,12 @@ fn only_poison_jobs_become_dead_letters() {
 }
 
 #[test]
+fn a_hung_worker_gets_no_last_delivery() {
+    own_process!(seeded);
+    crate::seeds(SEEDS).for_each(|seed| check(scripts::hung_worker, seed));
+}
+
+#[test]
 fn a_stale_receipt_never_takes_effect() {
     own_process!(seeded);
     crate::seeds(SEEDS).for_each(|seed| check(scripts::receipts, seed));
@@ -84,6 +90,11 @@ fn sharing_a_last_delivery_with_other_jobs_is_caught() {
         Flaw::QueueLastAttemptNotIsolated,
         "healthy-dead-letter",
         scripts::poison_jobs,
+    );
+    assert_caught(
+        Flaw::QueueLastAttemptNotIsolated,
+        "healthy-dead-letter",
+        scripts::hung_worker,
     );
 }
 

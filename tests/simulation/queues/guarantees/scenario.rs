@@ -188,7 +188,7 @@ impl Scenario {
         positions
     }
 
-    async fn leader(&self, partition: i32) -> String {
+    pub async fn leader(&self, partition: i32) -> String {
         Connections::new(&self.run.context)
             .find(&Target::Leader(TOPIC, partition))
             .await

@@ -10,10 +10,11 @@ use tokio::time::{Instant, sleep};
 
 use super::jobs::{Job, TTL_MS};
 use super::scenario::{Scenario, ScriptResult, Setup, set_config, write_jobs};
-use super::session::{Protocol, Receipt};
+use super::session::{Protocol, Receipt, Session};
 use crate::cluster::schedule::{BROKERS, Fault, LEADER, Step};
 use crate::queues::history::{AckType, Position};
 use crate::queues::producer::Producer;
+use crate::queues::worker::Member;
 use crate::queues::{GroupSettings, Run, STALL_TIME_MAX, TOPIC, admin, ms};
 use crate::transactions::connections::Connections;
 use crate::transactions::readers::records;
@@ -213,6 +214,74 @@ pub fn poison_jobs(seed: u64, flaw: Option<Flaw>) -> Vec<String> {
             scenario.add_worker(Protocol::Kafka, pick(&run, &[1, 500]), 80);
         }
         changes.spawn_local(keep_changing_rules(run));
+        scenario.finish().await
+    })
+}
+
+/// Fetches one job as a Kafka client, for up to three lock durations. The session stays open.
+async fn prefetch<'a>(
+    scenario: &Scenario,
+    run: &'a Run,
+    member: &'a str,
+    partition: i32,
+) -> Option<(Session<'a>, Receipt)> {
+    let began = Instant::now();
+    while began.elapsed() < ms(9_000) {
+        let leader = scenario.leader(partition).await;
+        let mut session = Session::connect(run, member, leader.clone()).await.ok()?;
+        while began.elapsed() < ms(9_000) && scenario.leader(partition).await == leader {
+            let fetched = session.fetch(Protocol::Kafka, [partition].into(), 1).await;
+            if let Some(receipt) = fetched.ok()?.pop() {
+                return Some((session, receipt));
+            }
+            sleep(ms(100)).await;
+        }
+    }
+    None
+}
+
+/// A worker hangs on one broker's job, while its client fetches from another one.
+pub fn hung_worker(seed: u64, flaw: Option<Flaw>) -> Vec<String> {
+    let group = GroupSettings {
+        delivery_limit: 2,
+        ..GroupSettings::PLAIN
+    };
+    setup(seed, flaw, group).play(async move |scenario| {
+        let (run, mut heartbeats) = (Rc::clone(&scenario.run), JoinSet::new());
+        let mut join = async || {
+            let member = Member::join(&run, &run.queues[0]).await;
+            let id = member.id.clone();
+            heartbeats.spawn_local(async move { member.keep_heartbeating().await });
+            id
+        };
+        let (hung, slow) = (join().await, join().await);
+        scenario.write_to_all(&[Job::Healthy]).await;
+        let _held = prefetch(scenario, &run, &hung, 0)
+            .await
+            .ok_or("queue-stuck: no first job")?;
+        if seed % 2 == 1 {
+            let expired = scenario.receive(0).await?;
+            expired.apply(&run, AckType::Accept as i8).await;
+            scenario.transfer(0).await;
+            // The leadership may return to the preferred replica.
+            sleep(ms(15_000)).await;
+        }
+
+        // The other worker fails once, and is then too busy to fetch.
+        let (mut session, mut receipt) = prefetch(scenario, &run, &slow, 1)
+            .await
+            .ok_or("queue-stuck: no second job")?;
+        receipt.job = Job::Failing;
+        session
+            .acknowledge(&[receipt])
+            .await
+            .map_err(|_| "queue-error: the release was lost")?;
+        if let Some((_, receipt)) = prefetch(scenario, &run, &hung, 1).await {
+            return Err(format!(
+                "healthy-dead-letter: a hung worker got {receipt:?}"
+            ));
+        }
+        scenario.add_worker(Protocol::Kafka, 1, 5);
         scenario.finish().await
     })
 }
