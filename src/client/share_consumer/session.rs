@@ -27,6 +27,8 @@ use crate::connection::Connection;
 use crate::error::ClientError;
 
 const FETCH_BYTES: i32 = 8 << 20;
+/// The most offsets of one partition in a response. A Kafka broker includes those of compacted records.
+const ACQUIRED_OFFSETS_MAX: u64 = 4_000_000;
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// The first ShareFetch version with an exact record limit.
 const RECORD_LIMIT_FROM: i16 = 2;
@@ -356,7 +358,14 @@ fn decode(
 ) -> Result<(), String> {
     let partition = data.partition_index;
     let acquired = missing.deliveries.entry(partition).or_default();
+    let mut count = 0_u64;
     for range in &data.acquired_records {
+        count = count.saturating_add(range.last_offset.abs_diff(range.first_offset));
+        if count > ACQUIRED_OFFSETS_MAX {
+            return Err(format!(
+                "the broker acquired more than {ACQUIRED_OFFSETS_MAX} offsets at once"
+            ));
+        }
         acquired
             .extend((range.first_offset..=range.last_offset).map(|it| (it, range.delivery_count)));
     }
