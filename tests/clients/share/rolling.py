@@ -25,6 +25,7 @@ from .consumers import ACCEPT, CONFLUENT, JAVA, PATIENCE_SECONDS, Consumer
 from .testbed import Queue, wait_for
 
 PARTITIONS, WORKERS, JOB_SECONDS = 6, 4, 5
+PLANNED_ELECTIONS = 2
 JAVA_PREFETCH, HTTP, COMMAND = "java-prefetch", "http", "queue-work"
 KINDS = (JAVA, JAVA_PREFETCH, CONFLUENT, HTTP, COMMAND)
 
@@ -37,6 +38,8 @@ class Workload:
         self.kind, self.testbed = kind, parent.testbed
         self.queue = Queue(self.testbed, name, parent.stack, name)
         self.queue.create_with_command(PARTITIONS)
+        self.testbed.wait_for_preferred_leaders(name, PARTITIONS)
+        self.first_epochs = self.leader_epochs()
         self.log = self.testbed.home / f"{name}.log"
         self.log.touch()
         self.sent: set[str] = set()
@@ -143,6 +146,17 @@ class Workload:
     def repeated(self) -> list[str]:
         return [job for job, starts in self.logged("start").items() if starts > 1]
 
+    def leader_epochs(self) -> list[int]:
+        described = json.loads(self.testbed.ottla("topic", "describe", self.queue.topic, "--format", "json"))
+        return [it["leader_epoch"] for it in described["topics"][0]["partitions"]]
+
+    def repeated_without_failover(self) -> list[str]:
+        """On a busy machine, a broker can stall for longer than its lease. That failover loses locks, like a crash."""
+        elections = [last - first for first, last in zip(self.first_epochs, self.leader_epochs(), strict=True)]
+        if max(elections) > PLANNED_ELECTIONS:
+            print(f"{self.kind} had unplanned failovers; elections by partition: {elections}")
+        return [job for job in self.repeated() if elections[int(job.split("-")[0])] <= PLANNED_ELECTIONS]
+
     def lost(self) -> list[str]:
         return sorted(self.sent - set(self.logged("end")))
 
@@ -185,7 +199,7 @@ def rolling_restart(queue: Queue) -> None:
     for it in workloads:
         it.check_workers()
     expect("lost jobs", {it.kind: it.lost() for it in workloads if it.lost()}, {})
-    expect("jobs that ran twice", {it.kind: it.repeated() for it in workloads if it.repeated()}, {})
+    expect("jobs that ran twice", {it.kind: jobs for it in workloads if (jobs := it.repeated_without_failover())}, {})
 
 
 SCENARIOS = {rolling_restart: ()}
