@@ -9,6 +9,7 @@ use std::fmt::{self, Write as _};
 
 use crate::common::DEPTH_MAX;
 pub use mistakes::between_values as mistake_between_values;
+pub use parser::JsonError;
 use parser::Sink;
 
 /// A text up to this size is assumed to be as dense as possible, and is not scanned.
@@ -32,15 +33,6 @@ pub enum Json {
     Array(Vec<Json>),
     /// An object. A repeated key has its first position and its last value.
     Object(Vec<(String, Json)>),
-}
-
-/// A syntax error.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid JSON at line {line}, column {column}: {reason}")]
-pub struct JsonError {
-    line: usize,
-    column: usize,
-    reason: String,
 }
 
 impl Json {

@@ -1,7 +1,16 @@
 //! The JSON parser. It passes what it reads to a [`Sink`], which need not build a tree.
 
-use super::{JsonError, mistakes};
+use super::mistakes;
 use crate::common::DEPTH_MAX;
+
+/// A syntax error.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid JSON at line {line}, column {column}: {reason}")]
+pub struct JsonError {
+    line: usize,
+    column: usize,
+    reason: String,
+}
 
 /// Receives the parts of a JSON text in order. An object's members arrive as a key and a value.
 pub(crate) trait Sink {

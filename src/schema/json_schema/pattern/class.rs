@@ -112,10 +112,7 @@ impl<'a> Scanner<'a> {
     ) -> Result<(), Defect> {
         // As in Java and Python, `[^]]` has a bracket as its member. `[^]` alone is any character.
         let after = self.rest.strip_prefix(']').unwrap_or_default();
-        let mut is_member = after.find(']').is_some_and(|end| {
-            let inner = &after[..end];
-            !inner.ends_with('\\') && (!inner.contains('[') || inner == "[")
-        });
+        let mut is_member = after.starts_with("[]") || first_bracket(after) == Some(b']');
         while std::mem::take(&mut is_member) || !self.accept("]") {
             let first = self.item(ignores_case)?;
             if self.rest.starts_with("-]") || !self.accept("-") {
@@ -250,6 +247,16 @@ impl<'a> Scanner<'a> {
             .map(Some)
             .ok_or(Defect::Property)
     }
+}
+
+/// Returns the first square bracket that is not escaped.
+fn first_bracket(text: &str) -> Option<u8> {
+    let mut is_escaped = false;
+    text.bytes().find(|byte| {
+        let is_bracket = !is_escaped && matches!(byte, b'[' | b']');
+        is_escaped = !is_escaped && *byte == b'\\';
+        is_bracket
+    })
 }
 
 /// Returns the characters in a range of code points. No string contains a surrogate.

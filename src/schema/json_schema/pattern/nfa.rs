@@ -8,6 +8,8 @@ use crate::json_schema::meter::{Halt, Meter};
 pub(super) const RUNNING_BYTES_PER_STATE: usize = 48;
 /// Visiting this many states counts as one step.
 const STATES_PER_STEP: usize = 8;
+/// After this many steps, a search halts as soon as it could not finish the text at its pace.
+const TRIAL_STEPS: usize = 250_000;
 
 pub(super) type StateId = u32;
 
@@ -181,6 +183,8 @@ impl Nfa {
         holds: impl Fn(usize, usize, &mut Meter) -> Result<bool, Halt>,
     ) -> Result<bool, Halt> {
         meter.spend(2 + self.states.len() / 128)?;
+        let trial_end = meter.0.saturating_sub(TRIAL_STEPS);
+        let end = if self.is_backward { 0 } else { text.len() };
         let mut frontier = self.frontier();
         frontier.pending.push(self.start);
         while !frontier.pending.is_empty() {
@@ -189,16 +193,25 @@ impl Nfa {
                 Condition::Lookaround(index) => holds(index, at, meter),
             })?;
             // Most classes come with a split, and the pair counts as one state.
-            meter.spend(1 + frontier.exits.len().max(frontier.visits / 2) / STATES_PER_STEP)?;
+            let pace = frontier.exits.len().max(frontier.visits / 2) / STATES_PER_STEP;
+            meter.spend(1 + pace)?;
             let (false, Some((character, after))) = (is_match, advance(text, at, self.is_backward))
             else {
                 return Ok(is_match);
             };
-            let taken = frontier
-                .exits
-                .iter()
-                .filter(|it| classes[it.0 as usize].contains(character));
-            frontier.pending.extend(taken.map(|it| it.1));
+            if meter.0 < trial_end && pace.saturating_mul(at.abs_diff(end)) > meter.0 {
+                return Err(Halt::Exhausted);
+            }
+            // The copies of a counted repetition share their class, so one lookup serves them.
+            let (mut last_class, mut is_member) = (u32::MAX, false);
+            for &(class, next) in &frontier.exits {
+                if class != last_class {
+                    (last_class, is_member) = (class, classes[class as usize].contains(character));
+                }
+                if is_member {
+                    frontier.pending.push(next);
+                }
+            }
             at = after;
         }
         Ok(false)

@@ -102,6 +102,13 @@ impl<'a> Parser<'a> {
             return Err(Defect::Parentheses);
         }
         if !body.is_anchored() {
+            // A match can start anywhere, so `a{2,500}b` is found wherever `a{2}b` is.
+            if let Term::Sequence(terms) = &mut body
+                && let [Term::Repeat(repeat), ..] = &mut **terms
+                && matches!(repeat.term, Term::Class(_))
+            {
+                repeat.max = Some(repeat.min);
+            }
             let skip = Repeat {
                 term: self.class(Class::dot(true)),
                 min: 0,

@@ -45,6 +45,7 @@ fn patterns_match_as_in_javascript() {
         (r"(?m:^b$)(?s:.)(?i:c)", "a\nb\nC", "ab\nC"),
         // Registered schemas rely on these differences from JavaScript.
         (r"(?i)\A\pL\x{41}[^]]{1, 2}+\z", "éabc", "éa]"),
+        (r"^[^]\\][^]\[][]\]][^]\]$", "ab]c]", "a[]c]"),
         (r"ë\b", "Zoë", "Noël"),
     ] {
         assert!(
@@ -67,6 +68,21 @@ fn patterns_match_as_in_javascript() {
             Pattern::new(source, usize::MAX).defect().is_some(),
             "{source}"
         );
+    }
+}
+
+#[test]
+fn long_texts_are_decided_or_refused_early() {
+    let text = "a".repeat(1 << 18);
+    for (source, verdict) in [
+        (r"\p{L}{1,3000}!", Ok(false)),
+        (r"a\p{L}{1,3000}!", Err(Halt::Exhausted)),
+    ] {
+        let mut meter = Meter::for_record(text.len());
+        let before = meter.0;
+        let pattern = Pattern::new(source, usize::MAX);
+        assert_eq!(pattern.matches(&text, &mut meter), verdict, "{source}");
+        assert!(before - meter.0 < 300_000, "{source}");
     }
 }
 
