@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
 
+use ottla_base::ids::TopicId;
 use ottla_schema::Dependency;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Duration, Instant, timeout_at};
@@ -11,6 +12,7 @@ use tokio::time::{Duration, Instant, timeout_at};
 use crate::cache::Cache;
 use crate::dedicated_thread::DedicatedThread;
 use crate::shortage::Shortage;
+use crate::turns::Turns;
 
 /// How long work waits for memory if its request has no timeout of its own.
 pub const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -25,7 +27,7 @@ const PARSING_BYTES_PER_BRACE: usize = 1536;
 const CLIENT_CACHE_BYTES: usize = 1 << 30;
 
 /// Half of the cores. Counting them reads files, so it is done once.
-static LANE_THREADS: LazyLock<usize> =
+static TOPIC_THREADS: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, |it| (it.get() / 2).max(1)));
 
 /// The share of either small or large work. Both semaphores serve their waiters in order.
@@ -41,7 +43,7 @@ impl Lane {
         Self {
             bytes: permits * UNIT_BYTES,
             memory: Semaphore::new(permits).into(),
-            threads: Semaphore::new(*LANE_THREADS).into(),
+            threads: Semaphore::new(*TOPIC_THREADS + 1).into(),
         }
     }
 
@@ -59,6 +61,7 @@ struct Shares {
     small: Lane,
     large: Lane,
     dedicated_thread: DedicatedThread,
+    turns: Turns,
     busy_refusals: AtomicU64,
     size_refusals: AtomicU64,
 }
@@ -130,6 +133,7 @@ impl MemoryBudget {
             small: Lane::new(small),
             large: Lane::new(large),
             dedicated_thread: DedicatedThread::default(),
+            turns: Turns::default(),
             busy_refusals: 0.into(),
             size_refusals: 0.into(),
         }))
@@ -217,8 +221,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Like [`Self::run`], but on a blocking thread. Small and large work each use at most half of the
-    /// cores. Returns `None` if `work` panics.
+    /// Like [`Self::run`], but on a blocking thread. Returns `None` if `work` panics.
     ///
     /// # Errors
     /// Fails at once if the work can never fit, and otherwise if it still waits at the deadline.
@@ -243,6 +246,36 @@ impl MemoryBudget {
                 Err(_) => return Ok(None),
             }
         }
+    }
+
+    /// Like [`Self::run_blocking`], but the work of one topic leaves a thread free for others.
+    ///
+    /// # Errors
+    /// Fails at once if the work can never fit, and otherwise if it still waits at the deadline.
+    pub async fn run_for_topic<T: Send + 'static>(
+        &self,
+        topic: TopicId,
+        deadline: Option<Instant>,
+        mut work: impl FnMut(&Reservation) -> T + Send + 'static,
+    ) -> Result<Option<T>, Shortage> {
+        let acquire = self
+            .0
+            .turns
+            .semaphore(topic, *TOPIC_THREADS)
+            .acquire_owned();
+        let mut turn = match deadline {
+            Some(deadline) => timeout_at(deadline, acquire)
+                .await
+                .map_err(|_| self.refuse(self.0.shortage(0)))?
+                .ok(),
+            None => acquire.await.ok(),
+        };
+        let work = move |reservation: &Reservation| {
+            let result = work(reservation);
+            turn.take_if(|_| !reservation.is_short());
+            result
+        };
+        self.run_blocking(deadline, work).await
     }
 
     async fn wait(

@@ -13,6 +13,7 @@ mod dedicated_thread;
 mod shortage;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 pub use budget::{BudgetUsage, MemoryBudget, Reservation, WAIT_MAX};
 pub use cache::{Cache, CacheKey, CachedSchema};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use futures::poll;
+use ottla_base::ids::TopicId;
 use ottla_base::sync::explore;
 use ottla_schema::framing::SchemaRef;
 use ottla_schema::{Schema, Strictness};
@@ -145,4 +146,29 @@ fn growing_work_stays_within_the_budget_and_finishes_in_every_interleaving() {
         threads.into_iter().for_each(|it| it.join().unwrap());
         assert_eq!(shared.0.usage(), BudgetUsage::default());
     });
+}
+
+#[tokio::test]
+async fn the_slow_work_of_one_topic_leaves_a_thread_for_others() {
+    let budget = MemoryBudget::new(64 << 20);
+    let (mut slow, mut releases) = (tokio::task::JoinSet::new(), Vec::new());
+    for _ in 0..1_000 {
+        let ((release, released), budget) = (std::sync::mpsc::channel::<()>(), budget.clone());
+        releases.push(release);
+        slow.spawn(async move {
+            budget
+                .run_for_topic(TopicId([1; 16]), None, move |_| released.recv().is_err())
+                .await
+        });
+        tokio::task::yield_now().await;
+    }
+    let other = budget.run_for_topic(TopicId([2; 16]), None, |_| 7).await;
+    assert!(matches!(other, Ok(Some(7))));
+    drop(releases);
+    assert!(
+        slow.join_all()
+            .await
+            .iter()
+            .all(|it| matches!(it, Ok(Some(true))))
+    );
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_budget::{Reservation, WAIT_MAX};
+use ottla_budget::Reservation;
 use ottla_controller::handle::ChangeError;
 use ottla_net::BoxFuture;
 use ottla_server::Context;
@@ -34,6 +34,8 @@ const INLINE_BYTES_MAX: usize = 32 << 10;
 const MEMO_BYTES_MAX: usize = 1 << 20;
 /// The time limit of a request, including its wait for other requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a request waits for memory. An application's instances send their schema all at once.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// How long a lookup that can be answered locally waits for the controller.
 const HINT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -193,7 +195,7 @@ async fn run_blocking<T: Send + 'static>(
         (result, None) => return Ok(result),
         (_, Some(again)) => again,
     };
-    let deadline = Some(Instant::now() + WAIT_MAX);
+    let deadline = Some(Instant::now() + MEMORY_WAIT_MAX);
     budget
         .run_blocking(deadline, again)
         .await?

@@ -187,9 +187,12 @@ fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Findin
     );
     let own = BROKER_BYTES + replicas * REPLICA_BYTES;
     let needed = own + in_flight + cleaner;
+    // Many brokers have no schemas, so their budget causes at most a warning.
+    let with_schemas = needed.saturating_add(config.limits.schema_memory_bytes);
     let message = format!(
-        "{whose} has {}, and the broker may use {}",
+        "{whose} has {}, and the broker may use {} with schemas, otherwise {}",
         in_units(limit),
+        in_units(with_schemas),
         in_units(needed)
     );
     let (severity, harm) = match needed {
@@ -197,13 +200,18 @@ fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Findin
             Severity::Problem,
             "the kernel will kill the broker under load",
         ),
+        _ if with_schemas > limit => (
+            Severity::Warning,
+            "the kernel may kill the broker if topics use schemas",
+        ),
         _ if needed > limit / 2 => (
             Severity::Warning,
             "less than half is left for the page cache",
         ),
         _ => return Check::Memory.ok(message),
     };
-    let [in_flight, cleaner, own, twice] = [in_flight, cleaner, own, 2 * needed].map(in_units);
+    let [in_flight, cleaner, own, enough] =
+        [in_flight, cleaner, own, with_schemas.max(2 * needed)].map(in_units);
     Check::Memory.finding(
         severity,
         format!(
@@ -211,8 +219,22 @@ fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Findin
              usage): {harm}"
         ),
         format!(
-            "provide {twice} of memory, or lower limits.in_flight_bytes and \
-             compaction.memory_bytes"
+            "provide {enough} of memory, or lower limits.in_flight_bytes, \
+             limits.schema_memory_bytes and compaction.memory_bytes"
         ),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schema_budget_beyond_the_memory_causes_a_warning() {
+        let mut config = Config::default();
+        let check = |config: &Config| memory((1 << 30, "the machine"), config, 0);
+        assert!(check(&config).fix.is_none());
+        config.limits.schema_memory_bytes = 2 << 30;
+        assert!(matches!(check(&config).severity, Severity::Warning));
+    }
 }

@@ -12,6 +12,7 @@ use ottla_protocol::record::RecordContents;
 use ottla_protocol::value::Text;
 use ottla_schema::Schema;
 use ottla_schema::framing::{Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
+use ottla_state::metadata::ClusterVersion;
 use ottla_state::schemas::names::qualify;
 use ottla_state::schemas::{Guid, SchemaStore, StoredSchema};
 use ottla_state::topic_config::{
@@ -58,7 +59,7 @@ impl From<String> for Violation {
 /// memory.
 pub(super) async fn validate(
     context: &Arc<Context>,
-    topic: TopicId,
+    topic_id: TopicId,
     rules: &Arc<SchemaRules>,
     batch: &ValidatedBatch,
     unpacked_max: usize,
@@ -66,9 +67,15 @@ pub(super) async fn validate(
     caught_up: &OnceCell<bool>,
 ) -> Result<(), BatchRejection> {
     let (topic, checks_logical_types) = context.controller.read(|it| {
-        let topic = it.topic_by_id(topic);
-        topic
-            .map(|it| (it.name.clone(), validates_logical_types(&it.configs)))
+        // Below that version, other leaders would not check them, and a topic could not opt out.
+        let is_enabled = it.cluster_version() >= ClusterVersion::SCHEMA_EXTENSIONS;
+        it.topic_by_id(topic_id)
+            .map(|it| {
+                (
+                    it.name.clone(),
+                    is_enabled && validates_logical_types(&it.configs),
+                )
+            })
             .unwrap_or_default()
     });
     let codec = batch.header.compression()?;
@@ -96,7 +103,7 @@ pub(super) async fn validate(
         let budget = context.schemas.budget();
         let violations = if is_heavy {
             let why = "Schema validation failed unexpectedly.";
-            let checked = budget.run_blocking(deadline, check).await?;
+            let checked = budget.run_for_topic(topic_id, deadline, check).await?;
             checked.ok_or_else(|| BatchRejection::new(ErrorCode::UNKNOWN_SERVER_ERROR, why))??
         } else {
             if codec != Compression::None {
