@@ -88,8 +88,8 @@ pub enum Decoded {
 /// The schema to encode with.
 #[derive(Clone, Copy, Debug)]
 pub enum SchemaChoice<'a> {
-    /// A subject and its version, which is a number or `latest`.
-    Version(&'a str, &'a str),
+    /// A subject and its version, which is a number or `latest`, and the topic and part to write.
+    Version(&'a str, &'a str, (&'a str, Part)),
     /// An id, and the topic's subject, which selects its context.
     Id(i32, &'a str),
 }
@@ -101,6 +101,20 @@ struct Lookup<'a> {
     subject: &'a str,
     /// Whether the subject stands for a topic, whose configured context applies.
     is_for_topic: bool,
+}
+
+impl Lookup<'_> {
+    async fn send(self, registry: &mut dyn Registry) -> Result<LookupResponse, RegistryError> {
+        let subject = escape(self.subject);
+        let target = match self.schema {
+            SchemaRef::Id(id) if self.is_for_topic => {
+                format!("/schemas/ids/{id}?subject={subject}&topicContext=true")
+            }
+            SchemaRef::Id(id) => format!("/schemas/ids/{id}?subject={subject}"),
+            SchemaRef::Guid(guid) => format!("/schemas/guids/{}", Guid(guid)),
+        };
+        registry::call(registry, "GET", &target, None).await
+    }
 }
 
 /// The response to a [`Lookup`].
@@ -230,14 +244,13 @@ impl SchemaCache {
         choice: SchemaChoice<'_>,
         message: Option<&str>,
     ) -> Result<Encoder, RegistryError> {
-        let (id, subject) = match choice {
-            SchemaChoice::Id(id, subject) => (id, subject),
-            SchemaChoice::Version(subject, version) => (
-                registry::version(registry, subject, version, false)
-                    .await?
-                    .id,
-                subject,
-            ),
+        let (id, subject, warning) = match choice {
+            SchemaChoice::Id(id, subject) => (id, subject, None),
+            SchemaChoice::Version(subject, version, destination) => {
+                let chosen = registry::version(registry, subject, version, false).await?;
+                let warning = Box::pin(context_warning(registry, &chosen, destination)).await;
+                (chosen.id, subject, warning)
+            }
         };
         let lookup = Lookup {
             schema: SchemaRef::Id(id),
@@ -260,6 +273,7 @@ impl SchemaCache {
         };
         Ok(Encoder {
             id,
+            warning,
             prefix: framing::prefix(id, &message),
             schema,
             message,
@@ -272,17 +286,7 @@ impl SchemaCache {
         lookup: Lookup<'_>,
     ) -> Result<Arc<Schema>, RegistryError> {
         let needs_context = lookup.is_for_topic && matches!(lookup.schema, SchemaRef::Id(_));
-        let target = match lookup.schema {
-            SchemaRef::Id(id) => format!("/schemas/ids/{id}?subject={}", escape(lookup.subject)),
-            SchemaRef::Guid(guid) => format!("/schemas/guids/{}", Guid(guid)),
-        };
-        let target = target
-            + if needs_context {
-                "&topicContext=true"
-            } else {
-                ""
-            };
-        let found: LookupResponse = registry::call(registry, "GET", &target, None).await?;
+        let found = lookup.send(registry).await?;
         let is_certain = found.context.is_some() || found.schema.subject.ends_with(lookup.subject);
         if needs_context && !is_certain && self.has_ambiguous_ids.get().is_none() {
             let contexts = registry::call::<Vec<String>>(registry, "GET", "/contexts", None).await;
@@ -323,6 +327,29 @@ impl SchemaCache {
         };
         self.budget.cache().insert(self.key(lookup), entry)
     }
+}
+
+/// Returns a warning if a schema's id stands for another schema in the topic's context.
+async fn context_warning(
+    registry: &mut dyn Registry,
+    chosen: &RegisteredSchema,
+    (topic, part): (&str, Part),
+) -> Option<String> {
+    let (id, part) = (chosen.id, part.name());
+    let lookup = Lookup {
+        schema: SchemaRef::Id(id),
+        subject: &format!("{topic}-{part}"),
+        is_for_topic: true,
+    };
+    let found = lookup.send(registry).await.ok()?;
+    let (own, other) = (context_of(&chosen.subject), found.context?);
+    (own != other && found.schema.schema != chosen.schema).then(|| {
+        format!(
+            "the {part} is encoded with schema {id} of the context {own:?}, but would be decoded \
+             with schema {id} of the context {other:?}; use a subject of that context, or set the \
+             topic's confluent.schema.validation.context.name"
+        )
+    })
 }
 
 /// Fetches a schema's references and parses it.

@@ -30,8 +30,12 @@ impl Converter {
     /// Creates a converter with the schemas of keys and of values.
     #[must_use]
     pub fn new(options: Options, key: Option<Encoder>, value: Option<Encoder>) -> Self {
+        let mut notes = Notes::default();
+        for warning in key.iter().chain(&value).flat_map(|it| &it.warning) {
+            notes.add(warning);
+        }
         Self {
-            notes: Notes::default(),
+            notes,
             key: key.map(|it| PartEncoder::new(it, Part::Key, &options)),
             value: value.map(|it| PartEncoder::new(it, Part::Value, &options)),
             options,

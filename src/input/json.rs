@@ -99,6 +99,10 @@ pub fn problem(error: &serde_json::Error) -> String {
 /// Returns the parser's message about `json`, and the cause if it is a common mistake.
 #[must_use]
 pub fn syntax_error(json: &[u8], error: &serde_json::Error) -> String {
+    // In UTF-16, one of the first two bytes of JSON is zero.
+    if str::from_utf8(json).is_err() || json.iter().take(2).any(|byte| *byte == 0) {
+        return format!("{error} (the text is not UTF-8)");
+    }
     let lines = json
         .split_inclusive(|byte| *byte == b'\n')
         .take(error.line().saturating_sub(1));
@@ -117,6 +121,9 @@ pub fn common_mistake(json: &[u8], at: usize) -> String {
     let start = at - json[..at].iter().rev().take_while(is_in_word).count();
     let before = String::from_utf8_lossy(&json[start.saturating_sub(CONTEXT_BYTES)..start]);
     let rest = String::from_utf8_lossy(&json[start..json.len().min(start + CONTEXT_BYTES)]);
+    if rest.starts_with("```") {
+        return " (remove the Markdown code fence)".to_owned();
+    }
     let mistake = ottla_schema::json::mistake_between_values(&before, &rest);
     mistake.map_or_else(String::new, |it| {
         format!(" ({})", ottla_command::value::shown(&it))

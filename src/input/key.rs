@@ -51,8 +51,9 @@ impl KeyRules<'_> {
             scalar @ Ok(_) => checked_as_cell(encoder, &cell, scalar),
             Err(_) => self.as_row_or_cell(encoder, &cell),
         };
-        self.choose(encoder, common, || string_first(encoder, &cell))
-            .map(Some)
+        let key = self.choose(encoder, common, || string_first(encoder, &cell))?;
+        self.warn_if_read_as_number(encoder, (&cell, Input::Text), &key);
+        Ok(Some(key))
     }
 
     fn of_empty_cell(&mut self) -> Option<Bytes> {
@@ -110,14 +111,38 @@ impl KeyRules<'_> {
                 let common = or_else(as_scalar(encoder, text), || {
                     self.as_row_or_cell(encoder, text)
                 });
-                self.choose(encoder, common, || {
+                let key = self.choose(encoder, common, || {
                     Some(encoder.attempt(&field, Input::Json))
-                })?
+                })?;
+                self.warn_if_read_as_number(encoder, (text, Input::Json), &key);
+                key
             }
             (Some(encoder), None) => {
                 encoder.accept(encoder.attempt(&field, Input::Json), self.notes)?
             }
         }))
+    }
+
+    /// Warns if text like `12E3` or `12.000` became a number in the key, but would not in a value.
+    fn warn_if_read_as_number(
+        &mut self,
+        encoder: &PartEncoder,
+        (text, input): (&str, Input),
+        key: &Bytes,
+    ) {
+        let gives_key = |json: Json, input| {
+            encoder
+                .attempt(&json, input)
+                .is_ok_and(|it| it.bytes == *key)
+        };
+        if text.contains(['.', 'e', 'E'])
+            && let Ok(number @ Json::Number(_)) = Json::parse(text)
+            && gives_key(number, Input::Json)
+            && !gives_key(Json::String(text.to_owned()), input)
+        {
+            let warning = format!("in the key, the text `{text:.100}` is read as a JSON number");
+            self.notes.add_kind("key as number", &warning);
+        }
     }
 
     /// Reports what only the gateway's rules accept.

@@ -73,18 +73,24 @@ fn skip_head<R: Read>(rows: &mut Rows<R>, options: &Options) -> Result<Option<ch
 
 /// By the gateway's rules, the separator is the comma unless the first line has only others.
 fn comma_by_default(first_line: &[u8], notes: &mut Notes) -> Option<char> {
-    let unquoted = first_line.split(|byte| *byte == b'"').step_by(2).flatten();
-    let [has_comma, others @ ..] =
-        COMMON_SEPARATORS.map(|it| unquoted.clone().any(|byte| char::from(*byte) == it));
-    let has_other = others.contains(&true);
+    let (mut has_comma, mut has_other) = (false, false);
+    let (mut is_in_quotes, mut may_open) = (false, true);
+    for byte in first_line.iter().copied() {
+        // A quote in the middle of a cell, as in `5" disks`, is text.
+        let is_quote = byte == b'"' && (is_in_quotes || may_open);
+        let is_separator = !is_in_quotes && COMMON_SEPARATORS.contains(&byte.into());
+        has_comma |= is_separator && byte == b',';
+        has_other |= is_separator && byte != b',';
+        is_in_quotes ^= is_quote;
+        may_open = is_quote || is_separator || (may_open && byte == b' ');
+    }
     if has_comma && has_other {
         notes.add(
             "the first row has several possible separators, and the comma was used: pass the \
              parameter separator",
         );
     }
-    let is_whole_row = first_line.iter().filter(|byte| **byte == b'"').count() % 2 == 0;
-    (has_comma || (is_whole_row && !has_other)).then_some(',')
+    (has_comma || (!is_in_quotes && !has_other)).then_some(',')
 }
 
 impl<R: Read> Table<R> {

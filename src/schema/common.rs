@@ -180,3 +180,13 @@ pub(crate) fn excerpt(text: &str) -> String {
         false => text.to_owned(),
     }
 }
+
+/// Returns whether a string needs more than `space` bytes in JSON, where an escape has up to six.
+pub(crate) fn exceeds_when_escaped(text: &str, space: usize) -> bool {
+    let escaped = |byte| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,
+        ..b' ' => 6,
+        _ => 1,
+    };
+    text.len() > space / 6 && text.bytes().map(escaped).sum::<usize>() > space
+}

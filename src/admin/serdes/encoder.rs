@@ -10,6 +10,8 @@ use ottla_schema::{DecodeOptions, EncodeOptions, Input, PayloadError, Schema, Wa
 pub struct Encoder {
     /// The schema's id.
     pub id: i32,
+    /// Why the topic's consumers may misread what is encoded.
+    pub warning: Option<String>,
     pub(super) schema: Arc<Schema>,
     pub(super) message: Vec<i32>,
     pub(super) prefix: Vec<u8>,

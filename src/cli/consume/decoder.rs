@@ -16,6 +16,7 @@ use ottla_schema::framing::SchemaRef;
 use tokio::time::{Duration, Instant};
 
 use super::args::Args;
+use super::template::Template;
 use crate::http_registry::HttpRegistry;
 use crate::record_json::DecodedParts;
 
@@ -33,6 +34,8 @@ struct Lookups {
     unknown: BTreeSet<SchemaRef>,
     paused_until: Option<Instant>,
     has_warned: bool,
+    /// Whether the output has the JSON in place of the bytes.
+    is_replaced: bool,
     /// The warnings that have been printed.
     warnings: Warnings,
 }
@@ -58,6 +61,7 @@ impl Decoder {
             unknown: BTreeSet::new(),
             paused_until: None,
             has_warned: false,
+            is_replaced: template.shows_decoded(part) && !matches!(template, Template::Json),
             warnings: Warnings::default(),
         };
         Ok(Self {
@@ -176,6 +180,17 @@ impl Decoder {
                     &mut lookups.warnings,
                 )
                 .await;
+        }
+
+        if let Ok(Decoded::Json { message, .. }) = &outcome
+            && let Some(name) = message.as_ref().filter(|_| lookups.is_replaced)
+        {
+            lookups.warnings.add("message", None, || {
+                format!(
+                    "the JSON does not show that it is the message {name}, and not the schema's \
+                     first; to copy records, use --format json"
+                )
+            });
         }
 
         let (part, offset) = (lookups.part.name(), record.offset);

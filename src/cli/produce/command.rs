@@ -52,12 +52,12 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
         topic: &args.topic,
     };
     let explain = |failure: Failure| access.explain("write to", failure);
-    let (mut client, mut converter) = Box::pin(args.schemas.converter(
-        client,
-        &args.shape,
-        args.connect.timeout,
-    ))
-    .await?;
+    let (mut client, mut converter) =
+        Box::pin(
+            args.schemas
+                .converter(client, &args.topic, &args.shape, args.connect.timeout),
+        )
+        .await?;
     let key = common_key(args, &mut converter)?;
     let highest = if args.shape.is_structured() {
         input.check(&args.shape, &converter)?
@@ -121,9 +121,9 @@ async fn dry_run(
 ) -> Result<(), Failure> {
     let mut converter = if args.schemas.has_schema() {
         let client = args.connect.client().await?;
-        let fetching = args
-            .schemas
-            .converter(client, &args.shape, args.connect.timeout);
+        let fetching =
+            args.schemas
+                .converter(client, &args.topic, &args.shape, args.connect.timeout);
         Box::pin(fetching).await?.1
     } else {
         Converter::new(args.shape.options(), None, None)

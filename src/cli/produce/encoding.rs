@@ -55,6 +55,7 @@ impl SchemaArgs {
     pub(super) async fn converter(
         &self,
         client: Client,
+        topic: &str,
         shape: &InputFormat,
         timeout: Duration,
     ) -> Result<(Client, Converter), Failure> {
@@ -77,21 +78,27 @@ impl SchemaArgs {
         let (mut key, mut value) = (None, None);
         let parts = [
             (
+                Part::Key,
                 &mut key,
                 &self.key_schema,
                 &self.key_schema_version,
                 &self.key_message,
             ),
             (
+                Part::Value,
                 &mut value,
                 &self.schema,
                 &self.schema_version,
                 &self.message,
             ),
         ];
-        for (encoder, subject, version, message) in parts {
+        for (part, encoder, subject, version, message) in parts {
             let Some(subject) = subject else { continue };
-            let choice = SchemaChoice::Version(subject, version.as_deref().unwrap_or("latest"));
+            let choice = SchemaChoice::Version(
+                subject,
+                version.as_deref().unwrap_or("latest"),
+                (topic, part),
+            );
             *encoder = Some(
                 SchemaCache::default()
                     .encoder(registry, choice, message.as_deref())
@@ -108,6 +115,23 @@ pub(super) fn encode(
     converter: &mut Converter,
     mut record: ParsedRecord,
 ) -> Result<ParsedRecord, String> {
+    for (part, data, flag) in [
+        (Part::Key, &record.key, "--key-schema"),
+        (Part::Value, &record.value, "--schema"),
+    ] {
+        if converter.encoder(part).is_some() && matches!(data.as_deref(), Some([0, 0, _, _, _, ..]))
+        {
+            let problem = format!(
+                "the {} already starts with a schema id; omit {flag} to copy it unchanged",
+                part.name()
+            );
+            match part {
+                // Unlike JSON, a string key can start with these bytes.
+                Part::Key => converter.notes.add(&problem),
+                Part::Value => return Err(problem),
+            }
+        }
+    }
     let key = record.key.map(|key| converter.text_key(key));
     record.key = key.transpose().map_err(|error| error.to_string())?;
     let value = record.value.map(|value| converter.json(Part::Value, value));

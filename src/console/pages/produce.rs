@@ -74,7 +74,8 @@ pub(crate) async fn send<'a>(visit: &'a PageRequest, client: &'a mut Client) -> 
         link("/produce", &[("topic", &name)]),
         impact,
     )
-    .with_details(html! { p { (schemas) } });
+    .with_details(html! { p { (schemas) } })
+    .mandatory();
     Ok(confirmation.plan(async move {
         let record = NewRecord {
             timestamp: now_ms(),

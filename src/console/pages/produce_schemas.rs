@@ -101,7 +101,11 @@ pub(super) async fn requested_encoder(
         Some(typed) => typed.to_owned(),
         None => default_subject(client, topic, part).await.0,
     };
-    let encoder = cache.encoder(client, SchemaChoice::Version(&subject, "latest"), message);
+    let encoder = cache.encoder(
+        client,
+        SchemaChoice::Version(&subject, "latest", (topic, part)),
+        message,
+    );
     let encoder = Box::pin(encoder).await;
     encoder
         .map(Some)

@@ -9,7 +9,7 @@ use super::logical::Logical;
 use super::model::{Id, Kind, Node, Overlap, Record, Types, Union};
 use super::numbers::non_finite_name;
 use super::unions::{Keys, TYPE_KEY, is_ambiguous_scalar, list_branches};
-use crate::common::{DEPTH_MAX, PayloadError};
+use crate::common::{DEPTH_MAX, PayloadError, exceeds_when_escaped};
 use crate::json::write_string;
 use crate::options::DecodeOptions;
 use crate::warnings::{Setting, Warnings};
@@ -299,14 +299,8 @@ impl<'a, const PRINTS: bool, const CHECKS: bool> Decoder<'a, PRINTS, CHECKS> {
         if !PRINTS {
             return;
         }
-        // An escape has up to six bytes, so one string could exceed the limit by far.
         let space = self.options.bytes_max.saturating_sub(self.out.len());
-        let escaped = |byte| match byte {
-            b'"' | b'\\' | 8..=10 | 12 | 13 => 2,
-            0..0x20 => 6,
-            _ => 1,
-        };
-        match text.len() > space / 6 && text.bytes().map(escaped).sum::<usize>() > space {
+        match exceeds_when_escaped(text, space) {
             true => self.is_too_large = true,
             false => write_string(&mut self.out, text),
         }

@@ -73,6 +73,9 @@ impl<'a> Scalars<'a> {
             (Kind::Int | Kind::Long, _) => write_long(out, self.integer(node, value, source)?),
             (Kind::Float | Kind::Double, _) => self.floating(node, value, source, out)?,
             (Kind::String, Json::String(text)) => {
+                if source == Source::Cell {
+                    self.options.text.warn_if_date(text, self.warnings);
+                }
                 self.note(check_bytes(node.logical, text.as_bytes()), source);
                 write_bytes(out, text.as_bytes());
             }

@@ -216,14 +216,7 @@ impl Field {
             _ => DateTime::parse_from_rfc3339(text).is_ok(),
         };
         match self.time_type {
-            None if options.is_in_date_format(text) => warnings.add("no format", None, || {
-                format!(
-                    "{:?} is stored as it is, because the schema does not declare a string with \
-                     the format date or date-time",
-                    excerpt(text)
-                )
-            }),
-            None => {}
+            None => options.warn_if_date(text, warnings),
             Some(_) if text.is_empty() => {}
             Some(it) if options.date_format.is_some() => {
                 let count = options.time(text, it, warnings)?;

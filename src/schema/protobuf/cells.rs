@@ -66,8 +66,11 @@ impl CellReader<'_> {
                 let (seconds, nanos) = timestamp(cell, Some(options), warnings)?;
                 format_timestamp(seconds, nanos).map_or_else(string, Json::String)
             }
-            (Kind::String | Kind::Bytes, _)
-            | (_, Some(WellKnown::Duration | WellKnown::FieldMask)) => string(),
+            (Kind::String, _) => {
+                options.warn_if_date(cell, warnings);
+                string()
+            }
+            (Kind::Bytes, _) | (_, Some(WellKnown::Duration | WellKnown::FieldMask)) => string(),
             (Kind::Message(_) | Kind::Group(_), _) => self.json(cell)?,
             (Kind::Bool, _) => {
                 Json::Bool(boolean(cell).ok_or_else(|| options.mismatch("a boolean", cell))?)

@@ -17,7 +17,7 @@ use super::types::{FieldType, MessageType, Types, WellKnown};
 use super::validate::validate_message;
 use super::well_known;
 use super::wire::Item;
-use crate::common::PayloadError;
+use crate::common::{PayloadError, exceeds_when_escaped};
 use crate::json::write_string;
 use crate::warnings::Warnings;
 
@@ -64,13 +64,8 @@ impl Decoder<'_> {
     }
 
     fn string(&mut self, text: &str) -> Result<(), PayloadError> {
-        let escaped_length = |byte| match byte {
-            b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,
-            ..b' ' => 6,
-            _ => 1,
-        };
-        if self.out.len() + 6 * text.len() > self.bytes_max {
-            self.check_size(text.bytes().map(escaped_length).sum())?;
+        if exceeds_when_escaped(text, self.bytes_max.saturating_sub(self.out.len())) {
+            return Err(PayloadError::too_large(self.bytes_max));
         }
         write_string(&mut self.out, text);
         Ok(())

@@ -88,6 +88,19 @@ impl TextOptions {
         (self.date_format.as_ref()).is_some_and(|it| it.matches(cell))
     }
 
+    /// Warns if a cell is in the date format, but its field is a plain string.
+    pub(crate) fn warn_if_date(&self, cell: &str, warnings: &mut Warnings) {
+        if self.is_in_date_format(cell) {
+            warnings.add("no format", None, || {
+                format!(
+                    "{:?} is stored as it is, because the schema does not declare a date or \
+                     timestamp",
+                    excerpt(cell)
+                )
+            });
+        }
+    }
+
     /// Returns the error for a cell that is not `expected`, with the likely cause.
     pub(crate) fn mismatch(&self, expected: &str, cell: &str) -> PayloadError {
         let mut error = mismatch(expected, &Json::String(excerpt(cell)), Input::Text);

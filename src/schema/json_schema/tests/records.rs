@@ -202,7 +202,7 @@ fn keys_and_columns_follow_the_shared_rules_for_cells() {
             "31.01.2024",
             true,
             r#""31.01.2024""#,
-            "format date",
+            "declare a date",
         ),
         ("date", "31.01.2024", true, r#""2024-01-31""#, ""),
         ("date", "31.02.2024", true, "", "calendar"),
