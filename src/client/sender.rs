@@ -71,6 +71,7 @@ pub struct Sender {
     sequences: BTreeMap<i32, i32>,
     written: BTreeMap<i32, AckedRecords>,
     has_retried: bool,
+    has_append_time: bool,
 }
 
 impl Sender {
@@ -88,6 +89,7 @@ impl Sender {
             sequences,
             written,
             has_retried: false,
+            has_append_time: false,
         }
     }
 
@@ -197,6 +199,11 @@ impl Sender {
     /// not acknowledged may then have been appended.
     pub const fn had_retriable_error(&self) -> bool {
         self.has_retried
+    }
+
+    /// Returns whether the broker replaced the timestamps of the last acknowledged batch.
+    pub const fn has_append_time(&self) -> bool {
+        self.has_append_time
     }
 
     /// Returns the number of acknowledged records across all partitions.
@@ -349,6 +356,7 @@ impl Sender {
             ));
         }
         let offset = Some(response.base_offset).filter(|offset| *offset >= 0 && !duplicate);
+        self.has_append_time = response.log_append_time_ms >= 0;
         self.record_ack(response.index, offset, left);
         Ok(())
     }

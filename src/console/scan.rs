@@ -15,6 +15,7 @@ use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::{Record, read_records};
 use ottla_protocol::value::Records;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::decoding::{Decoding, RecordDecoder};
@@ -27,8 +28,13 @@ const FETCH_BYTES: i32 = 2 << 20;
 const PARTITION_BYTES: i32 = 256 << 10;
 /// The maximum decompressed size of one batch.
 const BATCH_BYTES_MAX: usize = 64 << 20;
+/// The decompressed size above which a batch needs one of the [`LARGE_BATCHES`].
+const SMALL_BATCH_BYTES_MAX: usize = 4 << 20;
 const HEADERS_MAX: usize = 50;
 const HEADER_BYTES_MAX: usize = 1 << 10;
+
+/// Limits the large batches in memory: a scan holds its batch while it waits for a schema.
+static LARGE_BATCHES: Semaphore = Semaphore::const_new(2);
 
 /// Offset ranges by partition.
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
@@ -238,16 +244,21 @@ impl Scan {
             }
             let (header, batch) = next.map_err(|error| damaged(error.to_string()))?;
             if !aborted.should_skip(&header) {
-                for record in read_records(&batch, BATCH_BYTES_MAX)
-                    .map_err(|error| damaged(error.to_string()))?
-                {
+                let (_permit, records) = match read_records(&batch, SMALL_BATCH_BYTES_MAX) {
+                    Ok(records) => (None, Ok(records)),
+                    Err(_) => (
+                        LARGE_BATCHES.acquire().await.ok(),
+                        read_records(&batch, BATCH_BYTES_MAX),
+                    ),
+                };
+                for record in records.map_err(|error| damaged(error.to_string()))? {
                     let record = record.map_err(|error| damaged(error.to_string()))?;
                     if !self.left[&partition].contains(&record.offset) {
                         continue;
                     }
                     let mut decodings = self.decode(client, topic, &record, false).await;
                     let has_schema = decodings.key.is_some() || decodings.value.is_some();
-                    if self.test_record(&record, &decodings) {
+                    if self.examine_record(&record, &decodings) {
                         if self.wanted.is_exact {
                             decodings = self.decode(client, topic, &record, true).await;
                         }
@@ -301,7 +312,7 @@ impl Scan {
     }
 
     /// Counts a record, and returns whether it matches the filter.
-    fn test_record(&mut self, record: &Record, decodings: &Decodings) -> bool {
+    fn examine_record(&mut self, record: &Record, decodings: &Decodings) -> bool {
         self.seen += 1;
         let is_match = self.wanted.filter.matches(record, decodings);
         if !is_match && let Some(Decoding { json: Err(why), .. }) = &decodings.value {

@@ -84,7 +84,17 @@ impl BodyReader<'_> {
 
     async fn push_json(&mut self, text: Bytes) -> ApiResult<()> {
         serde_json::from_slice::<&RawValue>(&text).map_err(|error| {
-            ApiError::bad_request(format!("invalid JSON: {}", syntax_error(&text, &error)))
+            let is_line = matches!(self.converter.notes.place, Some(("line", _)));
+            let advice = match is_line && (error.is_eof() || text.contains(&b'\r')) {
+                true => {
+                    "; NDJSON needs one whole value on each line, and LF or CR LF between lines"
+                }
+                false => "",
+            };
+            ApiError::bad_request(format!(
+                "invalid JSON: {}{advice}",
+                syntax_error(&text, &error)
+            ))
         })?;
         let (request, converter) = (self.request, &mut self.converter);
         let key = match converter.options().key_field {
@@ -211,7 +221,7 @@ fn next_line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 pub(crate) async fn handle(request: &Request, topic: &str) -> ApiResult<Response> {
     let (format, may_create) = (Format::of(request)?, request.flag("create")?);
     let is_dry_run = request.flag("dry_run")?;
-    let mut converter = parameters::converter(request, format).await?;
+    let mut converter = parameters::converter(request, topic, format).await?;
     let mut reader = BodyReader {
         request,
         template: OutgoingRecord {
@@ -220,11 +230,11 @@ pub(crate) async fn handle(request: &Request, topic: &str) -> ApiResult<Response
             ..OutgoingRecord::default()
         },
         converter,
-        records: OutgoingRecords::default(),
+        records: OutgoingRecords::new(request),
     };
     let read = reader.read(format).await;
     read.map_err(|error| refusal(&mut reader.converter, &error))?;
-    let warnings = reader.converter.finish();
+    let mut warnings = reader.converter.finish();
     if is_dry_run {
         check_topic(topic)?;
         return reader.respond_to_dry_run(warnings).await;
@@ -234,6 +244,13 @@ pub(crate) async fn handle(request: &Request, topic: &str) -> ApiResult<Response
     drop(reader.converter);
     let records = reader.records;
     let (written, outcome) = producer::write(request, topic, may_create, &records).await;
+    if written.iter().any(|it| it.has_append_time)
+        && records.iter().any(|it| it.timestamp.is_some())
+    {
+        let warning =
+            "the field timestamp has no effect: the topic has message.timestamp.type=LogAppendTime";
+        warnings.insert(0, warning.to_owned());
+    }
     let batches: Value = written.iter().map(|it| json!({ "partition": it.partition, "offset": it.offset, "count": it.indexes.len() })).collect();
     match outcome {
         Ok(()) => reply(&with_warnings(

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::error::{ApiError, ApiResult, TOO_LARGE};
 use crate::pool::{Lease, Pooled};
-use crate::request::{Request, check_topic};
+use crate::request::{BodyMemory, Request, check_topic};
 use crate::topics;
 
 /// The maximum number of records in one request.
@@ -53,13 +53,24 @@ impl OutgoingRecord {
 }
 
 /// The records of a request, within the limits on their number and size.
-#[derive(Default)]
 pub(crate) struct OutgoingRecords {
     records: Vec<OutgoingRecord>,
     bytes: usize,
+    /// The size of the request's body, which is counted already.
+    body_bytes: usize,
+    memory: BodyMemory,
 }
 
 impl OutgoingRecords {
+    pub(crate) fn new(request: &Request) -> Self {
+        Self {
+            records: Vec::new(),
+            bytes: 0,
+            body_bytes: request.body.len(),
+            memory: BodyMemory::new(&request.limits),
+        }
+    }
+
     pub(crate) fn push(&mut self, record: OutgoingRecord) -> ApiResult<()> {
         self.bytes += record.size_bytes();
         if self.records.len() == RECORDS_MAX || self.bytes > RECORD_BYTES_MAX {
@@ -68,6 +79,8 @@ impl OutgoingRecords {
             );
             return Err(ApiError::new(TOO_LARGE, why));
         }
+        self.memory
+            .grow_to(self.bytes.saturating_sub(self.body_bytes))?;
         self.records.push(record);
         Ok(())
     }
@@ -88,6 +101,8 @@ pub(crate) struct WrittenBatch {
     pub(crate) offset: Option<i64>,
     /// The records' positions in the request.
     pub(crate) indexes: Vec<usize>,
+    /// Whether the broker replaced their timestamps.
+    pub(crate) has_append_time: bool,
 }
 
 struct Producer {
@@ -267,6 +282,7 @@ impl Writer<'_> {
                     partition,
                     offset,
                     indexes: indexes.drain(..count).collect(),
+                    has_append_time: sender.has_append_time(),
                 });
             }
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use futures::StreamExt as _;
 use ottla_client::{OffsetSpec, RETRY_PAUSE};
 use ottla_protocol::record::Record;
@@ -18,7 +19,7 @@ use crate::error::{ApiError, ApiResult, OUT_OF_RANGE, PARTITION_NOT_FOUND};
 use crate::pool::KAFKA_TIMEOUT;
 use crate::reader::{Polled, Positions, Reader};
 use crate::render::{self, Decoder, Decoding};
-use crate::request::{Request, json_response, reserved};
+use crate::request::{BodyMemory, Request, json_response};
 use crate::topics;
 
 const START_PARAMETERS: [&str; 7] = [
@@ -161,31 +162,54 @@ async fn open(request: &Request, name: &str, start: Start) -> ApiResult<Reader> 
             positions
         }
     };
-    let reader = Reader::new(session, topic, positions, only.is_none());
+    let reader = Reader::new(
+        session,
+        Arc::clone(&request.limits),
+        topic,
+        positions,
+        only.is_none(),
+    );
     if let Start::At(_, Some(tag)) = start {
         reader.check_tag(&tag)?;
     }
     Ok(reader)
 }
 
-async fn write_record(
+/// Appends each record between what `before` writes and `after`. If one but the first fails, as for
+/// lack of memory, the output ends before it, and the reader goes back to the records that are left.
+async fn write_records(
     out: &mut String,
     reader: &mut Reader,
-    (partition, record): &(i32, Record),
-    decoding_since: Option<(Decoding, Instant)>,
-) -> ApiResult<()> {
+    records: &[(i32, Record)],
+    decoding: Option<Decoding>,
+    mut before: impl FnMut(&mut String, &(i32, Record)),
+    after: &str,
+) -> ApiResult<BodyMemory> {
+    let (mut memory, began) = (BodyMemory::new(&reader.limits), Instant::now());
     let schemas = reader.session.schemas.clone();
-    let decoder = decoding_since.map(|(decoding, began)| Decoder {
-        client: &mut reader.session.client,
-        schemas: &schemas,
-        topic: &reader.name,
-        decoding,
-        began,
-    });
-    out.push('{');
-    render::members(out, *partition, record, decoder).await?;
-    out.push('}');
-    Ok(())
+    for (index, record) in records.iter().enumerate() {
+        let decoder = decoding.map(|decoding| Decoder {
+            client: &mut reader.session.client,
+            schemas: &schemas,
+            topic: &reader.name,
+            decoding,
+            began,
+        });
+        let length = out.len();
+        before(out, record);
+        match render::members(out, &mut memory, record.0, &record.1, decoder).await {
+            Ok(()) => out.push_str(after),
+            Err(error) if index == 0 => return Err(error),
+            Err(_) => {
+                out.truncate(length);
+                for (partition, record) in records[index..].iter().rev() {
+                    reader.positions.insert(*partition, record.offset);
+                }
+                break;
+            }
+        }
+    }
+    Ok(memory)
 }
 
 /// Returns the records that exist now. An empty result means that the reader is at the end, so it
@@ -235,24 +259,34 @@ pub(crate) async fn records(request: &Request, name: &str) -> ApiResult<Response
         return Err(ApiError::new(OUT_OF_RANGE, why));
     }
 
-    let decoding_since = decoding.map(|it| (it, Instant::now()));
-    let mut out = format!(r#"{{"next":"{next}","records":["#);
-    for (index, record) in polled.records.iter().enumerate() {
-        out.extend((index > 0).then_some(','));
-        write_record(&mut out, &mut reader, record, decoding_since).await?;
+    let mut out = String::new();
+    let before =
+        |out: &mut String, _: &(i32, Record)| out.push_str(if out.is_empty() { "{" } else { ",{" });
+    let memory = write_records(
+        &mut out,
+        &mut reader,
+        &polled.records,
+        decoding,
+        before,
+        "}",
+    )
+    .await?;
+    if !polled.records.is_empty() {
+        next = cursor(&reader.positions, &reader.tag());
     }
     reader.session.give_back();
-    Ok(json_response(reserved(&request.limits, out + "]}")?))
+    out.insert_str(0, &format!(r#"{{"next":"{next}","records":["#));
+    Ok(json_response(memory.attach(out + "]}")))
 }
 
-/// Formats the events for a poll that began at the positions `sent`.
+/// Formats the events for a poll that began at the positions `sent`, after those in `out`.
 async fn format_events(
+    mut out: String,
     reader: &mut Reader,
     mut sent: Positions,
     polled: &Polled,
     decoding: Option<Decoding>,
-) -> ApiResult<String> {
-    let (mut out, decoding_since) = (String::new(), decoding.map(|it| (it, Instant::now())));
+) -> ApiResult<Bytes> {
     for gap in &polled.gaps {
         sent.insert(gap.partition, gap.start);
         let data = json!({ "partition": gap.partition, "wanted": gap.wanted, "start": gap.start });
@@ -262,17 +296,17 @@ async fn format_events(
             cursor(&sent, &reader.tag())
         );
     }
-    for record in &polled.records {
-        sent.insert(record.0, record.1.offset + 1);
-        let _ = write!(out, "id: {}\ndata: ", cursor(&sent, &reader.tag()));
-        write_record(&mut out, reader, record, decoding_since).await?;
-        out.push_str("\n\n");
+    let tag = reader.tag();
+    let before = |out: &mut String, (partition, record): &(i32, Record)| {
+        sent.insert(*partition, record.offset + 1);
+        let _ = write!(out, "id: {}\ndata: {{", cursor(&sent, &tag));
+    };
+    let memory =
+        write_records(&mut out, reader, &polled.records, decoding, before, "}\n\n").await?;
+    if polled.gaps.is_empty() && polled.records.is_empty() {
+        out.push_str(":\n\n");
     }
-    Ok(if out.is_empty() {
-        ":\n\n".to_owned()
-    } else {
-        out
-    })
+    Ok(memory.attach(out))
 }
 
 fn event_stream(body: Body) -> Response {
@@ -309,8 +343,8 @@ pub(crate) async fn events(request: &Request, name: &str) -> ApiResult<Response>
             "{RETRY}event: start\nid: {}\ndata: {{}}\n\n",
             cursor(&sent, &reader.tag())
         );
-        let first = first + &format_events(&mut reader, sent, &polled, decoding).await?;
-        ApiResult::Ok((reader, limit, reserved(&request.limits, first)?))
+        let first = format_events(first, &mut reader, sent, &polled, decoding).await?;
+        ApiResult::Ok((reader, limit, first))
     };
     let (reader, limit, first) = match opened.await {
         // A browser gives up for good on any status but 200, and reconnects if the stream ends.
@@ -323,29 +357,23 @@ pub(crate) async fn events(request: &Request, name: &str) -> ApiResult<Response>
     };
 
     // The stream fetches only when the client has read the previous events.
-    let rest = futures::stream::unfold(
-        Some((reader, Arc::clone(&request.limits))),
-        move |state| async move {
-            let (mut reader, limits) = state?;
-            let sent = reader.positions.clone();
-            let events = async {
-                let polled = reader
-                    .poll_until(limit, Instant::now() + KEEP_ALIVE_INTERVAL)
-                    .await?;
-                reserved(
-                    &limits,
-                    format_events(&mut reader, sent, &polled, decoding).await?,
-                )
-            };
-            Some(match events.await {
-                Ok(events) => (events, Some((reader, limits))),
-                Err(error) => (
-                    format!("event: failure\ndata: {}\n\n", error.json()).into(),
-                    None,
-                ),
-            })
-        },
-    );
+    let rest = futures::stream::unfold(Some(reader), move |state| async move {
+        let mut reader = state?;
+        let sent = reader.positions.clone();
+        let events = async {
+            let polled = reader
+                .poll_until(limit, Instant::now() + KEEP_ALIVE_INTERVAL)
+                .await?;
+            format_events(String::new(), &mut reader, sent, &polled, decoding).await
+        };
+        Some(match events.await {
+            Ok(events) => (events, Some(reader)),
+            Err(error) => (
+                format!("event: failure\ndata: {}\n\n", error.json()).into(),
+                None,
+            ),
+        })
+    });
     let mut stopping = request.stopping.clone();
     let stopped = async move { drop(stopping.wait_for(|stop| *stop).await) };
     let all = futures::stream::iter([first])

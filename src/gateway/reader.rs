@@ -1,6 +1,7 @@
 //! Fetches the partitions of a topic from all of their leaders at once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::{Record, read_records};
+use ottla_web::body::{BodyLimits, Reservation};
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -51,6 +53,7 @@ pub(crate) struct Polled {
     /// The last error of a partition that will be tried again.
     pub(crate) transient: Option<ClientError>,
     bytes: usize,
+    memory: Reservation,
 }
 
 /// A finished fetch: the broker, the partitions that it was for, and its outcome.
@@ -62,6 +65,7 @@ type Fetched = (
 
 pub(crate) struct Reader {
     pub(crate) session: Lease<Session>,
+    pub(crate) limits: Arc<BodyLimits>,
     pub(crate) name: String,
     pub(crate) positions: Positions,
     topic: MetadataResponseTopic,
@@ -78,12 +82,14 @@ pub(crate) struct Reader {
 impl Reader {
     pub(crate) fn new(
         session: Lease<Session>,
+        limits: Arc<BodyLimits>,
         topic: MetadataResponseTopic,
         positions: Positions,
         reads_all: bool,
     ) -> Self {
         Self {
             session,
+            limits,
             name: topic.name.as_deref().unwrap_or_default().to_owned(),
             positions,
             topic,
@@ -308,7 +314,7 @@ impl Reader {
                 for record in read_records(&bytes, DECOMPRESSED_BYTES_MAX)
                     .map_err(|error| unreadable(&error))?
                 {
-                    let record = record.map_err(|error| unreadable(&error))?;
+                    let mut record = record.map_err(|error| unreadable(&error))?;
                     if is_full(polled) {
                         return Ok(());
                     }
@@ -324,20 +330,26 @@ impl Reader {
                             .chain(headers)
                             .map(|it| 8 + it.len())
                             .sum::<usize>();
-                        if size > RECORD_BYTES_MAX {
-                            // The records before it are returned first.
-                            if !polled.records.is_empty() {
-                                return Ok(());
-                            }
+                        let admitted = if size > RECORD_BYTES_MAX {
                             let why = format!(
                                 "The record at offset {} of partition {partition} is larger than the gateway's limit of {RECORD_BYTES_MAX} bytes.",
                                 record.offset
                             );
-                            return Err(ApiError::new(INVALID, why));
+                            Err(ApiError::new(INVALID, why))
+                        } else {
+                            let reserved =
+                                self.limits.reserve(&mut polled.memory, polled.bytes + size);
+                            reserved.map_err(ApiError::from)
+                        };
+                        match admitted {
+                            // The records before it are returned first.
+                            Err(_) if !polled.records.is_empty() => return Ok(()),
+                            other => other?,
                         }
                         *position = record.offset + 1;
                         polled.bytes += size;
-                        polled.records.push((partition, detached(record)));
+                        detach(&mut record);
+                        polled.records.push((partition, record));
                     }
                 }
             }
@@ -348,7 +360,7 @@ impl Reader {
 }
 
 /// Copies a record, so that it does not keep its whole decompressed batch in memory.
-fn detached(mut record: Record) -> Record {
+pub(crate) fn detach(record: &mut Record) {
     let headers = record
         .headers
         .iter_mut()
@@ -361,5 +373,4 @@ fn detached(mut record: Record) -> Record {
     {
         *bytes = Bytes::copy_from_slice(bytes);
     }
-    record
 }

@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use tokio::time::{Duration, Instant};
 
 use crate::error::{ApiError, ApiResult};
-use crate::request::Request;
+use crate::request::{BodyMemory, Request};
 
 /// The size of a response from which records are no longer decoded. A schema can make a few bytes
 /// stand for megabytes of JSON.
@@ -59,6 +59,7 @@ pub(crate) struct Decoder<'a> {
 /// Appends the members of a record's JSON object, on one line and without the braces.
 pub(crate) async fn members(
     out: &mut String,
+    memory: &mut BodyMemory,
     partition: i32,
     record: &Record,
     mut decoder: Option<Decoder<'_>>,
@@ -128,6 +129,7 @@ pub(crate) async fn members(
             _ => bytes(out, part.name(), data.as_ref()),
         }
         out.push(',');
+        memory.grow_to(out.len())?;
     }
 
     out.push_str(r#""headers":["#);
@@ -146,7 +148,7 @@ pub(crate) async fn members(
     if !notes.is_empty() {
         let _ = write!(out, r#","warnings":{}"#, serde_json::Value::from(notes));
     }
-    Ok(())
+    memory.grow_to(out.len())
 }
 
 /// Appends the members that name a decoded part's schema, so that a write cannot take it for plain JSON.

@@ -49,6 +49,26 @@ pub(crate) struct Session {
 
 impl Pooled for Session {}
 
+/// The memory of records or of a response that is being built. Compression and schemas make them
+/// far larger than their input, so they are counted before their request lets others run.
+pub(crate) struct BodyMemory(Arc<BodyLimits>, Reservation);
+
+impl BodyMemory {
+    pub(crate) fn new(limits: &Arc<BodyLimits>) -> Self {
+        Self(Arc::clone(limits), Reservation::default())
+    }
+
+    pub(crate) fn grow_to(&mut self, bytes: usize) -> ApiResult<()> {
+        Ok(self.0.reserve(&mut self.1, bytes)?)
+    }
+
+    /// Returns a body that holds this memory until it has been sent.
+    pub(crate) fn attach(self, mut body: String) -> Bytes {
+        body.shrink_to_fit();
+        self.1.attach(body.into())
+    }
+}
+
 /// Counts a response against the memory budget until it has been sent.
 pub(crate) fn reserved(limits: &BodyLimits, body: String) -> ApiResult<Bytes> {
     let mut reservation = Reservation::default();

@@ -313,7 +313,7 @@ async fn convert_all(
     partition: Option<i32>,
     texts: &[&RawValue],
 ) -> ApiResult<OutgoingRecords> {
-    let mut records = OutgoingRecords::default();
+    let mut records = OutgoingRecords::new(request);
     for (index, text) in (0..).zip(texts) {
         converter.notes.place = Some(("record", index));
         let record = RecordBody::parse(text.get(), &mut converter.notes)

@@ -7,6 +7,8 @@ import os
 import re
 import struct
 import time
+import urllib.error
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from pathlib import Path
@@ -18,6 +20,7 @@ from rest import PATIENCE_SECONDS, Rest
 
 MIB = 1 << 20
 CONNECTIONS = 16
+HTTP_CLIENTS = 48
 BATCH_BYTES = 64 * MIB - 4096
 """The payloads of a batch that is just within the limit on its decompressed size."""
 REQUEST_TIMED_OUT, INVALID_RECORD = 7, 87
@@ -40,7 +43,8 @@ def objects(size: int) -> bytes:
 
 def loads(kind: str) -> list[tuple[list[bytes], int]]:
     """The payloads of each batch, and the error code that it must get."""
-    many = [text(kind, BATCH_BYTES // 64)] * 64
+    # The time limit of validation, which a busy machine reaches, is checked only from the 16th record.
+    many = [text(kind, BATCH_BYTES // 15)] * 15
     if kind == "JSON":
         return [(many, 0), ([objects(8 * MIB)], 0), ([objects(BATCH_BYTES)], INVALID_RECORD)]
     return [(many, 0), ([text(kind, BATCH_BYTES)], 0)]
@@ -60,6 +64,46 @@ def send(broker: Ottla, topic: str, batch: bytes) -> int:
         while code == REQUEST_TIMED_OUT and time.monotonic() < deadline:
             code = wire.produce(topic, 0, batch)[0]
     return code
+
+
+def call_at_once(url: str, count: int, body: bytes | None = None) -> list[bytes]:
+    """Sends a request from many clients, and returns the bodies' starts and ends. Some may get 503."""
+
+    def call(_: int) -> bytes:
+        request = urllib.request.Request(url, body, {"Content-Type": "application/x-ndjson"})
+        try:
+            with urllib.request.urlopen(request, timeout=PATIENCE_SECONDS) as response:
+                data = response.read()
+                return data[:100] + data[-100:]
+        except urllib.error.HTTPError as error:
+            expect(f"the status of {url}", error.code, 503)
+            return b""
+
+    with ThreadPoolExecutor(count) as pool:
+        served = [it for it in pool.map(call, range(count)) if it]
+    expect(f"{url} serves some clients", bool(served), True)
+    return served
+
+
+def expanding_requests(broker: Ottla, wire: Wire, now: int) -> None:
+    """Small requests to the gateway and the console that stand for many megabytes."""
+    prefix = create_topic(broker, wire, "pages", "AVRO")
+    values = [prefix + text("AVRO", 10), prefix + text("AVRO", 15 * MIB)]
+    expect("writing a page", send(broker, "pages", batch_of(values, now, is_gzip=True)), 0)
+    records = f"http://{broker.gateway}/v1/topics/pages/records"
+    for page in call_at_once(f"{records}?decode=true", HTTP_CLIENTS):
+        count = 2 if b"x" * 11 in page else 1
+        expect("the position after a full or a shortened page", page[:12], b'{"next":"0:%d' % count)
+
+    schema = {"type": "record", "name": "R", "fields": [{"name": "a", "type": "string", "default": "x" * 10_000}]}
+    with Rest(broker.registry) as registry:
+        registry.ok("POST", "/subjects/defaults/versions", {"schema": json.dumps(schema)})
+    call_at_once(f"{records}?schema=defaults&dry_run=true", HTTP_CLIENTS, b"{}\n" * 3100)
+
+    prefix = create_topic(broker, wire, "search", "AVRO")
+    values = [prefix + text("AVRO", 10), prefix + text("AVRO", BATCH_BYTES)]
+    expect("writing a batch", send(broker, "search", batch_of(values, now, is_gzip=True)), 0)
+    call_at_once(f"http://{broker.admin}/message?topic=search&partition=0&offset=0", CONNECTIONS)
 
 
 def memory_limit(home: Path) -> str:
@@ -86,6 +130,7 @@ def memory_limit(home: Path) -> str:
             expect(f"the error codes for {kind}", [it.result() for it in sent], codes)
             refusals += codes.count(INVALID_RECORD)
 
+        expanding_requests(broker, wire, now)
         expect("the metric counts the refusals", broker.metric("ottla_schema_memory_refusals") >= refusals, True)
         peak = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.pid}/status").read_text())[0]) >> 10
         broker.stop()

@@ -205,14 +205,14 @@ pub(super) const fn schema_parameters(part: Part) -> [&'static str; 3] {
     }
 }
 
-async fn encoder(request: &Request, part: Part) -> ApiResult<Option<Encoder>> {
+async fn encoder(request: &Request, topic: &str, part: Part) -> ApiResult<Option<Encoder>> {
     let [Some(subject), version, message] =
         schema_parameters(part).map(|it| request.target.get(it))
     else {
         return Ok(None);
     };
     let mut session = request.session().await?;
-    let choice = SchemaChoice::Version(subject, version.unwrap_or("latest"));
+    let choice = SchemaChoice::Version(subject, version.unwrap_or("latest"), (topic, part));
     let schemas = session.schemas.clone();
     let encoder = schemas
         .encoder(&mut session.client, choice, message)
@@ -222,12 +222,18 @@ async fn encoder(request: &Request, part: Part) -> ApiResult<Option<Encoder>> {
 }
 
 /// Returns the converter that the parameters describe, with the warnings about them.
-pub(super) async fn converter(request: &Request, format: Format) -> ApiResult<Converter> {
+pub(super) async fn converter(
+    request: &Request,
+    topic: &str,
+    format: Format,
+) -> ApiResult<Converter> {
     let (notes, options) = (check(request, format)?, input_options(request, format)?);
-    let key = encoder(request, Part::Key).await?;
-    let value = encoder(request, Part::Value).await?;
+    let key = encoder(request, topic, Part::Key).await?;
+    let value = encoder(request, topic, Part::Value).await?;
     let mut converter = Converter::new(options, key, value);
-    converter.notes = notes;
+    for warning in std::mem::replace(&mut converter.notes, notes).take() {
+        converter.notes.add(&warning);
+    }
     Ok(converter)
 }
 

@@ -1,5 +1,7 @@
 //! Converts one record of `format=records`, which may be as reading returned it.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ottla_admin::serdes::Part;
 use ottla_input::Converter;
@@ -16,6 +18,8 @@ use crate::request::Request;
 
 /// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
+/// The years 2001 to 2286 in seconds. As milliseconds, they are all in 1970.
+const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with a value")]
@@ -194,6 +198,15 @@ pub(super) async fn convert(
         serde_json::from_str(text).map_err(|error| ApiError::bad_request(problem(&error)))?;
     if record.timestamp.is_some_and(|it| it < NO_TIMESTAMP) {
         return Err(ApiError::bad_request("the timestamp is negative"));
+    }
+    if record
+        .timestamp
+        .is_some_and(|it| LIKELY_SECONDS.contains(&it))
+    {
+        converter.notes.add(
+            "the timestamp looks like seconds, but counts milliseconds: the record is dated 1970, \
+             so retention may delete it immediately",
+        );
     }
     let ignored = record.ignored_fields().join(", ");
     if !ignored.is_empty() {

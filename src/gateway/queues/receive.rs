@@ -3,20 +3,22 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use ottla_client::{Acknowledge, AcquiredRecord, ShareConsumer};
 use ottla_net::BoxFuture;
-use ottla_web::body::{BodyLimits, Reservation};
+use ottla_web::body::BodyLimits;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::receipt::{Receipt, new_holder};
 use crate::dispatcher::BUDGET_BYTES;
-use crate::error::{ApiError, ApiResult, KAFKA_ERROR, UNAVAILABLE};
+use crate::error::{ApiError, ApiResult, KAFKA_ERROR};
 use crate::pool::{Lease, Pooled};
+use crate::reader::detach;
 use crate::render::{self, Decoder, Decoding};
-use crate::request::{Request, check_group, check_topic, json_response};
+use crate::request::{BodyMemory, Request, check_group, check_topic, json_response};
 use crate::topics;
 
 const LIMIT_MAX: i64 = 500;
@@ -61,7 +63,7 @@ pub(crate) async fn receive(request: &Request, group: &str, topic: &str) -> ApiR
     let (stopping, long_use) = (request.stopping.clone(), consumer.begin_long_use()?);
     tokio::spawn(async move {
         let is_wanted = || !respond.is_closed() && !*stopping.borrow();
-        let records = loop {
+        let mut records = loop {
             match consumer.poll_while(limit, &is_wanted).await {
                 Ok(none) if none.is_empty() && Instant::now() < deadline && is_wanted() => {}
                 Ok(records) => break records,
@@ -73,6 +75,7 @@ pub(crate) async fn receive(request: &Request, group: &str, topic: &str) -> ApiR
                 }
             }
         };
+        records.iter_mut().for_each(|it| detach(&mut it.record));
         let delivered = responder.deliver(&mut consumer, &records, respond).await;
         if delivered.iter().any(|it| it.lock_holder().is_none()) {
             consumer.pin = Some(long_use);
@@ -111,22 +114,23 @@ impl Responder {
             let _ = write!(out, r#""warnings":{},"#, serde_json::json!(self.warnings));
         }
         out.push_str(r#""records":["#);
-        let (mut reservation, mut count, began) = (Reservation::default(), 0, Instant::now());
+        let (mut memory, mut count, began) = (BodyMemory::new(&self.limits), 0, Instant::now());
         for record in records {
             let length = out.len();
             out.extend((count > 0).then_some(','));
-            let rendered = self.render(consumer, record, began, &mut out).await;
-            match rendered.and_then(|()| Ok(self.limits.reserve(&mut reservation, out.len())?)) {
+            let rendered = self.render(consumer, record, began, &mut out, &mut memory);
+            match rendered.await {
                 Ok(()) => count += 1,
                 Err(_) if count > 0 => {
                     out.truncate(length);
-                    out.shrink_to_fit();
                     break;
                 }
                 Err(error) => {
                     // A record that would fail again uses up a delivery, or it would block the
                     // queue forever.
-                    let is_permanent = error.code != UNAVAILABLE || out.len() > BUDGET_BYTES;
+                    let is_permanent = error.status() != StatusCode::SERVICE_UNAVAILABLE
+                        || out.len() > BUDGET_BYTES;
+                    drop(out);
                     let (failed, unseen) = records.split_at(is_permanent.into());
                     drop(consumer.acknowledge(failed, Acknowledge::Release).await);
                     drop(consumer.undo(unseen).await);
@@ -136,9 +140,7 @@ impl Responder {
             }
         }
 
-        let is_sent = respond
-            .send(Ok(reservation.attach((out + "]}").into())))
-            .is_ok();
+        let is_sent = respond.send(Ok(memory.attach(out + "]}"))).is_ok();
         let (delivered, unseen) = records.split_at(if is_sent { count } else { 0 });
         drop(consumer.undo(unseen).await);
         delivered
@@ -150,6 +152,7 @@ impl Responder {
         acquired: &AcquiredRecord,
         began: Instant,
         out: &mut String,
+        memory: &mut BodyMemory,
     ) -> ApiResult<()> {
         let (topic, partition, deliveries) =
             (&*self.topic, acquired.partition, acquired.deliveries);
@@ -170,7 +173,7 @@ impl Responder {
             decoding,
             began,
         });
-        render::members(out, partition, &acquired.record, decoder).await?;
+        render::members(out, memory, partition, &acquired.record, decoder).await?;
         out.push('}');
         Ok(())
     }

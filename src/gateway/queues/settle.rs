@@ -142,13 +142,22 @@ pub(crate) async fn settle(
         .await;
     session.give_back();
 
+    // A message without an error is a warning, and is the same for all partitions.
+    let mut succeeded = results
+        .iter()
+        .flatten()
+        .filter(|it| !it.error_code.is_error());
+    let warning = succeeded.find_map(|it| it.error_message.as_deref());
+    let mut warnings = body.warnings;
+    warnings.extend(warning.map(str::to_owned));
+
     let mut outcomes = BTreeMap::new();
     for (batch, result) in batches.into_iter().zip(results) {
         for (index, receipt) in batch.iter().enumerate() {
             outcomes.insert(*receipt, outcome(&result, index, batch.len()));
         }
     }
-    respond(&receipts, &outcomes, body.warnings)
+    respond(&receipts, &outcomes, warnings)
 }
 
 /// Returns the [`delivery_outcome`] of one of a request's `count` deliveries.

@@ -5,7 +5,7 @@ use crate::support::cli::{ottla, output_text};
 
 fn put(broker: &Broker, topic: &str, value: &[u8]) {
     let line = format!("POST /v1/topics/{topic}/records?format=raw");
-    broker.gateway.send(&line, value).assert("{}");
+    broker.gateway.send(&line, value).assert(r#"{"count": 1}"#);
 }
 
 #[test]
@@ -79,5 +79,44 @@ fn an_ambiguous_value_is_reported_or_exact_and_filters_see_it_bare() {
         let [out, errors] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         assert_eq!(out, format!("{json}\n").repeat(records), "{errors}");
         assert_eq!(errors.matches("--exact").count(), warnings, "{errors}");
+    }
+}
+
+#[test]
+fn what_would_be_read_as_another_record_is_reported() {
+    let broker = Broker::start();
+    broker.registry.run(
+        r#"
+        POST /subjects/text/versions {"schema": $STRING} -> {"id": 1}
+        POST /subjects/proto/versions {"schema": $PROTO, "schemaType": "PROTOBUF"} -> {"id": 2}
+        POST /subjects/:.shop:user/versions {"schema": $V1} -> {"id": 1}
+    "#,
+    );
+    broker.topic("t", 1, &[]);
+    put(&broker, "t", &framed(2, b"\x02\x02"));
+    broker.gateway.run(
+        r#"
+        POST /v1/topics/t/records?schema=:.shop:user {"name": "ann"} -> {"warnings": ["~would be decoded"]}
+    "#,
+    );
+    let encoded = r#"{"key_base64":"AAAAAAECYQ==","value_base64":"AAAAAAECYQ=="}"#;
+    for (line, input, expected) in [
+        ("consume t --num 1", "", "the message shop.Second"),
+        (
+            "produce t --schema :.shop:user",
+            r#"{"name":"ann"}"#,
+            "would be decoded",
+        ),
+        (
+            "produce t --json --key-schema text",
+            encoded,
+            "omit --key-schema",
+        ),
+        ("produce t --json --schema text", encoded, "omit --schema"),
+    ] {
+        let arguments: Vec<_> = line.split(' ').collect();
+        let output = ottla(broker.process.address(), &arguments, input.as_bytes());
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert!(errors.contains(expected), "{line}: {errors}");
     }
 }

@@ -8,7 +8,11 @@ use super::kit::{Broker, framed};
 fn what_has_no_effect_is_refused_or_causes_a_warning() {
     let broker = Broker::start();
     broker.topic("t", 1, &[]);
+    broker.topic("stamped", 1, &[("message.timestamp.type", "LogAppendTime")]);
     broker.gateway.run(r#"
+        POST /v1/topics/stamped/records 1 -> {"warnings": "-"}
+        POST /v1/topics/stamped/records?format=records {"records": [{"value": 1, "timestamp": 1706695200000}]} -> {"warnings": ["~LogAppendTime"]}
+        POST /v1/topics/t/records?format=records {"records": [{"value": 1, "timestamp": 1706695200}]} -> {"warnings": ["~looks like seconds"]}
         POST /v1/topics/t/records?key=a 1 -> {"warnings": "-"}
         POST /v1/topics/t/records?schema_version=1&message=M&key_message=K 1 -> {"warnings": ["~schema_version", "~message", "~key_message"]}
         POST /v1/topics/t/records?separator=;&header=X-Absent&key=a&key=b 1 -> {"warnings": ["~key is repeated", "~separator", "~X-Absent"]}

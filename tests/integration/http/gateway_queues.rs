@@ -119,6 +119,16 @@ fn each_receipt_names_one_delivery_and_has_its_own_result() {
 }
 
 #[test]
+fn a_reason_without_a_dead_letter_topic_causes_a_warning() {
+    let broker = Broker::start();
+    create_queue(&broker, 1);
+    let receipt = receive(&broker.gateway, 0, 1);
+    broker.gateway.run(&format!(
+        r#"POST /v1/queues/workers/reject?receipt={receipt}&reason=x -> {{"count": 1, "warnings": ["~no dead-letter topic"]}}"#
+    ));
+}
+
+#[test]
 fn a_release_can_name_a_delay_and_a_reject_a_reason() {
     let broker = Broker::start();
     let run = |line: &str| {
@@ -140,7 +150,7 @@ fn a_release_can_name_a_delay_and_a_reject_a_reason() {
         POST /v1/queues/workers/release {{"receipts": ["{first}"], "delay_ms": -1}} -> error 400
         POST /v1/queues/workers/reject?receipt={first}&reason={long} -> error 400
         POST /v1/queues/workers/release?receipt={first}&delay_ms=3600000 -> {{"count": 1}}
-        POST /v1/queues/workers/reject {{"receipts": ["{second}"], "reason": "no address"}} -> {{"count": 1}}
+        POST /v1/queues/workers/reject {{"receipts": ["{second}"], "reason": "no address"}} -> {{"count": 1, "warnings": "-"}}
     "#
     ));
 

@@ -11,7 +11,7 @@ use super::kit::{Broker, framed};
 use crate::support::cli;
 
 /// The subjects and their types. Each has its position, from 1, as its id.
-const SCHEMAS: [(&str, &str, &str); 6] = [
+const SCHEMAS: [(&str, &str, &str); 7] = [
     (
         "avro",
         "AVRO",
@@ -32,6 +32,7 @@ const SCHEMAS: [(&str, &str, &str); 6] = [
     ("union", "AVRO", r#"["string","long"]"#),
     ("long", "AVRO", r#""long""#),
     ("date", "AVRO", r#"{"type":"int","logicalType":"date"}"#),
+    ("code", "JSON", r#"{"type":["string","integer"]}"#),
 ];
 
 /// What one way of loading stored, and its warnings or its error.
@@ -187,10 +188,16 @@ fn a_table_gives_the_same_records_however_it_was_saved_and_loaded() {
             };
             let [by_cli, by_gateway] = loader.load(&query, table);
             let context = format!("{origin}, {query}: {by_cli:?} {by_gateway:?}");
-            assert!(
-                by_cli.message.is_empty() && by_gateway.message.is_empty(),
-                "{context}"
-            );
+            // Only the Avro schema declares a date.
+            let keeps_date = query.contains("date_format") && *subject != "avro";
+            for message in [&by_cli.message, &by_gateway.message] {
+                assert_eq!(message.contains("stored as it is"), keeps_date, "{context}");
+                assert_eq!(
+                    message.lines().count(),
+                    usize::from(keeps_date),
+                    "{context}"
+                );
+            }
             assert_eq!(by_cli.records, by_gateway.records, "{context}");
             let keys: Vec<_> = by_cli
                 .records
@@ -208,7 +215,19 @@ fn a_table_gives_the_same_records_however_it_was_saved_and_loaded() {
 #[test]
 fn errors_and_warnings_name_the_line_the_field_and_the_option() {
     // The options, the third line, whether it is stored, and parts of the message.
-    let cases: [(&str, &[u8], bool, &[&str]); 9] = [
+    let cases: [(&str, &[u8], bool, &[&str]); 11] = [
+        (
+            "schema=avro&date_format=%d.%m.%Y",
+            b"2;31.01.2024;1;",
+            true,
+            &["field name", "stored as it is"],
+        ),
+        (
+            "key_field=id&key_schema=code&rules=cli",
+            b"12E3;b;1;",
+            true,
+            &["key", "12E3"],
+        ),
         ("", b"2;M\xfcller;1;", false, &["0xFC", "windows-1252"]),
         ("", b"2;b;1;;x", false, &["5 cells", "--skip-lines"]),
         ("schema=avro", b"2;b;N/A;", false, &["field price", "N/A"]),
@@ -285,6 +304,7 @@ fn where_the_gateway_has_always_differed_it_warns_and_offers_the_clis_rules() {
         ("", "a,b\n1,2\n,", None, r#"{"a":"","b":""}"#),
         ("", ",b\n0,2", None, r#"{"":"0","b":"2"}"#),
         ("", "a,b;c\n1,2;3", None, r#"{"a":"1","b;c":"2;3"}"#),
+        ("", "a\",b;c\n1,2", None, r#"{"a\"":"1","b;c":"2"}"#),
         ("", "a\n1;2", None, r#"{"a":"1;2"}"#),
         ("", "a,b\n1, \"2\"", None, r#"{"a":"1","b":" \"2\""}"#),
     ];
@@ -304,6 +324,23 @@ fn where_the_gateway_has_always_differed_it_warns_and_offers_the_clis_rules() {
 
         let [_, by_gateway] = loader.load(&format!("{query}&rules=cli"), table.as_bytes());
         assert_eq!(by_cli.records, by_gateway.records, "{table}");
+    }
+}
+
+#[test]
+fn doubtful_or_malformed_json_lines_are_explained() {
+    let loader = Loader::start();
+    let line = "POST /v1/topics/t/records?format=ndjson&key_field=id&key_schema=long";
+    for (body, cause) in [
+        (&br#"{"id":"12.000"}"#[..], "read as a JSON number"),
+        (b"[\n{}\n]", "one whole value on each line"),
+        (b"{}\r{}", "LF or CR LF"),
+        (b"{\0}\0", "not UTF-8"),
+        (b"\"M\xfcller\"", "not UTF-8"),
+        (b"```json\n{}", "code fence"),
+    ] {
+        let response = loader.broker.gateway.send(line, body);
+        assert!(response.body.contains(cause), "{}", response.body);
     }
 }
 

@@ -53,6 +53,15 @@ pub async fn for_session(
     };
     let outcome = acknowledge.await;
     (response.error_code, response.error_message) = error_fields(call, outcome);
+    // The broker reports this, because a worker is rarely allowed to read its group's configs.
+    if request.reason.is_some() && !response.error_code.is_error() {
+        let controller = &call.context.controller;
+        let config = controller.read(|it| it.queues().config(&request.group_id));
+        if config.dead_letter_topic.is_none() {
+            let warning = "the reason is not stored, because the group has no dead-letter topic";
+            response.error_message = Some(warning.into());
+        }
+    }
     response
 }
 
