@@ -54,23 +54,6 @@ pub struct Redriven {
     pub warnings: Vec<String>,
 }
 
-/// Sends back the letters that exist now and that no earlier redrive has sent.
-///
-/// # Errors
-/// See [`Plan::new`] and [`Plan::run`].
-pub async fn redrive(
-    client: &mut Client,
-    group: &str,
-    deadline: Option<Instant>,
-) -> Result<Redriven, Failure> {
-    let limits = Limits {
-        deadline,
-        ..Limits::default()
-    };
-    let plan = Plan::new(client, group, None).await?;
-    plan.run(client, &limits).await
-}
-
 impl Plan {
     /// Sends the letters that exist now and that no earlier redrive has sent. Takes over from any
     /// other redrive of the group.

@@ -1,7 +1,7 @@
 //! The form that creates a queue.
 
 use maud::{Markup, html};
-use ottla_admin::configs::config_change;
+use ottla_admin::configs::{config_change, parse_value};
 use ottla_admin::impact;
 use ottla_admin::queues::BACKOFF;
 use ottla_admin::queues::create::{NewQueue, create_queue};
@@ -11,7 +11,6 @@ use ottla_command::value;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::topic_config::Values;
 
-use crate::config_input;
 use crate::confirmation::{Confirmation, PlanResult};
 use crate::dialog::dialog;
 use crate::page_request::{PageRequest, done, link};
@@ -44,7 +43,7 @@ fn requested_queue(visit: &PageRequest) -> Result<NewQueue, Failure> {
     })?;
     let mut configs = Values::new();
     if !visit.field("backoff").trim().is_empty() {
-        let backoff = visit.read("backoff", |it| config_input::parse(BACKOFF, it))?;
+        let backoff = visit.read("backoff", |it| parse_value(BACKOFF, it))?;
         configs.insert(BACKOFF.to_owned(), backoff);
     }
     if visit.has("no_dead_letter") {

@@ -2,12 +2,11 @@
 
 use maud::{Markup, html};
 use ottla_admin::configs::humanize;
-use ottla_admin::impact;
 use ottla_admin::queues::accounting::{Accounting, NOT_COUNTED};
 use ottla_admin::queues::risks::{Risks, find_risks};
 use ottla_admin::queues::survey::retention_warning;
 use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem, topics_of};
-use ottla_admin::redrive::redrive as redrive_letters;
+use ottla_admin::redrive::{Limits, Plan};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
 use ottla_protocol::messages::admin::QueuePartition;
@@ -240,18 +239,22 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
 
 pub(crate) async fn redrive<'a>(visit: &'a PageRequest, client: &'a mut Client) -> PlanResult<'a> {
     let name = visit.field("group");
-    let effect = format!(
-        "send the new dead letters of queue {name} back to their partitions, where plain consumers \
-         also see them again"
-    );
-    let mut impact = impact::of_effects(client, vec![effect]).await;
-    let warning = "in a compacted topic, each one replaces any newer value of its key";
-    impact.warnings.push(warning.to_owned());
+    let plan = Plan::new(client, name, None).await?;
+    let mut impact = plan.impact(client).await;
+    if visit.is_interactive() {
+        let effects = plan.side_effects(client).await;
+        impact.warnings.extend(effects.warnings);
+    }
+    let details = html! { p { "They return to their partitions, where plain consumers also see them again. Letters that arrive before you confirm are sent too." } };
     let next = link("/queue", &[("group", name)]);
-    let confirmation = Confirmation::new("Redrive", next.clone(), impact);
+    let confirmation = Confirmation::new("Redrive", next.clone(), impact).with_details(details);
 
     Ok(confirmation.plan(async move {
-        let outcome = redrive_letters(client, name, Some(Instant::now() + REDRIVE_TIME)).await?;
+        let limits = Limits {
+            deadline: Some(Instant::now() + REDRIVE_TIME),
+            ..Limits::default()
+        };
+        let outcome = plan.run(client, &limits).await?;
         let mut notice = format!("Sent back {}.", counted(outcome.sent, "dead letter"));
         if outcome.skipped > 0 {
             notice += &format!(
