@@ -106,6 +106,18 @@ impl Bootstrap {
         })
     }
 
+    /// Returns whether these addresses differ from the profile's only in their ports.
+    pub(crate) fn has_only_hosts_of(&self, profile: &Profile) -> bool {
+        let host = |address: &String| match address.rsplit_once(':').unwrap_or_default().0 {
+            "127.0.0.1" | "[::1]" => "localhost".to_owned(),
+            host => host.to_lowercase(),
+        };
+        Self::resolve(&[], profile).is_ok_and(|saved| {
+            let hosts = Vec::from_iter(saved.addresses.iter().map(host));
+            self.addresses.iter().all(|it| hosts.contains(&host(it)))
+        })
+    }
+
     /// Describes the override if these addresses are from the environment, and the profile has
     /// entirely different ones.
     pub(crate) fn override_of(&self, profile: &Profile) -> Option<String> {
@@ -184,6 +196,16 @@ mod tests {
         assert_eq!(address("[::1]:1").unwrap(), "[::1]:1");
         assert!(address("host:port").is_err());
         assert!(address("").is_err());
+    }
+
+    #[test]
+    fn hosts_are_compared_without_their_ports() {
+        let mut profile = Profile::default();
+        profile.brokers = Some("a,localhost".to_owned());
+        for (given, expected) in [("A:1,127.0.0.1:2", true), ("a:1,b:1", false)] {
+            let bootstrap = Bootstrap::resolve(&[brokers(given).unwrap()], &profile).unwrap();
+            assert_eq!(bootstrap.has_only_hosts_of(&profile), expected, "{given}");
+        }
     }
 
     #[test]

@@ -95,16 +95,27 @@ impl Connect {
             ))
         };
         // The credentials in the flags and the environment may be meant for the other cluster.
-        let saved = Self {
-            brokers: Vec::new(),
-            timeout: self.timeout,
-            login: Login::for_other_cluster(None),
+        let probe = async |brokers: Vec<Brokers>| {
+            let saved = Self {
+                brokers,
+                timeout: self.timeout,
+                login: Login::for_other_cluster(None),
+            };
+            cluster_id(&mut Box::pin(saved.client_with_profile(profile)).await?).await
         };
-        let probe =
-            async { cluster_id(&mut Box::pin(saved.client_with_profile(profile)).await?).await };
-        let expected = probe
-            .await
-            .map_err(|failure| refusal(&format!("which may be another cluster ({failure})")))?;
+        let mut expected = probe(Vec::new()).await;
+        // `ottla cluster certs` has to guess the ports in the profile that it writes.
+        if expected.is_err()
+            && profile.authenticates_cluster()
+            && Bootstrap::resolve(&self.brokers, profile)?.has_only_hosts_of(profile)
+        {
+            expected = probe(self.brokers.clone()).await;
+        }
+        let expected = expected.map_err(|failure| {
+            refusal(&format!(
+                "which may be another cluster (with only the profile's credentials: {failure})"
+            ))
+        })?;
 
         let mut client = Box::pin(self.client_with_profile(profile)).await?;
         match cluster_id(&mut client).await? == expected {

@@ -1,6 +1,7 @@
 //! The environment never overrides a profile silently.
 
 use crate::support::cli::command;
+use crate::support::port::ReservedPort;
 use crate::support::process::Process;
 
 /// Variables and arguments, the exit code, and a part of the output. `OTTLA_BROKERS` is `{prod}`
@@ -11,6 +12,7 @@ const STEPS: &[(&str, i32, &str)] = &[
     ("topic create a -b {test}", 0, ""),
     ("profile create test -b {test}", 0, ""),
     ("profile create prod", 0, "brokers from OTTLA_BROKERS"),
+    ("profile create down -b {down}", 0, ""),
     ("profile create alias -b {alias}", 0, ""),
     ("OTTLA_PASSWORD=secret-1 profile create ann -b {test} --user ann", 0, "password from OTTLA_PASSWORD"),
     ("OTTLA_PROFILE=ann profile create copy -b {prod}", 0, "password from profile ann (OTTLA_PROFILE)"),
@@ -28,6 +30,7 @@ const STEPS: &[(&str, i32, &str)] = &[
     ("topic delete a --command-config=test", 2, "which is another cluster"),
     ("topic add-partitions a --add 1 --profile test", 2, "which is another cluster"),
     ("topic delete a --profile ann", 2, "which may be another cluster"),
+    ("topic delete a --profile down", 2, "which may be another cluster"),
     ("topic delete a --profile prod", 0, ""),
     ("topic delete b --profile alias", 0, ""),
     ("topic delete c --profile test -b {prod}", 0, ""),
@@ -39,9 +42,11 @@ const STEPS: &[(&str, i32, &str)] = &[
 fn sources_are_named_and_conflicting_clusters_are_refused() {
     let (prod, test) = (Process::start(&[]), Process::start(&[]));
     let home = tempfile::tempdir().unwrap();
+    let down = ReservedPort::any();
     let expand = |text: &str| {
         text.replace("{prod}", &prod.address().to_string())
             .replace("{test}", &test.address().to_string())
+            .replace("{down}", &down.address().to_string())
             .replace("{alias}", &format!("localhost:{}", prod.address().port()))
     };
     for (line, code, part) in STEPS {

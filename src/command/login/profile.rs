@@ -48,6 +48,18 @@ impl Profile {
         Ok(profile)
     }
 
+    /// Returns whether a broker must have a certificate from the profile's own CA, and prove that it
+    /// knows the password.
+    pub(crate) fn authenticates_cluster(&self) -> bool {
+        self.protocol == Some(Protocol::SaslSsl)
+            && self.ca.is_some()
+            && !self.skips_host_check
+            && matches!(
+                self.mechanism,
+                Some(Mechanism::ScramSha256 | Mechanism::ScramSha512)
+            )
+    }
+
     fn parse(bytes: &[u8], directory: &Path) -> Result<Self, String> {
         let text =
             lenient::decode(bytes).map_err(|error| format!("line {} is not UTF-8", error.line))?;

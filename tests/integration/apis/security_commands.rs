@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::support::cli;
+use crate::support::port::ReservedPort;
 use crate::support::process::Process;
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -35,7 +36,7 @@ impl Desk {
             broker: None,
         };
         desk.said("cluster certs --dir . --client app");
-        desk.write("bare.properties", "bootstrap.servers=127.0.0.1");
+        desk.write("bare.properties", "security.protocol=PLAINTEXT");
         desk
     }
 
@@ -57,7 +58,16 @@ impl Desk {
                 .map(|(key, value)| (*key, value.as_str()))
                 .collect::<Vec<_>>(),
         ));
+        self.set_address("admin.properties", self.broker.as_ref().unwrap().address());
         self
+    }
+
+    /// Replaces the address in a generated profile, because no test owns the default port.
+    fn set_address(&self, profile: &str, address: SocketAddr) {
+        let text = self.read(profile);
+        let (first, rest) = text.split_once('\n').unwrap();
+        assert!(first.starts_with("bootstrap.servers="), "{first}");
+        self.write(profile, &format!("bootstrap.servers={address}\n{rest}"));
     }
 
     fn write(&self, file: &str, text: &str) {
@@ -227,6 +237,25 @@ fn a_user_authenticates_with_scram_or_plain_and_each_failure_has_a_specific_erro
         1,
         "authenticating as ann",
     );
+}
+
+#[test]
+fn a_generated_profile_with_the_wrong_port_changes_only_its_own_cluster() {
+    let (desk, down) = (
+        Desk::new().with_broker("SASL_SSL", &[]),
+        ReservedPort::any(),
+    );
+    desk.said("topic create orders");
+    desk.said("cluster certs --dir other");
+    desk.set_address("admin.properties", down.address());
+    desk.set_address("other/admin.properties", down.address());
+    let flags = "--tls-ca ca.crt --password-file admin.password";
+    desk.refused(
+        &format!("topic delete orders --profile other/admin.properties {flags}"),
+        2,
+        "may be another cluster",
+    );
+    desk.said("topic delete orders --profile admin.properties");
 }
 
 #[test]
