@@ -154,14 +154,21 @@ impl Reviewed {
     /// Ends the dry run of a command that has no preview of its own.
     ///
     /// # Errors
-    /// Fails if a named resource does not exist, unless `if_exists` is set.
+    /// Fails if the operation would be rejected, or if a named resource does not exist and
+    /// `if_exists` is not set.
     pub fn finish_dry_run(&self, format: Format, if_exists: bool) -> Result<(), Failure> {
         let impact = &self.impact;
         if format == Format::Json {
             print_json(&json!({
                 "dry_run": true, "cluster": impact.cluster, "effects": impact.effects,
-                "warnings": impact.warnings, "missing": impact.missing,
+                "warnings": impact.warnings, "missing": impact.missing, "refusal": impact.refusal,
             }))?;
+        }
+        if let Some(why) = &impact.refusal {
+            return Err(Failure::Rejected(format!(
+                "this would fail: {}",
+                shown(why)
+            )));
         }
         match impact.missing.first().filter(|_| !if_exists) {
             Some(it) => Err(Failure::NotFound(format!("{} does not exist", shown(it)))),

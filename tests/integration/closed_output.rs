@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use crate::support::cli::{command, output_text};
+use crate::support::cluster::{Cluster, eventually};
 use crate::support::process::lines;
 use crate::support::server::Server;
 
@@ -113,6 +114,34 @@ fn the_exit_code_is_the_result_of_the_work() {
         ok("consume jobs --queue jobs --num 1 --exit-at-end", ""),
         "first\n"
     );
+}
+
+#[test]
+fn a_closed_pipe_does_not_end_the_wait_for_a_drain() {
+    let cluster = Cluster::start(|_| Vec::new());
+    let address = cluster.broker(1).address();
+    let ottla = |line: &str| command(address, &Vec::from_iter(line.split(' ')));
+    eventually(
+        "all brokers accept replicas",
+        || {
+            ottla("topic create orders -r 3 --dry-run")
+                .output()
+                .unwrap()
+        },
+        |it| it.status.success(),
+    );
+    output_text(
+        address,
+        &["topic", "create", "orders", "--partitions", "3", "-r", "1"],
+        b"",
+    );
+
+    let drain = || ottla("cluster drain 3 --wait");
+    let unread = drain().stdout(closed_pipe()).output().unwrap();
+    assert!(unread.status.success(), "{unread:?}");
+    // If a replica were left, a second wait would report it first.
+    let again = drain().output().unwrap();
+    assert_eq!(again.stdout, b"broker 3 is empty\n", "{again:?}");
 }
 
 #[test]

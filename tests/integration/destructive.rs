@@ -12,6 +12,7 @@ use crate::security::kit::{admin, password};
 use crate::security::requests::{add_user, allow};
 use crate::security::site::{SASL, Site};
 use crate::support::cli::{command, ottla, output_text};
+use crate::support::cluster::{Cluster, eventually};
 use crate::support::server::Server;
 use crate::support::terminal::Terminal;
 
@@ -43,7 +44,6 @@ const ASKING: &str = "
     user create ann => replace the password of the existing user ann
     user delete ann => delete user ann
     quota delete --principal ann => producer_byte_rate=1000 of user ann
-    cluster remove 9 => remove broker 9
     bench produce --topic orders --fresh => delete topic orders with 10 records";
 
 /// The commands that do not ask, because they are explicit or lose nothing.
@@ -53,10 +53,19 @@ const NOT_ASKING: &str = "
     queue purge jobs --apply => skip 10 records
     queue redrive jobs => redrive 0 dead letters
     user set ann => replace the password
-    cluster restore --take-over => take over the prefix
-    cluster verify --accept-loss => skip the lost offsets
     broker config delete log.retention.ms => nothing would be lost
     topic alter orders --set retention.ms=8d => nothing would be lost";
+
+/// The commands that the broker rejects, each with a part of its dry run's output.
+const REJECTED: &str = "
+    topic trim orders --before 11 => past the end
+    topic trim accounts --before 1 => does not include delete
+    topic compact orders => does not include compact
+    queue create typo --max-deliveries 9999 => share.delivery.count.limit
+    queue create typo --dead-letter orders => ottla topic alter orders
+    cluster remove 9 => BROKER_ID_NOT_REGISTERED
+    cluster restore --take-over => take over the prefix
+    cluster verify --accept-loss => skip the lost offsets";
 
 fn cases(table: &str) -> impl Iterator<Item = (&str, &str)> {
     table.lines().filter_map(|it| it.trim().split_once(" => "))
@@ -146,7 +155,13 @@ fn dry_runs_and_declined_prompts_show_the_impact_and_change_nothing() {
             "{line}: {screen}"
         );
     }
+    assert!(typed(&server, "! $O cluster remove 9", "n\n").contains(PROMPT));
+    for (line, message) in cases(REJECTED) {
+        let output = ottla(server.address(), &words(&format!("{line} --dry-run")), b"");
+        assert_exit(&output, 1, message);
+    }
     for (line, code, message) in [
+        ("group delete-offsets typo -t orders --dry-run", 4, "exist"),
         ("topic delete orders --simulate", 2, "found\n\nUsage"),
         ("topic delete orders -- --dry-run", 2, "remove the '--'"),
         ("topic trim orders --before @1700000000000000", 2, "future"),
@@ -236,8 +251,9 @@ fn a_count_that_acls_hide_is_unknown_and_does_not_stop_the_command() {
             CLUSTER_NAME,
         );
     }
+    let login = "--user ann --mechanism PLAIN --security-protocol SASL_PLAINTEXT";
     let delete = format!(
-        "OTTLA_PASSWORD={} $O acl delete --principal ann --user ann --mechanism PLAIN",
+        "OTTLA_PASSWORD={} $O acl delete --principal ann {login}",
         password("ann")
     );
     let screen = typed(&server, &format!("{delete} --dry-run && ! {delete}"), "n\n");
@@ -249,8 +265,27 @@ fn a_count_that_acls_hide_is_unknown_and_does_not_stop_the_command() {
     ] {
         let mut command = command(server.address(), &words(line));
         command
-            .args(["--user", "ann", "--mechanism", "PLAIN"])
+            .args(words(login))
             .env("OTTLA_PASSWORD", password("ann"));
         assert_exit(&command.output().unwrap(), 0, message);
     }
+}
+
+#[test]
+fn an_unset_retention_is_compared_with_the_default_of_every_broker() {
+    let cluster = Cluster::start(|_| Vec::new());
+    let run = |line: &str| ottla(cluster.broker(1).address(), &words(line), b"");
+    for line in [
+        "topic create orders -p 3 -c retention.ms=1d",
+        "broker config set log.retention.ms=2h --id 2",
+        "broker config set log.retention.ms=3h --id 3",
+    ] {
+        eventually(line, || run(line), |it| it.status.success());
+    }
+    let unset = "topic alter orders --unset retention.ms --dry-run";
+    eventually(
+        "both defaults are shown",
+        || String::from_utf8(run(unset).stderr).unwrap(),
+        |it| it.contains("1d to 2h") && it.contains("1d to 3h"),
+    );
 }

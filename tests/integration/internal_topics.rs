@@ -11,6 +11,29 @@ use crate::support::process::Process;
 const OFFSETS: &str = "__consumer_offsets";
 
 #[test]
+fn an_import_does_not_create_an_internal_topic() {
+    let broker = Process::start(&[]);
+    let address = broker.address();
+    let export = tempfile::NamedTempFile::new().unwrap();
+    let file = export.path().to_str().unwrap();
+    output_text(address, &["topic", "create", "orders"], b"");
+    std::fs::write(
+        file,
+        output_text(address, &["topic", "export", "orders"], b""),
+    )
+    .unwrap();
+
+    for topic in [OFFSETS, "__transaction_state"] {
+        let imported = ottla(address, &["topic", "import", file, "--as", topic], b"");
+        let message = String::from_utf8_lossy(&imported.stderr);
+        assert_eq!(imported.status.code(), Some(1), "{message}");
+        assert!(message.contains("into an internal topic"), "{message}");
+        let described = ottla(address, &["topic", "describe", topic], b"");
+        assert_eq!(described.status.code(), Some(4), "{described:?}");
+    }
+}
+
+#[test]
 fn topic_operations_keep_the_state_of_coordinators() {
     let mut broker = Process::start(&[]);
     let address = broker.address();

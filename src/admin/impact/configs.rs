@@ -155,14 +155,31 @@ pub async fn of_config_change(
         inspector.impact.effects.push(effect);
     }
     let topics: Vec<String> = inspector.topics.keys().cloned().collect();
-    let mut losses: BTreeMap<Loss, Vec<String>> = BTreeMap::new();
+    let mut losses: BTreeMap<Loss, BTreeSet<String>> = BTreeMap::new();
+    let mut add = |topic: &str, entries: Option<&Vec<_>>| {
+        for loss in change.losses(entries) {
+            losses.entry(loss).or_default().insert(topic.to_owned());
+        }
+    };
     for batch in topics.chunks(DESCRIBE_BATCH_SIZE) {
         let described = inspector
             .describe_configs(broker, TOPIC_RESOURCE, batch)
             .await;
         for topic in batch {
-            for loss in change.losses(described.get(topic)) {
-                losses.entry(loss).or_default().push(topic.clone());
+            add(topic, described.get(topic));
+        }
+    }
+    // Each broker may have defaults of its own.
+    let inherits =
+        |it: &&AlterableConfig| it.config_operation == DELETE || it.name == "cleanup.policy";
+    if names.is_some() && change.configs.values().any(inherits) {
+        let brokers: Vec<i32> = inspector.client.brokers().keys().copied().collect();
+        for id in brokers {
+            for batch in topics.chunks(DESCRIBE_BATCH_SIZE) {
+                let described = inspector.describe_configs(Some(id), TOPIC_RESOURCE, batch);
+                for (topic, entries) in described.await {
+                    add(&topic, Some(&entries));
+                }
             }
         }
     }
@@ -210,7 +227,7 @@ impl Inspector<'_> {
     }
 
     /// Adds an effect for each loss, with the number of records in its topics.
-    async fn add_losses(&mut self, losses: &BTreeMap<Loss, Vec<String>>) {
+    async fn add_losses(&mut self, losses: &BTreeMap<Loss, BTreeSet<String>>) {
         let affected: BTreeSet<&String> = losses.values().flatten().collect();
         self.topics.retain(|name, _| affected.contains(name));
         self.fetch_ranges().await;
@@ -221,6 +238,7 @@ impl Inspector<'_> {
 
         let now = now_ms();
         for (&loss, topics) in losses {
+            let topics: &Vec<String> = &topics.iter().cloned().collect();
             let timestamp = match loss {
                 Loss::Time { new: ms, .. } | Loss::QueueHold { retention_ms: ms } => {
                     now.saturating_sub(ms).max(0)

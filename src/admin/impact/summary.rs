@@ -19,6 +19,8 @@ pub struct Impact {
     pub has_implausible_position: bool,
     /// The named resources that do not exist, such as `topic orders`.
     pub missing: Vec<String>,
+    /// Why the brokers are expected to reject the operation. Only a dry run relies on it.
+    pub refusal: Option<String>,
     /// The ids of the named topics, where the cluster reports them.
     pub topic_ids: BTreeMap<String, TopicId>,
     state: DefaultHasher,
@@ -39,6 +41,7 @@ impl Impact {
         self.warnings.extend(other.warnings);
         self.has_implausible_position |= other.has_implausible_position;
         self.missing.extend(other.missing);
+        self.refusal = self.refusal.take().or(other.refusal);
         self.topic_ids.extend(other.topic_ids);
     }
 

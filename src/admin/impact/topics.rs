@@ -13,6 +13,18 @@ use crate::group_offsets::Partition;
 use crate::leader_queries::{EARLIEST, LATEST};
 use crate::topics::latest_topic_configs;
 
+impl Inspector<'_> {
+    /// Records a refusal if the topic is known to lack this cleanup policy.
+    async fn require_policy(&mut self, topic: &str, required: &str) {
+        let configs = until(self.deadline, latest_topic_configs(self.client, topic)).await;
+        let policy = configs.and_then(|it| it.ok()??.remove("cleanup.policy"));
+        if policy.is_some_and(|it| !it.contains(required)) {
+            let why = format!("the cleanup.policy of topic {topic} does not include {required}");
+            self.impact.refusal = Some(why);
+        }
+    }
+}
+
 /// Returns the impact of deleting topics. Those that do not exist have no effect.
 pub async fn of_topic_deletion(client: &mut Client, topics: &[&str]) -> Impact {
     let mut inspector = Inspector::new(client).await;
@@ -58,6 +70,9 @@ pub async fn of_trim(
             .max(inspector.offset(it, EARLIEST))
     };
     let warning = inspector.range_warning(&offsets, requested, consequence);
+    if warning.is_some() && matches!(position, Position::Offset(_)) {
+        inspector.impact.refusal = Some("the offset is past the end of a partition".to_owned());
+    }
     inspector.impact.warnings.extend(warning);
 
     let deleted = |(it, offset): (&Partition, &i64)| match *offset > inspector.offset(it, LATEST)? {
@@ -76,20 +91,15 @@ pub async fn of_trim(
     inspector
         .warn_about_queues(|it| offsets.get(it).copied().unwrap_or(0))
         .await;
+    inspector.require_policy(topic, "delete").await;
     inspector.impact
 }
 
 /// Returns the impact of compacting a topic now.
 pub async fn of_compaction(client: &mut Client, topic: &str) -> Impact {
     let mut inspector = Inspector::new(client).await;
-    let configs = until(
-        inspector.deadline,
-        latest_topic_configs(inspector.client, topic),
-    )
-    .await;
-    let policy = configs.and_then(|it| it.ok()??.remove("cleanup.policy"));
-    if policy.is_some_and(|it| !it.contains("compact")) {
-        // The broker rejects the request.
+    inspector.require_policy(topic, "compact").await;
+    if inspector.impact.refusal.is_some() {
         return inspector.impact;
     }
     inspector.select(Some(&[topic])).await;

@@ -26,11 +26,10 @@ use super::{
     group_configs, quoted, reset_queue, validate_group_configs,
 };
 use crate::cluster_version::fetch_cluster_versions;
+use crate::configs::config_change;
 use crate::offset_reset::{Target, target_offsets};
 use crate::topics::{create_topic_if_missing, latest_topic_configs, validate_topic};
 
-/// The SET operation of IncrementalAlterConfigs.
-const SET: i8 = 0;
 /// The defaults that need [`ClusterVersion::QUEUE_OUTCOMES`].
 const NEWER_CONFIGS: [&str; 4] = [
     ASSIGNMENT_MODE,
@@ -75,6 +74,19 @@ pub struct CreatedQueue {
 struct Defaults {
     group: Configs,
     topic: Configs,
+}
+
+/// Checks the specified group configs and dead-letter topic, without changing anything.
+///
+/// # Errors
+/// Fails if one of them is invalid.
+pub async fn validate_queue(client: &mut Client, new: &NewQueue) -> Result<(), Failure> {
+    validate_group_configs(client, &new.group, changes(&new.configs)).await?;
+    let named = new.configs.get(DEAD_LETTER_TOPIC);
+    if let Some(name) = named.filter(|it| !it.is_empty()) {
+        check_dead_letter_topic(client, new, name).await?;
+    }
+    Ok(())
 }
 
 /// Creates what is missing of a queue, and sets the specified group configs.
@@ -205,11 +217,7 @@ impl Defaults {
 }
 
 fn changes(configs: &Values) -> Vec<AlterableConfig> {
-    let change = |(name, value): (&String, &String)| AlterableConfig {
-        name: name.as_str().into(),
-        config_operation: SET,
-        value: Some(value.as_str().into()),
-    };
+    let change = |(name, value): (&String, &String)| config_change(name, Some(value));
     configs.iter().map(change).collect()
 }
 
@@ -220,6 +228,20 @@ async fn add_dead_letter_topic(
     name: &str,
     created: &mut CreatedQueue,
 ) -> Result<(), Failure> {
+    let configs = [&dead_letters::CONFIGS[..], &dead_letters::RETENTION].concat();
+    let exists = check_dead_letter_topic(client, new, name).await?;
+    if !exists && create_topic_if_missing(client, name, None, &configs).await? {
+        created.topics.push((name.to_owned(), configs));
+    }
+    Ok(())
+}
+
+/// Returns whether the topic exists. Fails if it cannot hold the queue's dead letters.
+async fn check_dead_letter_topic(
+    client: &mut Client,
+    new: &NewQueue,
+    name: &str,
+) -> Result<bool, Failure> {
     if name == new.topic {
         return Err(Failure::Usage(format!(
             "the dead-letter topic must differ from the queue's topic {name}"
@@ -231,13 +253,9 @@ async fn add_dead_letter_topic(
     if let Some(configs) = latest_topic_configs(client, name).await? {
         // The topic may hold other data, so changing its configs is left to the user.
         let problem = dead_letters::problem(name, &configs, &[source]);
-        return problem.map_or(Ok(()), |it| Err(Failure::Rejected(it)));
+        return problem.map_or(Ok(true), |it| Err(Failure::Rejected(it)));
     }
-    let configs = [&dead_letters::CONFIGS[..], &dead_letters::RETENTION].concat();
-    if create_topic_if_missing(client, name, None, &configs).await? {
-        created.topics.push((name.to_owned(), configs));
-    }
-    Ok(())
+    Ok(false)
 }
 
 /// Creates the dead-letter topic of the stored configs if it is missing. The user has not named it,

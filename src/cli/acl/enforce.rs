@@ -1,15 +1,13 @@
 //! `ottla acl enforce`.
 
 use ottla_admin::cluster_status::BROKER_RESOURCE;
+use ottla_admin::configs::SET;
 use ottla_client::ClientError;
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::output::print_text;
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-
-/// The SET operation of IncrementalAlterConfigs (KIP-339).
-const SET: i8 = 0;
 
 /// Enable ACL enforcement on all brokers.
 ///

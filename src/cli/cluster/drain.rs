@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin::configs::{DELETE, SET};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::output::print_text;
@@ -12,8 +13,6 @@ use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, 
 use ottla_state::metadata::configs::DRAIN;
 use tokio::time::sleep;
 
-pub(super) const SET: i8 = 0;
-const DELETE: i8 = 1;
 /// The polling interval of `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -55,7 +55,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let consent = args.consent.explicit_if(args.force);
     consent.review_effects(&mut client, [effect]).await?;
     if consent.dry_run {
-        return Ok(());
+        return check_removable(&mut client, args.broker).await;
     }
 
     let response = client
@@ -69,6 +69,25 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             response.error_code,
             response.error_message.map(|it| it.to_string()),
         ));
+    }
+    Ok(())
+}
+
+/// Fails if the broker is not registered, or has replicas of a visible topic.
+async fn check_removable(client: &mut Client, broker: i32) -> Result<(), Failure> {
+    let brokers = describe(client).await?.brokers;
+    if !brokers.iter().any(|it| it.broker_id == broker) {
+        return Err(removal_error(
+            broker,
+            ErrorCode::BROKER_ID_NOT_REGISTERED,
+            None,
+        ));
+    }
+    let topics = client.metadata(None, false).await?.topics;
+    let mut partitions = topics.iter().flat_map(|it| &it.partitions);
+    if partitions.any(|it| it.replica_nodes.contains(&broker)) {
+        let why = Some("the broker still has replicas: drain it first".to_owned());
+        return Err(removal_error(broker, ErrorCode::POLICY_VIOLATION, why));
     }
     Ok(())
 }

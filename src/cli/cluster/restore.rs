@@ -125,6 +125,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
     let reviewed = consent.review_effects(&mut client, effects).await?;
     if args.dry_run {
+        if let Ownership::Unknown(why) = fetch_ownership(&mut client).await {
+            return Err(Failure::Rejected(why));
+        }
         return reviewed.finish_dry_run(args.format, false);
     }
 

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin::configs::SET;
 use ottla_admin::consent::Consent;
 use ottla_admin::health::Partition;
 use ottla_base::ids::BrokerId;
@@ -19,7 +20,6 @@ use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaDeclareBroke
 use ottla_state::metadata::configs::DECLARE_LOST;
 use serde_json::json;
 
-use super::drain::SET;
 use crate::data_dir;
 
 /// Recover from the permanent loss of a majority of brokers (loses data).

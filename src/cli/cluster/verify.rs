@@ -1,5 +1,6 @@
 //! `ottla cluster verify`.
 
+use ottla_admin::backups::describe_topics;
 use ottla_admin::consent::Consent;
 use ottla_admin::storage_operation::{ALL_SCOPES, StorageOperation};
 use ottla_command::connect::{Connect, Failure, Format};
@@ -55,6 +56,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         );
         let reviewed = consent.review_effects(&mut client, [effect]).await?;
         if args.dry_run {
+            // Fails without an object store.
+            describe_topics(&mut client, topic).await?;
             return reviewed.finish_dry_run(args.format, false);
         }
     }

@@ -1,8 +1,10 @@
 //! `ottla group delete`.
 
 use ottla_admin::consent::Consent;
+use ottla_admin::group_offsets::active_members;
 use ottla_admin::impact;
 use ottla_admin::outcome::{Outcome, check};
+use ottla_admin::queues::describe_queue;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::output::print_json;
@@ -35,12 +37,24 @@ pub struct Args {
     connect: Connect,
 }
 
+/// Returns whether a consumer group or queue is known to have members.
+async fn has_members(client: &mut Client, group: &str) -> bool {
+    matches!(active_members(client, group).await, Ok(Some(_)))
+        || matches!(describe_queue(client, group).await, Ok(it) if it.members > 0)
+}
+
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.consent.connect(&args.connect).await?;
     let groups: Vec<&str> = args.groups.iter().map(String::as_str).collect();
     let assess = async |client: &mut Client| impact::of_group_deletion(client, &groups).await;
-    let reviewed = args.consent.review(&mut client, assess).await?;
+    let mut reviewed = args.consent.review(&mut client, assess).await?;
     if args.consent.dry_run {
+        for group in &groups {
+            if has_members(&mut client, group).await {
+                reviewed.impact.refusal = Some(format!("group {group} has members"));
+                break;
+            }
+        }
         return reviewed.finish_dry_run(args.format, args.if_exists);
     }
 

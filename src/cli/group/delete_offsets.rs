@@ -1,6 +1,7 @@
 //! `ottla group delete-offsets`.
 
 use ottla_admin::consent::Consent;
+use ottla_admin::group_description::{Assignment, Member, describe_group};
 use ottla_admin::group_offsets::committed;
 use ottla_admin::impact;
 use ottla_admin::outcome::{Outcome, check};
@@ -48,8 +49,18 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     offsets.retain(|(topic, _), _| args.topics.contains(topic));
     let assess =
         async |client: &mut Client| impact::of_offset_deletion(client, &args.group, &offsets).await;
-    let reviewed = args.consent.review(&mut client, assess).await?;
+    let mut reviewed = args.consent.review(&mut client, assess).await?;
     if args.consent.dry_run {
+        let reads_them = |member: &Member| match &member.share {
+            Assignment::Partitions(assigned) => assigned
+                .iter()
+                .any(|(topic, _)| args.topics.contains(topic)),
+            Assignment::Other(_) => false,
+        };
+        let group = describe_group(&mut client, &args.group).await?;
+        if group.members.iter().any(reads_them) {
+            reviewed.impact.refusal = Some("the group's members still read the topic".to_owned());
+        }
         return reviewed.finish_dry_run(args.format, false);
     }
 

@@ -62,6 +62,12 @@ pub struct Args {
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let consent = args.consent.with_apply(args.apply);
     let mut client = consent.connect(&args.connect).await?;
+    // Unlike `--dry-run`, the default preview also works while the group is active.
+    if args.consent.dry_run
+        && let Some(members) = active_members(&mut client, &args.group).await?
+    {
+        return Err(non_empty_group(&args.group, &members).into());
+    }
     let before = committed(&mut client, &args.group).await?;
     let target = args
         .to

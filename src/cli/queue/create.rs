@@ -3,7 +3,7 @@
 use ottla_admin::configs::config_change;
 use ottla_admin::consent::Consent;
 use ottla_admin::impact;
-use ottla_admin::queues::create::{CreatedQueue, NewQueue, create_queue};
+use ottla_admin::queues::create::{CreatedQueue, NewQueue, create_queue, validate_queue};
 use ottla_admin::queues::risks::{Risk, find_risks};
 use ottla_admin::queues::{BACKOFF, describe_queue, quoted};
 use ottla_base::printable::shown;
@@ -124,6 +124,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     };
     let reviewed = args.consent.review(&mut client, assess).await?;
     if args.consent.dry_run {
+        Box::pin(validate_queue(&mut client, &new)).await?;
         return reviewed.finish_dry_run(args.format, false);
     }
 

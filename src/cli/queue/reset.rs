@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_admin::consent::Consent;
-use ottla_admin::group_offsets::Partition;
+use ottla_admin::group_offsets::{Partition, non_empty_group};
 use ottla_admin::impact;
 use ottla_admin::offset_reset::{Target, target_offsets};
 use ottla_admin::queues::{describe_queue, reset_queue};
@@ -67,6 +67,10 @@ async fn reset(args: &PurgeArgs, to: Position, may_create: bool) -> Result<(), F
     let mut client = consent.connect(&args.connect).await?;
     let partitions = match describe_queue(&mut client, &args.group).await {
         Err(Failure::NoGroup(_)) if may_create && !args.topics.is_empty() => Vec::new(),
+        // Unlike `--dry-run`, the default preview also works while the group is active.
+        Ok(queue) if args.consent.dry_run && queue.members > 0 => {
+            return Err(non_empty_group(&args.group, "its members").into());
+        }
         queue => queue?.partitions,
     };
     let starts = partitions

@@ -398,6 +398,12 @@ fn operate(server: &Server, group: &str, leave: impl FnOnce()) {
         code == REFUSED && message.contains("GROUP_SUBSCRIBED_TO_TOPIC (86)"),
         "{code}: {message}"
     );
+    for line in [
+        &["delete", group, "--dry-run"][..],
+        &["reset", group, "--shift", "-1", "--dry-run"],
+    ] {
+        assert_eq!(refused(server, line).0, REFUSED, "{line:?}");
+    }
     let standing = |committed: &str, lag: &str| {
         let lines = output_lines(server, &["lag", group]);
         assert_eq!(
@@ -434,8 +440,12 @@ fn operate(server: &Server, group: &str, leave: impl FnOnce()) {
     assert_eq!(output_json(server, &["lag", group])["offsets"], json!([]));
     output_lines(server, &["delete", group]);
     for command in ["describe", "members", "lag", "export", "delete"] {
-        let missing = (NOT_FOUND, format!("ottla: group {group} does not exist\n"));
-        assert_eq!(refused(server, &[command, group]), missing, "{command}");
+        let (code, message) = refused(server, &[command, group]);
+        let missing = format!("ottla: group {group} does not exist\n");
+        assert!(
+            code == NOT_FOUND && message.starts_with(&missing),
+            "{command}: {code}: {message}"
+        );
     }
 }
 

@@ -42,6 +42,19 @@ fn a_mistyped_work_command_uses_up_no_delivery() {
 }
 
 #[test]
+fn a_dry_run_fails_while_the_queue_has_members() {
+    let (server, mut admin) = start("");
+    admin.write("a");
+    let mut worker = Worker::join(server.address(), GROUP, "one");
+    worker.expect(&[(0, 1)]);
+    for line in ["group delete", "queue purge"] {
+        let error = failure(&server, &format!("{line} workers --dry-run"));
+        assert!(error.contains("members"), "{error}");
+    }
+    run(&server, "queue purge workers", "");
+}
+
+#[test]
 fn consume_keeps_its_records_while_its_output_is_blocked() {
     let (server, mut admin) = start("share.record.lock.duration.ms=3000");
     write_zeros(&mut admin, Compression::None, 500_000);
@@ -162,7 +175,11 @@ fn config_warns_of_an_unsuitable_dead_letter_topic(server: &Server) {
         assert_eq!(set(topic), "");
     }
     assert!(set("jobs").contains("a topic that the group reads"));
-    assert_eq!(set(""), "");
+    let impact = set("");
+    assert!(
+        impact.contains("discard the jobs") && !impact.contains("warning"),
+        "{impact}"
+    );
 }
 
 fn work_reports_skipped_records(server: &Server) {

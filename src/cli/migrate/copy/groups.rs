@@ -1,5 +1,6 @@
 //! Sets the source's group configs in the target.
 
+use ottla_admin::configs::SET;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -8,8 +9,6 @@ use super::results::{Kind, Outcome, Results};
 use crate::migrate::inventory::Inventory;
 use crate::migrate::source::{GROUP_RESOURCE, describe_configs};
 
-/// The IncrementalAlterConfigs operation that sets a value.
-const SET: i8 = 0;
 const GROUPS_PER_REQUEST: usize = 200;
 
 pub(super) async fn copy(
