@@ -12,6 +12,9 @@ use crate::batch::{
 };
 use crate::compression::{Compression, CompressionError};
 
+/// The most headers that are parsed in one record. An empty one takes 32 times its encoded size.
+const HEADERS_MAX: usize = 1 << 20;
+
 /// An error while reading the records of a batch.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
@@ -98,6 +101,12 @@ impl Records {
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
+
+    /// Returns the decompressed size of the records that are left.
+    #[must_use]
+    pub fn remaining_bytes(&self) -> usize {
+        self.plain.len()
+    }
 }
 
 impl Iterator for Records {
@@ -128,6 +137,9 @@ fn read_record(plain: &mut Bytes, header: &BatchHeader) -> Result<Record, Record
     let key = get_bytes(&mut body)?;
     let value = get_bytes(&mut body)?;
     let count = get_length(&mut body)?;
+    if count.min(body.len() / 2) > HEADERS_MAX {
+        return Err(RecordError::Length(count.try_into().unwrap_or(i32::MAX)));
+    }
     // Each header takes at least two bytes, so cap the capacity by the record size instead of
     // trusting the count.
     let mut headers = Vec::with_capacity(count.min(body.len() / 2));

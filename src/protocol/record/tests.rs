@@ -118,3 +118,11 @@ fn overlong_and_truncated_varints_are_rejected() {
     assert_eq!(get_varlong(&mut &[0xff; 10][..]), Err(RecordError::Number));
     assert_eq!(get_varlong(&mut &[0x80; 3][..]), Err(RecordError::CutShort));
 }
+
+#[test]
+fn a_record_with_too_many_headers_is_refused_before_they_are_allocated() {
+    let headers = vec![(String::new(), None); HEADERS_MAX + 1];
+    let batch = build(Compression::None, &[(0, None, None, headers)]);
+    let read = read_records(&batch, batch.len()).unwrap().next().unwrap();
+    assert!(read.is_err());
+}
