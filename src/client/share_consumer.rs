@@ -55,6 +55,7 @@ pub struct ShareConsumer {
     /// The connections to brokers that have taken over locks.
     new_leaders: BTreeMap<i32, Connection>,
     new_holder: Option<fn() -> String>,
+    read_bytes_max: usize,
     lock_duration: Duration,
     locked_until: Instant,
     /// When to renew the locks, or `None` if they cannot be renewed.
@@ -98,6 +99,7 @@ impl ShareConsumer {
             late: BTreeMap::new(),
             new_leaders: BTreeMap::new(),
             new_holder: None,
+            read_bytes_max: usize::MAX,
             lock_duration: Duration::ZERO,
             locked_until: now,
             next_renewal: None,
@@ -122,6 +124,12 @@ impl ShareConsumer {
     /// [`AcquiredRecord::lock_holder`].
     pub fn set_lock_holders(&mut self, new_holder: fn() -> String) {
         self.new_holder = Some(new_holder);
+    }
+
+    /// Makes a poll read no further batch once it holds `bytes`, decompressed. The caller must undo
+    /// the [unread](AcquiredRecord::is_unread) records. It has no effect if the broker cannot undo.
+    pub const fn limit_read_bytes(&mut self, bytes: usize) {
+        self.read_bytes_max = bytes;
     }
 
     /// Returns whether the member holds records, which others may have acknowledged or renewed.

@@ -319,17 +319,7 @@ impl Reader {
                         return Ok(());
                     }
                     if record.offset >= *position {
-                        let headers = record
-                            .headers
-                            .iter()
-                            .flat_map(|it| it.value.iter().chain([&it.key]));
-                        let size = record
-                            .key
-                            .iter()
-                            .chain(&record.value)
-                            .chain(headers)
-                            .map(|it| 8 + it.len())
-                            .sum::<usize>();
+                        let size = size_bytes(&record);
                         let admitted = if size > RECORD_BYTES_MAX {
                             let why = format!(
                                 "The record at offset {} of partition {partition} is larger than the gateway's limit of {RECORD_BYTES_MAX} bytes.",
@@ -357,6 +347,15 @@ impl Reader {
         }
         Ok(())
     }
+}
+
+pub(crate) fn size_bytes(record: &Record) -> usize {
+    let headers = record
+        .headers
+        .iter()
+        .flat_map(|it| it.value.iter().chain([&it.key]));
+    let parts = record.key.iter().chain(&record.value).chain(headers);
+    parts.map(|it| 8 + it.len()).sum::<usize>() + size_of_val(record.headers.as_slice())
 }
 
 /// Copies a record, so that it does not keep its whole decompressed batch in memory.

@@ -126,7 +126,7 @@ pub(crate) async fn members(
                     Err(_) => undecoded(out, part, data, "it names no schema and is not JSON"),
                 }
             }
-            _ => bytes(out, part.name(), data.as_ref()),
+            _ => bytes(out, memory, part.name(), data.as_ref())?,
         }
         out.push(',');
         memory.grow_to(out.len())?;
@@ -141,7 +141,7 @@ pub(crate) async fn members(
         });
         write_string(out, &String::from_utf8_lossy(&header.key));
         out.push(',');
-        bytes(out, "value", header.value.as_ref());
+        bytes(out, memory, "value", header.value.as_ref())?;
         out.push('}');
     }
     out.push(']');
@@ -164,15 +164,29 @@ fn schema_members(out: &mut String, part: &str, schema: SchemaRef, message: Opti
 }
 
 /// Appends a member with text, or with base64 if the data is not UTF-8.
-fn bytes(out: &mut String, name: &str, data: Option<&Bytes>) {
+fn bytes(
+    out: &mut String,
+    memory: &mut BodyMemory,
+    name: &str,
+    data: Option<&Bytes>,
+) -> ApiResult<()> {
+    // A refusal comes before the work, which would hold up the responses that free the memory.
+    let length = out.len() + data.map_or(0, Bytes::len);
+    memory.grow_to(length)?;
     match data.map(|data| (data, str::from_utf8(data))) {
         None => _ = write!(out, r#""{name}":null"#),
         Some((_, Ok(text))) => {
+            // Each of these is written as six bytes.
+            let escapes = text
+                .bytes()
+                .filter(|it| matches!(*it, 0..=7 | 11 | 14..=31));
+            memory.grow_to(length + 5 * escapes.count())?;
             let _ = write!(out, r#""{name}":"#);
             write_string(out, text);
         }
         Some((data, Err(_))) => _ = write!(out, r#""{name}_base64":"{}""#, STANDARD.encode(data)),
     }
+    Ok(())
 }
 
 fn undecoded(out: &mut String, part: Part, data: &[u8], why: &str) {

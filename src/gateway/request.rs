@@ -51,21 +51,31 @@ impl Pooled for Session {}
 
 /// The memory of records or of a response that is being built. Compression and schemas make them
 /// far larger than their input, so they are counted before their request lets others run.
-pub(crate) struct BodyMemory(Arc<BodyLimits>, Reservation);
+pub(crate) struct BodyMemory {
+    limits: Arc<BodyLimits>,
+    reservation: Reservation,
+    /// The size that was last asked for, even if it was refused.
+    pub(crate) wanted_bytes: usize,
+}
 
 impl BodyMemory {
     pub(crate) fn new(limits: &Arc<BodyLimits>) -> Self {
-        Self(Arc::clone(limits), Reservation::default())
+        Self {
+            limits: Arc::clone(limits),
+            reservation: Reservation::default(),
+            wanted_bytes: 0,
+        }
     }
 
     pub(crate) fn grow_to(&mut self, bytes: usize) -> ApiResult<()> {
-        Ok(self.0.reserve(&mut self.1, bytes)?)
+        self.wanted_bytes = bytes;
+        Ok(self.limits.reserve(&mut self.reservation, bytes)?)
     }
 
     /// Returns a body that holds this memory until it has been sent.
     pub(crate) fn attach(self, mut body: String) -> Bytes {
         body.shrink_to_fit();
-        self.1.attach(body.into())
+        self.reservation.attach(body.into())
     }
 }
 

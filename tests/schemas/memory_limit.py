@@ -6,19 +6,24 @@ import json
 import os
 import re
 import struct
+import subprocess
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack
+from contextlib import contextmanager
 from pathlib import Path
 
-from harness.brokers import Ottla
+from harness.brokers import Ottla, ottla_binary
 from harness.table import expect
 from harness.wire import Wire, batch_of, uvarint, varint
-from rest import PATIENCE_SECONDS, Rest
+from rest import Rest
 
 MIB = 1 << 20
+PATIENCE_SECONDS = 600.0
+"""Only ends a hang: a request may wait for the work of all the others."""
+LOCK_MS = "3600000"
 CONNECTIONS = 16
 HTTP_CLIENTS = 48
 BATCH_BYTES = 64 * MIB - 4096
@@ -67,21 +72,20 @@ def send(broker: Ottla, topic: str, batch: bytes) -> int:
 
 
 def call_at_once(url: str, count: int, body: bytes | None = None) -> list[bytes]:
-    """Sends a request from many clients, and returns the bodies' starts and ends. Some may get 503."""
+    """Sends a request from many clients, and returns the bodies without their padding. Some may get 503."""
 
     def call(_: int) -> bytes:
         request = urllib.request.Request(url, body, {"Content-Type": "application/x-ndjson"})
         try:
             with urllib.request.urlopen(request, timeout=PATIENCE_SECONDS) as response:
-                data = response.read()
-                return data[:100] + data[-100:]
+                return response.read().replace(b"x" * 1024, b"")
         except urllib.error.HTTPError as error:
             expect(f"the status of {url}", error.code, 503)
             return b""
 
     with ThreadPoolExecutor(count) as pool:
-        served = [it for it in pool.map(call, range(count)) if it]
-    expect(f"{url} serves some clients", bool(served), True)
+        served = [it for it in pool.map(call, range(count)) if it] or [call(0)]
+    expect(f"{url} serves a client, at the latest when it is alone", all(served), True)
     return served
 
 
@@ -92,7 +96,7 @@ def expanding_requests(broker: Ottla, wire: Wire, now: int) -> None:
     expect("writing a page", send(broker, "pages", batch_of(values, now, is_gzip=True)), 0)
     records = f"http://{broker.gateway}/v1/topics/pages/records"
     for page in call_at_once(f"{records}?decode=true", HTTP_CLIENTS):
-        count = 2 if b"x" * 11 in page else 1
+        count = len(json.loads(page)["records"])
         expect("the position after a full or a shortened page", page[:12], b'{"next":"0:%d' % count)
 
     schema = {"type": "record", "name": "R", "fields": [{"name": "a", "type": "string", "default": "x" * 10_000}]}
@@ -106,16 +110,43 @@ def expanding_requests(broker: Ottla, wire: Wire, now: int) -> None:
     call_at_once(f"http://{broker.admin}/message?topic=search&partition=0&offset=0", CONNECTIONS)
 
 
-def memory_limit(home: Path) -> str:
+def queue_receivers(broker: Ottla, wire: Wire, now: int) -> None:
+    """One fetch can acquire more than 1 GiB. What does not fit returns without using up a delivery."""
+    create = [str(ottla_binary()), "queue", "create", "jobs", "--partitions", "1", "--brokers", f"127.0.0.1:{broker.port}"]
+    subprocess.run([*create, "-c", f"share.record.lock.duration.ms={LOCK_MS}"], check=True, capture_output=True)
+    batch = batch_of([b"x" * (33 * MIB)], now, is_gzip=True)
+    for _ in range(32):
+        expect("writing a job", send(broker, "jobs", batch), 0)
+    url = f"http://{broker.gateway}/v1/queues/jobs/topics/jobs/receive?wait_ms=20000"
+    pages = call_at_once(f"{url}&limit=500", 1, b"") + call_at_once(f"{url}&limit=2", CONNECTIONS, b"")
+    jobs = [it for page in pages for it in json.loads(page)["records"]]
+    expect("the jobs' deliveries and values", {(it["deliveries"], it["value"]) for it in jobs}, {(1, "")})
+    expect("each job is received once", len({it["offset"] for it in jobs}), len(jobs))
+
+
+@contextmanager
+def limited_broker(data_dir: Path, data_mib: int) -> Iterator[tuple[Ottla, Wire]]:
     # The limit also counts the stacks of threads, whose number depends on the cores.
     cores = ",".join(map(str, sorted(os.sched_getaffinity(0))[:4]))
-    broker = Ottla(home / "memory-limit", ("taskset", "-c", cores, "prlimit", f"--data={1024 * MIB}", "--core=0"))
-    now, waits, refusals = int(time.time() * 1000), [], 0
-    with ThreadPoolExecutor(CONNECTIONS) as pool, ExitStack() as stack:
-        stack.callback(broker.remove)
-        stack.callback(lambda: (home / "memory-limit.log").write_text(broker.log()))
+    broker = Ottla(data_dir, ("taskset", "-c", cores, "prlimit", f"--data={data_mib * MIB}", "--core=0"))
+    broker.configure(queues_lock_duration_max_ms=LOCK_MS)
+    try:
         broker.start()
-        wire = stack.enter_context(Wire(f"127.0.0.1:{broker.port}", PATIENCE_SECONDS))
+        with Wire(f"127.0.0.1:{broker.port}", PATIENCE_SECONDS) as wire:
+            yield broker, wire
+        broker.stop()
+    finally:
+        data_dir.with_suffix(".log").write_text(broker.log())
+        broker.remove()
+
+
+def peak_mib(broker: Ottla) -> int:
+    return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.pid}/status").read_text())[0]) >> 10
+
+
+def memory_limit(home: Path) -> str:
+    now, waits, refusals = int(time.time() * 1000), [], 0
+    with ThreadPoolExecutor(CONNECTIONS) as pool, limited_broker(home / "memory-limit", 1024) as (broker, wire):
         small = batch_of([create_topic(broker, wire, "other", "JSON") + text("JSON", 100)], now)
         for kind in SCHEMAS:
             prefix = create_topic(broker, wire, kind, kind)
@@ -130,8 +161,14 @@ def memory_limit(home: Path) -> str:
             expect(f"the error codes for {kind}", [it.result() for it in sent], codes)
             refusals += codes.count(INVALID_RECORD)
 
-        expanding_requests(broker, wire, now)
         expect("the metric counts the refusals", broker.metric("ottla_schema_memory_refusals") >= refusals, True)
-        peak = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.pid}/status").read_text())[0]) >> 10
-        broker.stop()
-    return f"peak {peak} MiB; {len(waits)} writes to another topic, the slowest in {max(waits):.2f} s"
+        peak = peak_mib(broker)
+
+    # The data limit also counts addresses that the allocator keeps after it has returned their memory, which
+    # add up over different kinds of work. So this part checks the resident memory, as a container's limit does.
+    with limited_broker(home / "memory-limit-http", 4096) as (broker, wire):
+        expanding_requests(broker, wire, now)
+        queue_receivers(broker, wire, now)
+        http_peak = peak_mib(broker)
+        expect(f"the peak of {http_peak} MiB is below 1 GiB", http_peak < 1024, True)
+    return f"peak {peak} MiB, {http_peak} MiB for HTTP; {len(waits)} writes to another topic, the slowest in {max(waits):.2f} s"

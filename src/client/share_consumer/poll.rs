@@ -99,6 +99,7 @@ impl ShareConsumer {
                     .new_holder
                     .map_or_else(|| self.subscription.member.clone(), |new| new().into()),
                 records_max,
+                read_bytes_max: self.read_bytes_max,
                 wait: IDLE_WAIT * u32::from(empty_fetches == self.leaders.len()),
             };
 
@@ -190,7 +191,7 @@ impl ShareConsumer {
         self.late.entry(broker).or_default().spawn(async move {
             let (fetched, mut session) = fetch.await;
             session.late_fetch = began.elapsed();
-            session.undo(&fetched?.records).await;
+            session.undo(fetched?.records).await;
             Ok(session)
         });
         Err(self.unresponsive(broker))

@@ -30,6 +30,7 @@ pub struct AcquiredRecord {
     pub deliveries: i16,
     pub(super) broker: i32,
     pub(super) holder: Option<Text>,
+    pub(super) is_unread: bool,
 }
 
 impl AcquiredRecord {
@@ -37,5 +38,17 @@ impl AcquiredRecord {
     #[must_use]
     pub fn lock_holder(&self) -> Option<&str> {
         self.holder.as_deref()
+    }
+
+    /// Returns whether the key, value and headers are left out, so that only the lock remains.
+    #[must_use]
+    pub const fn is_unread(&self) -> bool {
+        self.is_unread
+    }
+
+    /// Frees the key, value and headers. The record can still be acknowledged or undone.
+    pub fn drop_contents(&mut self) {
+        (self.record.key, self.record.value) = (None, None);
+        (self.record.headers, self.is_unread) = (Vec::new(), true);
     }
 }

@@ -16,7 +16,7 @@ use ottla_protocol::messages::share_fetch::{
 use ottla_protocol::messages::{
     OttlaAcknowledgeRequest, OttlaAcknowledgeResponse, ShareAcknowledgeRequest, ShareFetchRequest,
 };
-use ottla_protocol::record::read_records;
+use ottla_protocol::record::{Record, read_records};
 use ottla_protocol::value::Text;
 use ottla_protocol::wire::Request;
 
@@ -99,6 +99,7 @@ pub(super) struct FetchPlan {
     pub(super) partitions: Vec<i32>,
     pub(super) holder: Text,
     pub(super) records_max: i32,
+    pub(super) read_bytes_max: usize,
     pub(super) wait: Duration,
 }
 
@@ -205,6 +206,7 @@ impl ShareSession {
         self.epoch = epoch.checked_add(1).unwrap_or(1);
 
         let (mut records, mut errors, mut decoded) = (Vec::new(), Vec::new(), Ok(()));
+        let mut bytes_left = holder.as_ref().map_or(usize::MAX, |_| plan.read_bytes_max);
         let mut missing = Locks {
             holder,
             deliveries: BTreeMap::new(),
@@ -213,13 +215,19 @@ impl ShareSession {
             errors.extend(
                 ClientError::check(&what, data.error_code, data.error_message.as_deref()).err(),
             );
-            decoded = decoded.and(decode(self.broker, data, &mut records, &mut missing));
+            decoded = decoded.and(decode(
+                self.broker,
+                data,
+                &mut records,
+                &mut missing,
+                &mut bytes_left,
+            ));
         }
         missing.deliveries.retain(|_, offsets| !offsets.is_empty());
         if let Err(problem) = decoded {
             // The unreadable records use up a delivery, so that they do not return forever.
             drop(self.acknowledge(&missing, Acknowledge::Release as i8).await);
-            self.undo(&records).await;
+            self.undo(records).await;
             return Err(ClientError::Refused {
                 what,
                 code: ErrorCode::INVALID_RECORD,
@@ -237,11 +245,10 @@ impl ShareSession {
     }
 
     /// Returns records that the consumer has not seen. If that fails, their locks expire.
-    pub(super) async fn undo(&mut self, records: &[AcquiredRecord]) {
-        drop(
-            self.acknowledge(&Locks::of(records), UNDO_ACKNOWLEDGE_TYPE)
-                .await,
-        );
+    pub(super) async fn undo(&mut self, records: Vec<AcquiredRecord>) {
+        let locks = Locks::of(&records);
+        drop(records);
+        drop(self.acknowledge(&locks, UNDO_ACKNOWLEDGE_TYPE).await);
     }
 
     /// Acknowledges at this broker. For a lock holder, only a lost connection is an error.
@@ -349,12 +356,13 @@ pub(super) fn session_lost(broker: i32) -> ClientError {
 }
 
 /// Adds a partition's acquired records to `records`, and its acquired offsets without a readable
-/// record to `missing`.
+/// record to `missing`. Once `bytes_left` is used up, the records are added unread.
 fn decode(
     broker: i32,
     data: PartitionData,
     records: &mut Vec<AcquiredRecord>,
     missing: &mut Locks,
+    bytes_left: &mut usize,
 ) -> Result<(), String> {
     let partition = data.partition_index;
     let acquired = missing.deliveries.entry(partition).or_default();
@@ -373,20 +381,38 @@ fn decode(
     let mut decoded = Ok(());
     for batch in Batches::new(data.records.into_bytes(), 0) {
         let (batch, bytes) = batch.map_err(|error| error.to_string())?;
+        let is_unread = *bytes_left == 0 && !records.is_empty();
+        let holder = &missing.holder;
+        let locked = |record: Record, deliveries: i16| AcquiredRecord {
+            partition,
+            batch,
+            record,
+            deliveries,
+            broker,
+            holder: holder.clone(),
+            is_unread,
+        };
+        if is_unread {
+            for (offset, deliveries) in acquired.split_off(&batch.base_offset) {
+                let record = Record {
+                    offset,
+                    timestamp: -1,
+                    key: None,
+                    value: None,
+                    headers: Vec::new(),
+                };
+                records.push(locked(record, deliveries));
+            }
+            break;
+        }
         let mut decode_batch = || {
-            for record in
-                read_records(&bytes, DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?
-            {
+            let all =
+                read_records(&bytes, DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
+            *bytes_left = bytes_left.saturating_sub(all.remaining_bytes());
+            for record in all {
                 let record = record.map_err(|error| error.to_string())?;
                 if let Some(deliveries) = acquired.remove(&record.offset) {
-                    records.push(AcquiredRecord {
-                        partition,
-                        batch,
-                        record,
-                        deliveries,
-                        broker,
-                        holder: missing.holder.clone(),
-                    });
+                    records.push(locked(record, deliveries));
                 }
             }
             Ok(())

@@ -16,12 +16,14 @@ use super::receipt::{Receipt, new_holder};
 use crate::dispatcher::BUDGET_BYTES;
 use crate::error::{ApiError, ApiResult, KAFKA_ERROR};
 use crate::pool::{Lease, Pooled};
-use crate::reader::detach;
+use crate::reader::{detach, size_bytes};
 use crate::render::{self, Decoder, Decoding};
 use crate::request::{BodyMemory, Request, check_group, check_topic, json_response};
 use crate::topics;
 
 const LIMIT_MAX: i64 = 500;
+/// The size of the records in one response, unless a single record is larger.
+const RECEIVE_BYTES_MAX: usize = 32 << 20;
 
 /// On a broker without lock holders, closing a consumer releases its records. It then stays open
 /// for as long as it holds any.
@@ -51,6 +53,7 @@ pub(crate) async fn receive(request: &Request, group: &str, topic: &str) -> ApiR
         let mut consumer = ShareConsumer::join(client, group, topic, new_holder()).await?;
         consumer.detach().await?;
         consumer.set_lock_holders(new_holder);
+        consumer.limit_read_bytes(RECEIVE_BYTES_MAX);
         Ok(consumer)
     };
     let mut consumer: Lease<ShareConsumer> = request
@@ -75,8 +78,9 @@ pub(crate) async fn receive(request: &Request, group: &str, topic: &str) -> ApiR
                 }
             }
         };
-        records.iter_mut().for_each(|it| detach(&mut it.record));
-        let delivered = responder.deliver(&mut consumer, &records, respond).await;
+        let delivered = responder
+            .deliver(&mut consumer, &mut records, respond)
+            .await;
         if delivered.iter().any(|it| it.lock_holder().is_none()) {
             consumer.pin = Some(long_use);
         }
@@ -105,9 +109,59 @@ impl Responder {
     async fn deliver<'a>(
         &self,
         consumer: &mut Lease<ShareConsumer>,
-        records: &'a [AcquiredRecord],
+        records: &'a mut [AcquiredRecord],
         respond: oneshot::Sender<ApiResult<Bytes>>,
     ) -> &'a [AcquiredRecord] {
+        let body = self.body(consumer, records).await;
+        records.iter_mut().for_each(AcquiredRecord::drop_contents);
+        let records: &'a [AcquiredRecord] = records;
+        match body {
+            Ok((body, count)) => {
+                let is_sent = respond.send(Ok(body)).is_ok();
+                let (delivered, unseen) = records.split_at(if is_sent { count } else { 0 });
+                drop(consumer.undo(unseen).await);
+                delivered
+            }
+            Err((error, needed_bytes)) => {
+                // A record that would fail again uses up a delivery, or it would block the queue
+                // forever.
+                let is_permanent = error.status() != StatusCode::SERVICE_UNAVAILABLE
+                    || needed_bytes > BUDGET_BYTES;
+                let (failed, unseen) = records.split_at(is_permanent.into());
+                drop(consumer.acknowledge(failed, Acknowledge::Release).await);
+                drop(consumer.undo(unseen).await);
+                drop(respond.send(Err(error)));
+                &[]
+            }
+        }
+    }
+
+    /// Returns the body and its number of records, or the first record's error and the memory that
+    /// it needed.
+    async fn body(
+        &self,
+        consumer: &mut Lease<ShareConsumer>,
+        records: &mut [AcquiredRecord],
+    ) -> Result<(Bytes, usize), (ApiError, usize)> {
+        // The records are counted or freed before another request can run.
+        let (mut held, mut held_bytes, mut kept) =
+            (BodyMemory::new(&self.limits), 0_usize, 0_usize);
+        for it in &mut *records {
+            let total = held_bytes + size_bytes(&it.record);
+            if it.is_unread() || (kept > 0 && total > RECEIVE_BYTES_MAX) {
+                break;
+            }
+            match held.grow_to(total) {
+                Ok(()) => detach(&mut it.record),
+                Err(error) if kept == 0 => return Err((error, total)),
+                Err(_) => break,
+            }
+            (held_bytes, kept) = (total, kept + 1);
+        }
+        records[kept..]
+            .iter_mut()
+            .for_each(AcquiredRecord::drop_contents);
+
         let lock_ms = consumer.lock_duration().as_millis();
         let mut out = format!(r#"{{"lock_ms":{lock_ms},"#);
         if !self.warnings.is_empty() {
@@ -115,7 +169,7 @@ impl Responder {
         }
         out.push_str(r#""records":["#);
         let (mut memory, mut count, began) = (BodyMemory::new(&self.limits), 0, Instant::now());
-        for record in records {
+        for record in &records[..kept] {
             let length = out.len();
             out.extend((count > 0).then_some(','));
             let rendered = self.render(consumer, record, began, &mut out, &mut memory);
@@ -125,25 +179,10 @@ impl Responder {
                     out.truncate(length);
                     break;
                 }
-                Err(error) => {
-                    // A record that would fail again uses up a delivery, or it would block the
-                    // queue forever.
-                    let is_permanent = error.status() != StatusCode::SERVICE_UNAVAILABLE
-                        || out.len() > BUDGET_BYTES;
-                    drop(out);
-                    let (failed, unseen) = records.split_at(is_permanent.into());
-                    drop(consumer.acknowledge(failed, Acknowledge::Release).await);
-                    drop(consumer.undo(unseen).await);
-                    drop(respond.send(Err(error)));
-                    return &[];
-                }
+                Err(error) => return Err((error, held_bytes + memory.wanted_bytes)),
             }
         }
-
-        let is_sent = respond.send(Ok(memory.attach(out + "]}"))).is_ok();
-        let (delivered, unseen) = records.split_at(if is_sent { count } else { 0 });
-        drop(consumer.undo(unseen).await);
-        delivered
+        Ok((memory.attach(out + "]}"), count))
     }
 
     async fn render(
