@@ -107,6 +107,8 @@ pub(super) struct ParsedRecord {
     pub(super) key: Option<Bytes>,
     pub(super) value: Option<Bytes>,
     pub(super) headers: Vec<Header>,
+    /// Whether the input had `key_decoded` or `value_decoded`.
+    pub(super) has_decoded: bool,
 }
 
 /// The fields of a JSON record. Unknown fields are rejected, because their data would otherwise be
@@ -127,10 +129,8 @@ struct RecordFields {
     offset: Option<i64>,
     #[serde(rename = "leader_epoch")]
     _leader_epoch: Option<i32>,
-    #[serde(rename = "key_decoded")]
-    _key_decoded: Option<IgnoredAny>,
-    #[serde(rename = "value_decoded")]
-    _value_decoded: Option<IgnoredAny>,
+    key_decoded: Option<IgnoredAny>,
+    value_decoded: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -163,6 +163,7 @@ pub(super) fn parse(json: &[u8]) -> Result<ParsedRecord, String> {
     }
 
     Ok(ParsedRecord {
+        has_decoded: fields.key_decoded.is_some() || fields.value_decoded.is_some(),
         topic: fields.topic,
         partition: fields.partition,
         offset: fields.offset,

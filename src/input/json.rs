@@ -59,6 +59,16 @@ pub(crate) fn find_field<'a>(json: &'a [u8], path: &str) -> Result<(&'a str, boo
     Ok((text, is_repeated))
 }
 
+/// Returns the name of the member that [`find_field`] finds: `id` for a nested `customer.id`.
+pub(crate) fn own_name<'a>(json: &[u8], path: &'a str) -> &'a str {
+    let Some((_, last)) = path.rsplit_once('.') else {
+        return path;
+    };
+    let mut is_member = false;
+    let is_object = members(json, |name, _| is_member |= name == path).is_ok();
+    if is_object && is_member { path } else { last }
+}
+
 /// Phrases in serde's error messages, each with its replacement in JSON terminology.
 const JSON_TERMS: [(&str, &str); 9] = [
     ("invalid type: map", "invalid type: object"),

@@ -8,7 +8,7 @@ use ottla_schema::Input;
 use ottla_schema::json::Json;
 
 use crate::encoding::{Attempt, ConvertError, PartEncoder};
-use crate::json::find_field;
+use crate::json::{find_field, own_name};
 use crate::notes::Notes;
 use crate::options::{Options, rules_differ};
 
@@ -49,7 +49,10 @@ impl KeyRules<'_> {
         };
         let common = match as_scalar(encoder, &cell) {
             scalar @ Ok(_) => checked_as_cell(encoder, &cell, scalar),
-            Err(_) => self.as_row_or_cell(encoder, &cell),
+            Err(_) => {
+                let name = self.options.key_field.as_deref().unwrap_or_default();
+                as_row_or_cell(encoder, name, &cell)
+            }
         };
         let key = self.choose(encoder, common, || string_first(encoder, &cell))?;
         self.warn_if_read_as_number(encoder, (&cell, Input::Text), &key);
@@ -109,7 +112,7 @@ impl KeyRules<'_> {
             }
             (Some(encoder), Some(text)) => {
                 let common = or_else(as_scalar(encoder, text), || {
-                    self.as_row_or_cell(encoder, text)
+                    as_row_or_cell(encoder, own_name(json, name), text)
                 });
                 let key = self.choose(encoder, common, || {
                     Some(encoder.attempt(&field, Input::Json))
@@ -154,16 +157,6 @@ impl KeyRules<'_> {
         Ok(())
     }
 
-    /// Reads a field's text as a record with only that field, or else as a cell.
-    fn as_row_or_cell(&self, encoder: &PartEncoder, text: &str) -> Attempt {
-        let name = self.options.key_field.clone().unwrap_or_default();
-        let cell = Json::String(text.to_owned());
-        let row = Json::Object(vec![(name, cell.clone())]);
-        encoder
-            .attempt(&row, Input::Text)
-            .or_else(|error| or_else(encoder.attempt(&cell, Input::Text), || Err(error)))
-    }
-
     /// Returns the common reading, unless the gateway's rules apply and have another one.
     fn choose(
         &mut self,
@@ -197,6 +190,15 @@ fn or_else(first: Attempt, second: impl FnOnce() -> Attempt) -> Attempt {
             },
         )
     })
+}
+
+/// Reads a field's text as a record with only that field, or else as a cell.
+fn as_row_or_cell(encoder: &PartEncoder, name: &str, text: &str) -> Attempt {
+    let cell = Json::String(text.to_owned());
+    let row = Json::Object(vec![(name.to_owned(), cell.clone())]);
+    encoder
+        .attempt(&row, Input::Text)
+        .or_else(|error| or_else(encoder.attempt(&cell, Input::Text), || Err(error)))
 }
 
 fn as_string(encoder: &PartEncoder, text: &str) -> Attempt {

@@ -135,7 +135,11 @@ async fn dry_run(
     };
     let mut load = RecordLoader::new(args, separator, converter, sink);
     (load.files, load.key) = (files, key);
-    load.read_all().await
+    let outcome = load.read_all().await;
+    if outcome.as_ref().is_err_and(|it| it.exit() == Exit::Done) {
+        notice!("ottla: the output was closed, so any remaining input was not checked");
+    }
+    outcome
 }
 
 /// Encodes the key of `--key`.

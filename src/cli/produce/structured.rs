@@ -17,6 +17,11 @@ use crate::record_json::ParsedRecord;
 
 const OWN_JSON: &str = "--json expects the output of `ottla consume --format json`; use \
                         --json-values for any other JSON";
+const DECODED_IS_IGNORED: &str = "`key_decoded` and `value_decoded` are ignored; if you edited \
+                                  them, put their JSON text in `key` or `value`, and pass \
+                                  --key-schema or --schema";
+const ARRAY_IS_SPLIT: &str = "--json-values makes a record of each element; omit it to read one \
+                              array from each line";
 
 /// Calls `take` with each record and its line number, stopping at the first error. Calls `warn` as
 /// soon as there is a warning, because the input may never end.
@@ -85,7 +90,7 @@ fn json(
 ) -> Result<(), Failure> {
     let mut values = JsonValues::new(DecodingReader::with_options(input, converter.options()));
     let keeps_values = shape.json_values && converter.encoder(Part::Value).is_none();
-    let (mut number, mut note) = (0_u64, None);
+    let (mut number, mut note, mut has_decoded) = (0_u64, None, false);
     while let Some((line, json)) = values.next().map_err(input_error)? {
         number += 1;
         converter.notes.place = Some(match values.is_array() {
@@ -95,7 +100,13 @@ fn json(
         let record = if shape.json {
             parse_consumed_record(&json, shape).and_then(|record| encode(converter, record))
         } else {
-            convert_json_value(json, converter).map_err(|error| error.to_string())
+            convert_json_value(json, converter).map_err(|error| {
+                let is_first_element = number == 1 && values.is_array() && !keeps_values;
+                match is_first_element && converter.json(Part::Value, "[]".into()).is_ok() {
+                    true => format!("{error}; {ARRAY_IS_SPLIT}"),
+                    false => error.to_string(),
+                }
+            })
         };
         let element = || {
             if values.is_array() {
@@ -106,6 +117,10 @@ fn json(
         };
         let record = record
             .map_err(|problem| input_error(format!("line {line}{}: {problem}", element())))?;
+        if record.has_decoded && !has_decoded {
+            has_decoded = true;
+            converter.notes.add(DECODED_IS_IGNORED);
+        }
         note = if number == 1 && keeps_values && !values.is_array() {
             wrapped_array_hint(&record)
         } else {

@@ -29,7 +29,7 @@ pub(super) fn check_integer(logical: Option<Logical>, value: i64) -> Checked {
 #[inline]
 pub(super) fn check_bytes(logical: Option<Logical>, bytes: &[u8]) -> Checked {
     match logical {
-        Some(Logical::Uuid) if !is_uuid(bytes) => fail(move || {
+        Some(Logical::Uuid) if !is_uuid(bytes) && !is_nonstandard_uuid(bytes) => fail(move || {
             let text = quoted(&String::from_utf8_lossy(&bytes[..bytes.len().min(200)]));
             format!("{text} is not a uuid like 0b9d1c52-7e1a-4c0e-9a55-3f6f1d2e8b10")
         }),
@@ -60,4 +60,14 @@ fn is_uuid(bytes: &[u8]) -> bool {
     let is_digit = |it: u8| (it.wrapping_sub(b'0') < 10) | ((it | 0x20).wrapping_sub(b'a') < 6);
     let digits = (bytes.iter()).fold(0_u8, |sum, it| sum.wrapping_add(is_digit(*it).into()));
     digits == 32 && [bytes[8], bytes[13], bytes[18], bytes[23]] == [b'-'; 4]
+}
+
+/// Recognizes a uuid without hyphens, in braces or as a URN. Python reads these, but Java does not.
+#[cold]
+pub(super) fn is_nonstandard_uuid(bytes: &[u8]) -> bool {
+    match bytes {
+        [b'{', inner @ .., b'}'] => is_uuid(inner),
+        _ if bytes.len() == 32 => bytes.iter().all(u8::is_ascii_hexdigit),
+        _ => bytes.strip_prefix(b"urn:uuid:").is_some_and(is_uuid),
+    }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::binary::{write_bytes, write_long, write_size};
-use super::constraints::{check_bytes, check_integer};
+use super::constraints::{check_bytes, check_integer, is_nonstandard_uuid};
 use super::decimal::{DECIMAL_BYTES_MAX, Decimal, is_big_decimal, parse_big_decimal};
 use super::logical::Logical;
 use super::model::{Kind, Node};
@@ -74,7 +74,15 @@ impl<'a> Scalars<'a> {
             (Kind::Float | Kind::Double, _) => self.floating(node, value, source, out)?,
             (Kind::String, Json::String(text)) => {
                 if source == Source::Cell {
-                    self.options.text.warn_if_date(text, self.warnings);
+                    self.options.text.warn_if_unconverted(text, self.warnings);
+                }
+                if node.logical == Some(Logical::Uuid) && is_nonstandard_uuid(text.as_bytes()) {
+                    self.warnings.add("uuid", None, || {
+                        format!(
+                            "{} is stored, but Java reads only a uuid of 36 characters",
+                            quoted(text)
+                        )
+                    });
                 }
                 self.note(check_bytes(node.logical, text.as_bytes()), source);
                 write_bytes(out, text.as_bytes());
@@ -258,6 +266,15 @@ impl<'a> Scalars<'a> {
         let setting = match (self.options.json, is_binary) {
             _ if has_no_number => return bytes,
             (JsonEncoding::Avro, true) => return bytes,
+            // Four or more bytes almost never spell an amount by chance.
+            (JsonEncoding::Avro, false)
+                if text.len() >= 4 && text.contains('.') && is_number(text) =>
+            {
+                return Err(invalid(
+                    value,
+                    "would be read as bytes: write the number without quotes",
+                ));
+            }
             (JsonEncoding::Avro, false) => None,
             (JsonEncoding::Default, true) => Some(Setting::JsonEncoding),
             (json, _) => {

@@ -216,7 +216,7 @@ impl Field {
             _ => DateTime::parse_from_rfc3339(text).is_ok(),
         };
         match self.time_type {
-            None => options.warn_if_date(text, warnings),
+            None => options.warn_if_unconverted(text, warnings),
             Some(_) if text.is_empty() => {}
             Some(it) if options.date_format.is_some() => {
                 let count = options.time(text, it, warnings)?;

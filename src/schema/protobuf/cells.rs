@@ -26,15 +26,10 @@ impl CellReader<'_> {
         // A row has cells for all members of a oneof, so an empty string cannot select one.
         let is_string = field.kind == Kind::String && !field.is_repeated() && field.oneof.is_none();
         if self.options.is_null(cell) || (cell.is_empty() && !is_string && !field.is_required()) {
-            let is_number =
-                field.kind.wire_type().is_number() && !matches!(field.kind, Kind::Enum(_));
-            if is_number && field.has_implicit_presence() {
+            if field.has_implicit_presence()
+                && let Some(zero) = self.misleading_zero(field.kind)
+            {
                 warnings.add("missing", None, || {
-                    let zero = if field.kind == Kind::Bool {
-                        "false"
-                    } else {
-                        "0"
-                    };
                     format!(
                         "a missing value is stored as {zero}, because the field is not optional"
                     )
@@ -61,13 +56,18 @@ impl CellReader<'_> {
     ) -> Result<Json, PayloadError> {
         let (options, string) = (self.options, || Json::String(cell.to_owned()));
         Ok(match (self.unwrapped(kind), self.types.well_known(kind)) {
-            (_, Some(WellKnown::Value)) => Json::parse(cell).unwrap_or_else(|_| string()),
+            (_, Some(WellKnown::Value)) => match options.number(cell) {
+                Ok(number) if options.has_decimal_comma && cell.contains(['.', ',']) => {
+                    Json::Number(number)
+                }
+                _ => Json::parse(cell).unwrap_or_else(|_| string()),
+            },
             (_, Some(WellKnown::Timestamp)) => {
                 let (seconds, nanos) = timestamp(cell, Some(options), warnings)?;
                 format_timestamp(seconds, nanos).map_or_else(string, Json::String)
             }
             (Kind::String, _) => {
-                options.warn_if_date(cell, warnings);
+                options.warn_if_unconverted(cell, warnings);
                 string()
             }
             (Kind::Bytes, _) | (_, Some(WellKnown::Duration | WellKnown::FieldMask)) => string(),
@@ -88,6 +88,18 @@ impl CellReader<'_> {
             })?),
             _ => Json::Number(options.integer(cell, warnings)?),
         })
+    }
+
+    /// Returns what consumers read for an unset field, if that looks like a real value.
+    fn misleading_zero(&self, kind: Kind) -> Option<&str> {
+        match kind {
+            Kind::Bool => Some("false"),
+            Kind::Enum(index) => {
+                let name = self.types.enums[index].names.get(&0)?.as_str();
+                (!name.contains("UNSPECIFIED") && !name.contains("UNKNOWN")).then_some(name)
+            }
+            _ => kind.wire_type().is_number().then_some("0"),
+        }
     }
 
     /// Returns the scalar inside a type like `Int32Value`, or else the type itself.

@@ -30,7 +30,10 @@ pub(super) fn encode_message(
     };
     let mut encoder = Encoder { types, warnings };
     let payload = match (options.input, value) {
-        (Input::Text, Json::Object(row)) => encoder.members(message, row.iter(), Some(cells), 1)?,
+        (Input::Text, Json::Object(row)) => {
+            warn_if_columns_are_missing(&types.messages[message], row, encoder.warnings);
+            encoder.members(message, row.iter(), Some(cells), 1)?
+        }
         (Input::Text, Json::String(cell)) => {
             let value = cells.value(Kind::Message(message), cell, encoder.warnings)?;
             encoder.message(message, &value, 1)?
@@ -40,6 +43,36 @@ pub(super) fn encode_message(
     // This finds the required fields that are missing.
     validate_message(types, message, &payload, 1)?;
     Ok(payload)
+}
+
+/// Adds one warning for all such fields, so that a wide message does not displace other warnings.
+fn warn_if_columns_are_missing(message: &MessageType, row: &[Member], warnings: &mut Warnings) {
+    const NAMES_MAX: usize = 10;
+    // The usual table has a column for each field.
+    if row.len() >= message.fields.len() {
+        return;
+    }
+    let given: BTreeSet<u32> = row
+        .iter()
+        .filter_map(|(name, _)| {
+            message
+                .field_named(name)
+                .or_else(|| message.field_of_column(name))
+        })
+        .map(|it| it.number)
+        .collect();
+    let fields = message.always_printed.iter().map(|it| &message.fields[*it]);
+    let missing: Vec<String> = fields
+        .filter(|it| !given.contains(&it.number))
+        .take(NAMES_MAX)
+        .map(|it| excerpt(&it.name))
+        .collect();
+    if !missing.is_empty() {
+        warnings.add("no column", None, || {
+            let names = missing.join(", ");
+            format!("fields without a column are stored as zero or empty, such as {names}")
+        });
+    }
 }
 
 struct Encoder<'t, 'w> {

@@ -88,8 +88,14 @@ impl TextOptions {
         (self.date_format.as_ref()).is_some_and(|it| it.matches(cell))
     }
 
-    /// Warns if a cell is in the date format, but its field is a plain string.
-    pub(crate) fn warn_if_date(&self, cell: &str, warnings: &mut Warnings) {
+    /// Warns if a cell is in the date format or has a decimal comma, but stays a string.
+    pub(crate) fn warn_if_unconverted(&self, cell: &str, warnings: &mut Warnings) {
+        if self.has_decimal_comma && cell.contains(',') && respell(cell, true).is_some() {
+            warnings.add("no number", None, || {
+                let cell = excerpt(cell);
+                format!("{cell:?} keeps its decimal comma, because the field allows strings")
+            });
+        }
         if self.is_in_date_format(cell) {
             warnings.add("no format", None, || {
                 format!(

@@ -11,7 +11,7 @@ use super::kit::{Broker, framed};
 use crate::support::cli;
 
 /// The subjects and their types. Each has its position, from 1, as its id.
-const SCHEMAS: [(&str, &str, &str); 7] = [
+const SCHEMAS: [(&str, &str, &str); 8] = [
     (
         "avro",
         "AVRO",
@@ -33,6 +33,7 @@ const SCHEMAS: [(&str, &str, &str); 7] = [
     ("long", "AVRO", r#""long""#),
     ("date", "AVRO", r#"{"type":"int","logicalType":"date"}"#),
     ("code", "JSON", r#"{"type":["string","integer"]}"#),
+    ("list", "AVRO", r#"{"type":"array","items":"int"}"#),
 ];
 
 /// What one way of loading stored, and its warnings or its error.
@@ -341,6 +342,22 @@ fn doubtful_or_malformed_json_lines_are_explained() {
     ] {
         let response = loader.broker.gateway.send(line, body);
         assert!(response.body.contains(cause), "{}", response.body);
+    }
+}
+
+#[test]
+fn nested_keys_edited_records_and_split_arrays_are_not_silently_misread() {
+    let loader = Loader::start();
+    let keyed = "json_values&key_field=c.id&key_schema=json";
+    for (query, input, expected) in [
+        (keyed, r#"{"c":{"id":7}}"#, r#""key":{"id":7}"#),
+        (keyed, r#"{"c.id":7}"#, r#""key":{"c.id":"7"}"#),
+        ("json", r#"{"value":"a","value_decoded":1}"#, "are ignored"),
+        ("json_values&schema=list", "[1,2]", "of each element"),
+    ] {
+        let output = loader.produce("t", &format!("dry_run&{query}"), input.as_bytes());
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(printed.contains(expected), "{printed}");
     }
 }
 

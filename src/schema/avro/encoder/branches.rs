@@ -158,7 +158,7 @@ impl Encoder<'_> {
                 _ => format!("{{{other}:...}}"),
             };
             format!(
-                "the value is stored as the union's branch {chosen}, but could also be {other}; \
+                "the union's branch {chosen} is chosen, but it could also be {other}; \
                  name the branch, as in {example}"
             )
         });

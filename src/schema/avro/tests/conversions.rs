@@ -83,6 +83,7 @@ fn text_in_a_decimal_is_never_silently_another_number() {
         decimal     |       | '\u0004â'  | 12.50  | stored as 12.50
         decimal     | plain | '\u0004â'  |        | expected a decimal number
         decimal     | avro  | '\u0004â'  | 12.50  |
+        decimal     | avro  | '9.99'     |        | without quotes
         decimal     | avro  | 12.5       | 12.50  |
         decimal     | avro  | 'unknown'  |        | precision of 9
         big-decimal |       | 'N/A'      |        | expected a decimal number
@@ -98,6 +99,7 @@ fn common_mistakes_in_json_are_named() {
         null,double  | | 'None'              |                  | missing value as null
         millis       | | 'NaN'               |                  | missing value as null
         null,string  | | 'None'              | 'None'           | not as null
+        uuid         | | '0b9d1c527e1a4c0e9a553f6f1d2e8b10' | '0b9d1c527e1a4c0e9a553f6f1d2e8b10' | Java reads only
         null,A       | | '{\'n\':1}'         |                  | encoded twice
         millis       | | 1706708700          | 1706708700       | looks like seconds
         micros       | | 1706708700000       | 1706708700000    | looks like milliseconds
@@ -143,6 +145,7 @@ fn cells_are_read_in_the_notation_of_the_options() {
         double,long   |       | +7          | 7             |
         long,double   |       | 7.          | 7.0           |
         null,decimal  | comma | -1.234,5    | -1234.50      |
+        string        | comma | 1,5         | '1,5'         | keeps its decimal comma
         string,double | comma | 1,5         | 1.5           |
         double        | comma | 1 234,5     | 1234.5        |
         double        | comma | 12.5        |               | only separates thousands

@@ -5,7 +5,7 @@ use crate::common::Input;
 use crate::json::Json;
 use crate::options::{DecodeOptions, EncodeOptions};
 use crate::protobuf::{ProtobufSchema, wire};
-use crate::warnings::Warnings;
+use crate::warnings::{Warning, Warnings};
 
 fn encode_with(
     schema: &ProtobufSchema,
@@ -21,8 +21,8 @@ fn encode_with(
 }
 
 #[track_caller]
-fn assert_warns(warnings: &Warnings, expected: &str) {
-    let is_expected = matches!(&warnings[..], [it] if it.to_string().contains(expected));
+fn assert_warns(warnings: &[Warning], expected: &str) {
+    let is_expected = matches!(warnings, [it] if it.to_string().contains(expected));
     assert!(is_expected, "{warnings:?} lacks {expected}");
 }
 
@@ -74,10 +74,25 @@ fn encoding_warns_about_doubtful_values() {
         (Input::Json, r#"{"i64":1.2345678901234568e18}"#, "precision"),
         (Input::Json, r#"{"names":{"1":"a","01":"b"}}"#, "replaces"),
     ] {
-        assert_warns(&encode_with(&all, json, &input.into()).1, expected);
+        let mut warnings = encode_with(&all, json, &input.into()).1.to_vec();
+        warnings.retain(|it| it.cause != "no column");
+        assert_warns(&warnings, expected);
     }
     let (_, warnings) = encode_with(&parse(PROTO2), r#"{"[shop.state]":3}"#, &Input::Json.into());
     assert_warns(&warnings, "3 is not a value of the proto2 enum");
+}
+
+#[test]
+fn a_row_warns_about_values_that_consumers_see_but_it_lacks() {
+    let schema = parse(&proto3(
+        "message M { double price = 1; E kind = 2; optional int32 n = 3; } enum E { DEPOSIT = 0; }",
+    ));
+    for (row, expected) in [
+        (r#"{"Price":"1"}"#, "such as kind"),
+        (r#"{"price":"1","kind":""}"#, "stored as DEPOSIT"),
+    ] {
+        assert_warns(&encode_with(&schema, row, &Input::Text.into()).1, expected);
+    }
 }
 
 #[test]
@@ -107,11 +122,12 @@ fn cells_are_read_in_the_notation_of_the_options() {
             r#"{"at":"1969-12-31T22:59:59.5Z"}"#,
         ),
         (&all, r#""{\"f32\":1.5}""#, r#"{"f32":1.5}"#),
+        (&all, r#"{"json":"1.234"}"#, r#"{"json":1234}"#),
         (&wrapper, r#""1,5""#, "1.5"),
     ] {
         let (payload, warnings) = encode_with(schema, text, &options);
         assert_eq!(payload, encode(schema, json, Input::Json).unwrap());
-        assert_eq!(warnings[..], []);
+        assert!(warnings.iter().all(|it| it.cause == "no column"), "{text}");
     }
 }
 
