@@ -104,6 +104,10 @@ impl Consent {
             && (!self.is_explicit || impact.has_implausible_position)
             && self.is_interactive();
         if was_asked {
+            // A stray word, as in `topic delete records orders`, is taken as one more name.
+            for name in &impact.missing {
+                notice!("ottla: warning: {} does not exist", shown(name));
+            }
             ask()?;
             // Brokers close idle connections. After a failed request, the client reconnects.
             client.disconnect();
@@ -146,6 +150,9 @@ impl Consent {
         }
         for warning in &impact.warnings {
             notice!("ottla: warning: {}", shown(warning));
+        }
+        if let Some(why) = impact.refusal.as_ref().filter(|_| !self.dry_run) {
+            notice!("ottla: warning: this is expected to fail: {}", shown(why));
         }
     }
 }

@@ -26,6 +26,7 @@ use ottla_protocol::messages::{
 use ottla_state::group_config::ASSIGNMENT_MODE;
 use serde_json::{Value, json};
 
+use crate::group_description::describe_group;
 use crate::group_offsets::Partition;
 
 /// The group config that selects where a group starts in a topic that it has not read before.
@@ -209,6 +210,19 @@ pub async fn describe_queue(client: &mut Client, group: &str) -> Result<Queue, F
         partitions: response.partitions,
         assignments: described.members,
     })
+}
+
+/// Checks that no consumer group is known to have the name of a queue.
+pub async fn check_queue_name(client: &mut Client, group: &str) -> Result<(), ClientError> {
+    if Box::pin(describe_group(client, group)).await.is_err() {
+        return Ok(());
+    }
+    let why = "a consumer group has this name; choose another one, or use `ottla group`";
+    ClientError::check(
+        &format!("queue {group}"),
+        ErrorCode::GROUP_ID_NOT_FOUND,
+        Some(why),
+    )
 }
 
 /// Returns all configs of a group, each with its value and whether the group sets it.

@@ -102,6 +102,7 @@ impl Confirmation {
             }
             @if !impact.effects.is_empty() { ul { @for effect in &impact.effects { li { (effect) } } } }
             @for warning in &impact.warnings { p.warning { (with_code(&sentence(warning))) } }
+            @if let Some(why) = &impact.refusal { p.warning { "This is expected to fail: " (why) "." } }
             (self.details)
             @if let Some((kind, _)) = &self.typed_name { (input(&format!("Type the {kind} name to confirm"), TYPED_NAME, "", "")) }
             div.choices { a.button.cancel href=(self.cancel_url) { "Cancel" } button { (self.button) } }

@@ -145,6 +145,20 @@ fn a_closed_pipe_does_not_end_the_wait_for_a_drain() {
 }
 
 #[test]
+fn a_dry_run_says_that_a_closed_pipe_ended_its_check() {
+    let input = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(input.path(), "value\n".repeat(5000)).unwrap();
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_ottla"))
+        .args(["produce", "orders", "--dry-run"])
+        .stdin(input.reopen().unwrap())
+        .stdout(closed_pipe())
+        .output()
+        .unwrap();
+    let has_notice = String::from_utf8_lossy(&output.stderr).contains("not checked");
+    assert!(output.status.success() && has_notice, "{output:?}");
+}
+
+#[test]
 fn a_broker_starts_although_its_log_cannot_be_written() {
     let data = tempfile::tempdir().unwrap();
     let mut broker = std::process::Command::new(env!("CARGO_BIN_EXE_ottla"))

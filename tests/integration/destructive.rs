@@ -53,6 +53,8 @@ const NOT_ASKING: &str = "
     queue purge jobs --apply => skip 10 records
     queue redrive jobs => redrive 0 dead letters
     user set ann => replace the password
+    group delete-offsets billing -t typo => no offsets that you can see in topic typo
+    topic alter __consumer_offsets --set cleanup.policy=delete => nothing would be lost
     broker config delete log.retention.ms => nothing would be lost
     topic alter orders --set retention.ms=8d => nothing would be lost";
 
@@ -61,6 +63,12 @@ const REJECTED: &str = "
     topic trim orders --before 11 => past the end
     topic trim accounts --before 1 => does not include delete
     topic compact orders => does not include compact
+    topic trim __consumer_offsets --before end => managed by the brokers
+    topic compact __consumer_offsets => nothing would be lost
+    topic delete __consumer_offsets => nothing would be lost
+    group reset jobs -t orders --to end => is a queue
+    queue reset billing -t orders --to end => a consumer group has this name
+    queue create billing => a consumer group has this name
     queue create typo --max-deliveries 9999 => share.delivery.count.limit
     queue create typo --dead-letter orders => ottla topic alter orders
     cluster remove 9 => BROKER_ID_NOT_REGISTERED
@@ -156,12 +164,16 @@ fn dry_runs_and_declined_prompts_show_the_impact_and_change_nothing() {
         );
     }
     assert!(typed(&server, "! $O cluster remove 9", "n\n").contains(PROMPT));
+    let screen = typed(&server, "! $O topic delete records orders", "n\n");
+    assert!(screen.contains("topic records does not exist"), "{screen}");
     for (line, message) in cases(REJECTED) {
         let output = ottla(server.address(), &words(&format!("{line} --dry-run")), b"");
         assert_exit(&output, 1, message);
     }
     for (line, code, message) in [
         ("group delete-offsets typo -t orders --dry-run", 4, "exist"),
+        ("queue create billing", 1, "a consumer group has this name"),
+        ("topic trim accounts --before 1", 1, "expected to fail"),
         ("topic delete orders --simulate", 2, "found\n\nUsage"),
         ("topic delete orders -- --dry-run", 2, "remove the '--'"),
         ("topic trim orders --before @1700000000000000", 2, "future"),

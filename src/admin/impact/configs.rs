@@ -154,6 +154,10 @@ pub async fn of_config_change(
         let effect = Loss::Unknown.describe("an unknown number of topics");
         inspector.impact.effects.push(effect);
     }
+    if let Some(kind) = inspector.deselect_coordinator_topics() {
+        let warning = format!("retention and compaction do not apply to {}", kind.topic());
+        inspector.impact.warnings.push(warning);
+    }
     let topics: Vec<String> = inspector.topics.keys().cloned().collect();
     let mut losses: BTreeMap<Loss, BTreeSet<String>> = BTreeMap::new();
     let mut add = |topic: &str, entries: Option<&Vec<_>>| {
@@ -174,13 +178,20 @@ pub async fn of_config_change(
         |it: &&AlterableConfig| it.config_operation == DELETE || it.name == "cleanup.policy";
     if names.is_some() && change.configs.values().any(inherits) {
         let brokers: Vec<i32> = inspector.client.brokers().keys().copied().collect();
+        let mut is_complete = true;
         for id in brokers {
             for batch in topics.chunks(DESCRIBE_BATCH_SIZE) {
                 let described = inspector.describe_configs(Some(id), TOPIC_RESOURCE, batch);
-                for (topic, entries) in described.await {
+                let described = described.await;
+                is_complete &= !described.is_empty();
+                for (topic, entries) in described {
                     add(&topic, Some(&entries));
                 }
             }
+        }
+        if !is_complete {
+            let warning = "the defaults of some brokers could not be read, and may retain less";
+            inspector.impact.warnings.push(warning.to_owned());
         }
     }
     inspector.add_losses(&losses).await;

@@ -8,6 +8,7 @@ use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_state::metadata::CoordinatorKind;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use super::count::Count;
@@ -95,6 +96,18 @@ impl<'a> Inspector<'a> {
         }
         self.impact.depend_on(self.impact.topic_ids.clone());
         true
+    }
+
+    /// Deselects the coordinators' topics, and returns one of their kinds. Unlike Kafka, Ottla lets
+    /// no request or config delete their records.
+    pub(super) fn deselect_coordinator_topics(&mut self) -> Option<CoordinatorKind> {
+        let mut found = None;
+        for kind in CoordinatorKind::ALL {
+            if self.has_queues && self.topics.remove(kind.topic()).is_some() {
+                found = Some(kind);
+            }
+        }
+        found
     }
 
     /// Selects the topics of these partitions, and fetches their ranges.

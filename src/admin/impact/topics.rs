@@ -14,6 +14,16 @@ use crate::leader_queries::{EARLIEST, LATEST};
 use crate::topics::latest_topic_configs;
 
 impl Inspector<'_> {
+    /// Records a refusal if a coordinator's topic is selected, and returns whether one was.
+    fn refuse_coordinator_topics(&mut self) -> bool {
+        let Some(kind) = self.deselect_coordinator_topics() else {
+            return false;
+        };
+        let why = format!("topic {} is managed by the brokers", kind.topic());
+        self.impact.refusal = Some(why);
+        true
+    }
+
     /// Records a refusal if the topic is known to lack this cleanup policy.
     async fn require_policy(&mut self, topic: &str, required: &str) {
         let configs = until(self.deadline, latest_topic_configs(self.client, topic)).await;
@@ -34,6 +44,7 @@ pub async fn of_topic_deletion(client: &mut Client, topics: &[&str]) -> Impact {
         .iter()
         .filter(|it| !inspector.topics.contains_key(**it));
     inspector.impact.missing = missing.map(|it| format!("topic {it}")).collect();
+    inspector.refuse_coordinator_topics();
     for topic in inspector.topics.keys() {
         let records = inspector.records_before(slice::from_ref(topic), LATEST);
         let effect = format!("delete topic {topic} with {}", records.of("record"));
@@ -56,6 +67,9 @@ pub async fn of_trim(
         .collect();
     let mut inspector = Inspector::new(client).await;
     inspector.select_partitions(&offsets).await;
+    if inspector.refuse_coordinator_topics() {
+        return inspector.impact;
+    }
 
     let advice = "to delete all records deliberately, use --before end";
     inspector.warn_if_implausible(position, &offsets, advice);
@@ -103,6 +117,9 @@ pub async fn of_compaction(client: &mut Client, topic: &str) -> Impact {
         return inspector.impact;
     }
     inspector.select(Some(&[topic])).await;
+    if inspector.refuse_coordinator_topics() {
+        return inspector.impact;
+    }
     inspector.fetch_ranges().await;
     let records = inspector.records_before(&[topic.to_owned()], LATEST);
     if !records.is_zero() {

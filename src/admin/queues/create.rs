@@ -22,8 +22,8 @@ use ottla_state::topic_config::{RETENTION_QUEUES, Values, WAIT_FOR_QUEUES};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    BACKOFF, DEFAULT_BACKOFF_MS, OFFSET_RESET, alter_group_configs, dead_letters, describe_queue,
-    group_configs, quoted, reset_queue, validate_group_configs,
+    BACKOFF, DEFAULT_BACKOFF_MS, OFFSET_RESET, alter_group_configs, check_queue_name, dead_letters,
+    describe_queue, group_configs, quoted, reset_queue, validate_group_configs,
 };
 use crate::cluster_version::fetch_cluster_versions;
 use crate::configs::config_change;
@@ -76,12 +76,13 @@ struct Defaults {
     topic: Configs,
 }
 
-/// Checks the specified group configs and dead-letter topic, without changing anything.
+/// Checks the name, the specified group configs and dead-letter topic, without changing anything.
 ///
 /// # Errors
 /// Fails if one of them is invalid.
 pub async fn validate_queue(client: &mut Client, new: &NewQueue) -> Result<(), Failure> {
     validate_group_configs(client, &new.group, changes(&new.configs)).await?;
+    check_queue_name(client, &new.group).await?;
     let named = new.configs.get(DEAD_LETTER_TOPIC);
     if let Some(name) = named.filter(|it| !it.is_empty()) {
         check_dead_letter_topic(client, new, name).await?;
@@ -98,7 +99,10 @@ pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<Created
     let (group, topic) = (&*new.group, &*new.topic);
     validate_group_configs(client, group, changes(&new.configs)).await?;
     let partitions = match describe_queue(client, group).await {
-        Err(Failure::NoGroup(_)) => Vec::new(),
+        Err(Failure::NoGroup(_)) => {
+            check_queue_name(client, group).await?;
+            Vec::new()
+        }
         queue => queue?.partitions,
     };
     let current = group_configs(client, group).await?.into_iter();

@@ -8,7 +8,7 @@ use ottla_admin::outcome::{Outcome, check};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::output::print_json;
-use ottla_command::value;
+use ottla_command::{notice, value};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OffsetDeleteRequest;
 use ottla_protocol::messages::offset_delete::{
@@ -47,6 +47,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.consent.connect(&args.connect).await?;
     let mut offsets = committed(&mut client, &args.group).await?;
     offsets.retain(|(topic, _), _| args.topics.contains(topic));
+    for name in &args.topics {
+        if !offsets.keys().any(|(topic, _)| topic == name) {
+            notice!("ottla: warning: the group has no offsets that you can see in topic {name}");
+        }
+    }
     let assess =
         async |client: &mut Client| impact::of_offset_deletion(client, &args.group, &offsets).await;
     let mut reviewed = args.consent.review(&mut client, assess).await?;

@@ -10,7 +10,7 @@ use ottla_command::value;
 use ottla_config::lenient;
 use serde::Deserialize;
 
-use super::reset::apply_or_show;
+use super::reset::{apply_or_show, check_can_commit};
 
 /// Commit offsets from a file written by `ottla group export`.
 ///
@@ -31,8 +31,8 @@ pub struct Args {
     #[arg(long)]
     apply: bool,
     /// Change nothing, which is the default.
-    #[arg(long = "dry-run", conflicts_with = "apply")]
-    _dry_run: bool,
+    #[arg(long, conflicts_with = "apply")]
+    dry_run: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -83,6 +83,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
     let consent = Consent::given(!args.apply);
     let mut client = consent.connect(&args.connect).await?;
+    if args.dry_run {
+        check_can_commit(&mut client, &group).await?;
+    }
     let before = committed(&mut client, &group).await?;
     apply_or_show(
         &mut client,

@@ -7,6 +7,7 @@ use ottla_admin::group_offsets::{Partition, active_members, commit, committed, n
 use ottla_admin::groups::all_groups;
 use ottla_admin::impact;
 use ottla_admin::offset_reset::{Target, target_offsets};
+use ottla_admin::queues::describe_queue;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::output::{print_json, print_table, print_text};
@@ -63,10 +64,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let consent = args.consent.with_apply(args.apply);
     let mut client = consent.connect(&args.connect).await?;
     // Unlike `--dry-run`, the default preview also works while the group is active.
-    if args.consent.dry_run
-        && let Some(members) = active_members(&mut client, &args.group).await?
-    {
-        return Err(non_empty_group(&args.group, &members).into());
+    if args.consent.dry_run {
+        check_can_commit(&mut client, &args.group).await?;
     }
     let before = committed(&mut client, &args.group).await?;
     let target = args
@@ -95,6 +94,21 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         (&before, &after),
     )
     .await
+}
+
+/// Checks for a dry run that the group has no members and is not a queue.
+pub(super) async fn check_can_commit(client: &mut Client, group: &str) -> Result<(), Failure> {
+    if let Some(members) = active_members(client, group).await? {
+        return Err(non_empty_group(group, &members).into());
+    }
+    if Box::pin(describe_queue(client, group)).await.is_ok() {
+        let why = format!(
+            "group {} is a queue; use `ottla queue reset`",
+            value::shown(group)
+        );
+        return Err(Failure::Rejected(why));
+    }
+    Ok(())
 }
 
 /// Commits the new offsets except in a dry run, and prints the offsets before and after.

@@ -6,7 +6,7 @@ use ottla_admin::consent::Consent;
 use ottla_admin::group_offsets::{Partition, non_empty_group};
 use ottla_admin::impact;
 use ottla_admin::offset_reset::{Target, target_offsets};
-use ottla_admin::queues::{describe_queue, reset_queue};
+use ottla_admin::queues::{check_queue_name, describe_queue, reset_queue};
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::output::{print_json, print_table, print_text};
@@ -66,7 +66,12 @@ async fn reset(args: &PurgeArgs, to: Position, may_create: bool) -> Result<(), F
     let consent = args.consent.with_apply(args.apply);
     let mut client = consent.connect(&args.connect).await?;
     let partitions = match describe_queue(&mut client, &args.group).await {
-        Err(Failure::NoGroup(_)) if may_create && !args.topics.is_empty() => Vec::new(),
+        Err(Failure::NoGroup(_)) if may_create && !args.topics.is_empty() => {
+            if args.apply || args.consent.dry_run {
+                check_queue_name(&mut client, &args.group).await?;
+            }
+            Vec::new()
+        }
         // Unlike `--dry-run`, the default preview also works while the group is active.
         Ok(queue) if args.consent.dry_run && queue.members > 0 => {
             return Err(non_empty_group(&args.group, "its members").into());
