@@ -28,6 +28,7 @@ const VALUES: &[&str] = &[
     "@3",
     "size",
     "3:4",
+    "%d.%m.%Y",
 ];
 const LISTS: &[&str] = &[
     "3,4",
@@ -44,6 +45,7 @@ const VERBATIM: &[(&str, &str)] = &[
     ("produce", "key"),
     ("produce", "key_separator"),
     ("produce", "header"),
+    ("produce", "null"),
     ("consume", "format"),
     ("consume", "filter"),
     ("consume", "grep"),

@@ -3,6 +3,7 @@
 use encoding_rs::Encoding;
 use ottla_command::connect::Failure;
 use ottla_command::value;
+use ottla_config::lenient::unquoted;
 use ottla_input::options::{Options, encoding, json_encoding, separator};
 use ottla_schema::JsonEncoding;
 use ottla_schema::text::{DateFormat, TextOptions};
@@ -56,7 +57,7 @@ pub(super) struct InputFormat {
     #[arg(long)]
     decimal_comma: bool,
     /// With --csv and a schema: the notation of dates and timestamps, like %d.%m.%Y or %m/%d/%Y.
-    #[arg(long, value_name = "FORMAT")]
+    #[arg(long, value_name = "FORMAT", value_parser = |text: &str| unquoted(text).parse::<DateFormat>())]
     date_format: Option<DateFormat>,
     /// With --csv and a schema: a number in a date or time field counts that type's units, like
     /// days since 1970.
