@@ -166,18 +166,18 @@ fn a_subject_with_an_invalid_default_can_evolve_without_validation() {
 #[test]
 fn reordered_avro_properties_are_no_new_version_and_stored_ones_keep_their_ids() {
     Broker::start().registry
-        .define("AB", r#"{"type":"string","a":1,"b":2}"#)
-        .define("BA", r#"{"type":"string","b":2,"a":1}"#)
+        .define("SORTED", r#"{"type":"string","a":1,"b":2}"#)
+        .define("REVERSED", r#"{"type":"string","b":2,"a":1}"#)
         .define("OTHER", r#"{"type":"string","b":1,"a":2}"#)
         .run(r#"
-        POST /subjects/s/versions {"schema": $BA} -> {"id": 1, "guid": "38066908-8c6d-fb39-3d88-9bee66327cb1"}
-        POST /subjects/s/versions {"schema": $AB} -> {"id": 1, "version": 1, "schema": $BA}
+        POST /subjects/s/versions {"schema": $REVERSED} -> {"id": 1, "guid": "38066908-8c6d-fb39-3d88-9bee66327cb1"}
+        POST /subjects/s/versions {"schema": $SORTED} -> {"id": 1, "version": 1, "schema": $REVERSED}
         POST /subjects/s/versions {"schema": $OTHER} -> {"id": 2}
 
         PUT /mode/s?force=true {"mode": "IMPORT"} -> "*"
-        POST /subjects/s/versions {"schema": $AB, "id": 9} -> {"version": 3}
+        POST /subjects/s/versions {"schema": $SORTED, "id": 9} -> {"version": 3}
         DELETE /mode/s -> "*"
-        POST /subjects/s/versions {"schema": $BA} -> {"id": 1}
-        POST /subjects/s/versions {"schema": $AB} -> {"id": 9}
+        POST /subjects/s/versions {"schema": $REVERSED} -> {"id": 1}
+        POST /subjects/s/versions {"schema": $SORTED} -> {"id": 9}
     "#);
 }

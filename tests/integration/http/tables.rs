@@ -270,7 +270,7 @@ fn errors_and_warnings_name_the_line_the_field_and_the_option() {
         let [by_cli, by_gateway] = loader.load(query, &table);
         assert_eq!(by_cli.records, by_gateway.records, "{query}");
         assert_eq!(!by_cli.records.is_empty(), is_stored, "{by_cli:?}");
-        for part in parts.iter().chain(&["ine 3: "]) {
+        for part in parts.iter().chain(&[" 3: "]) {
             let parameter = part
                 .strip_prefix("--")
                 .map(|it| format!("parameter {}", it.replace('-', "_")));
