@@ -28,6 +28,7 @@ const VALUES: &[&str] = &[
     "@3",
     "size",
     "3:4",
+    "%d.%m.%Y",
 ];
 const LISTS: &[&str] = &[
     "3,4",
@@ -44,6 +45,7 @@ const VERBATIM: &[(&str, &str)] = &[
     ("produce", "key"),
     ("produce", "key_separator"),
     ("produce", "header"),
+    ("produce", "null"),
     ("consume", "format"),
     ("consume", "filter"),
     ("consume", "grep"),
@@ -73,7 +75,7 @@ const STRAY_AFFIXES: [(&str, &str); 8] = [
 ];
 
 /// Returns every leaf command with its subcommand path.
-fn commands(command: &Command, path: &[String]) -> Vec<(Vec<String>, Command)> {
+pub(crate) fn commands(command: &Command, path: &[String]) -> Vec<(Vec<String>, Command)> {
     let inner = command
         .get_subcommands()
         .filter(|inner| inner.get_name() != "help");

@@ -11,6 +11,7 @@ use ottla_client::Client;
 use ottla_command::connect::Failure;
 use tokio::time::Instant;
 
+use crate::path_prefix::PathPrefix;
 use crate::sessions::Session;
 use ottla_web::guard::Access;
 use ottla_web::site::Site;
@@ -19,6 +20,8 @@ use ottla_web::site::Site;
 const ROWS: usize = 50;
 /// The broker request timeout for read-only pages.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The hidden field that distinguishes the console's own forms from a program's post.
+pub(super) const INTERACTIVE: &str = "interactive";
 
 pub(super) struct PageRequest {
     pub(super) site: Rc<Site>,
@@ -26,6 +29,8 @@ pub(super) struct PageRequest {
     pub(super) access: Access,
     /// Whether the browser uses TLS, either to this port or to a proxy in front of it.
     pub(super) has_tls: bool,
+    pub(super) prefix: PathPrefix,
+    /// The path without the prefix.
     pub(super) path: String,
     /// The query parameters of a GET request, or the form fields of a POST request.
     pub(super) fields: Vec<(String, String)>,
@@ -44,6 +49,8 @@ pub(super) enum PageResponse {
         actions: Markup,
         body: Markup,
     },
+    /// A change has not run. The page shows this confirmation.
+    Unconfirmed(Markup),
     /// A change succeeded. The browser is redirected to `next`, which shows `notice`.
     Done {
         notice: String,
@@ -130,6 +137,11 @@ impl PageRequest {
 
     pub(super) fn has(&self, name: &str) -> bool {
         self.fields.iter().any(|(known, _)| known == name)
+    }
+
+    /// Returns whether a person submitted one of the console's forms, and so can be asked.
+    pub(super) fn is_interactive(&self) -> bool {
+        self.has(INTERACTIVE)
     }
 
     /// Parses a field with one of the CLI's value parsers. The error includes the field name.
@@ -222,6 +234,7 @@ impl PageRequest {
         html! {
             form method="post" action=(action) {
                 input type="hidden" name="token" value=(self.session.token);
+                input type="hidden" name=(INTERACTIVE) value="on";
                 @for (name, value) in hidden { input type="hidden" name=(name) value=(value); }
                 (controls)
             }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::error::{ApiError, ApiResult, TOO_LARGE};
 use crate::pool::{Lease, Pooled};
-use crate::request::{Request, check_topic};
+use crate::request::{BodyMemory, Request, check_topic};
 use crate::topics;
 
 /// The maximum number of records in one request.
@@ -41,7 +41,7 @@ pub(crate) struct OutgoingRecord {
 
 impl OutgoingRecord {
     /// Returns an upper bound on the record's size in a batch.
-    fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self.headers.iter().flat_map(|it| it.iter());
         32 + size(&self.key)
@@ -53,13 +53,24 @@ impl OutgoingRecord {
 }
 
 /// The records of a request, within the limits on their number and size.
-#[derive(Default)]
 pub(crate) struct OutgoingRecords {
     records: Vec<OutgoingRecord>,
     bytes: usize,
+    /// The size of the request's body, which is counted already.
+    body_bytes: usize,
+    memory: BodyMemory,
 }
 
 impl OutgoingRecords {
+    pub(crate) fn new(request: &Request) -> Self {
+        Self {
+            records: Vec::new(),
+            bytes: 0,
+            body_bytes: request.body.len(),
+            memory: BodyMemory::new(&request.limits),
+        }
+    }
+
     pub(crate) fn push(&mut self, record: OutgoingRecord) -> ApiResult<()> {
         self.bytes += record.size_bytes();
         if self.records.len() == RECORDS_MAX || self.bytes > RECORD_BYTES_MAX {
@@ -68,8 +79,14 @@ impl OutgoingRecords {
             );
             return Err(ApiError::new(TOO_LARGE, why));
         }
+        self.memory
+            .grow_to(self.bytes.saturating_sub(self.body_bytes))?;
         self.records.push(record);
         Ok(())
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &OutgoingRecord> {
+        self.records.iter()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -84,6 +101,8 @@ pub(crate) struct WrittenBatch {
     pub(crate) offset: Option<i64>,
     /// The records' positions in the request.
     pub(crate) indexes: Vec<usize>,
+    /// Whether the broker replaced their timestamps.
+    pub(crate) has_append_time: bool,
 }
 
 struct Producer {
@@ -263,6 +282,7 @@ impl Writer<'_> {
                     partition,
                     offset,
                     indexes: indexes.drain(..count).collect(),
+                    has_append_time: sender.has_append_time(),
                 });
             }
         }

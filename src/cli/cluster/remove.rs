@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_admin::cluster_status::describe;
+use ottla_admin::consent::Consent;
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::value;
@@ -30,11 +31,13 @@ pub struct Args {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     connect: Connect,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+    let mut client = args.consent.connect(&args.connect).await?;
     if !args.force && is_running(&mut client, args.broker).await? {
         return Err(removal_error(
             args.broker,
@@ -45,6 +48,16 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             ),
         ));
     }
+    let effect = format!(
+        "permanently remove broker {}, if it has no replicas",
+        args.broker
+    );
+    let consent = args.consent.explicit_if(args.force);
+    consent.review_effects(&mut client, [effect]).await?;
+    if consent.dry_run {
+        return check_removable(&mut client, args.broker).await;
+    }
+
     let response = client
         .call_controller(&UnregisterBrokerRequest {
             broker_id: args.broker,
@@ -56,6 +69,25 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             response.error_code,
             response.error_message.map(|it| it.to_string()),
         ));
+    }
+    Ok(())
+}
+
+/// Fails if the broker is not registered, or has replicas of a visible topic.
+async fn check_removable(client: &mut Client, broker: i32) -> Result<(), Failure> {
+    let brokers = describe(client).await?.brokers;
+    if !brokers.iter().any(|it| it.broker_id == broker) {
+        return Err(removal_error(
+            broker,
+            ErrorCode::BROKER_ID_NOT_REGISTERED,
+            None,
+        ));
+    }
+    let topics = client.metadata(None, false).await?.topics;
+    let mut partitions = topics.iter().flat_map(|it| &it.partitions);
+    if partitions.any(|it| it.replica_nodes.contains(&broker)) {
+        let why = Some("the broker still has replicas: drain it first".to_owned());
+        return Err(removal_error(broker, ErrorCode::POLICY_VIOLATION, why));
     }
     Ok(())
 }

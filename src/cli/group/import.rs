@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use ottla_admin::consent::Consent;
 use ottla_admin::group_offsets::{Partition, committed};
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::value;
 use ottla_config::lenient;
 use serde::Deserialize;
 
-use super::reset::apply_or_show;
+use super::reset::{apply_or_show, check_can_commit};
 
 /// Commit offsets from a file written by `ottla group export`.
 ///
@@ -29,6 +30,9 @@ pub struct Args {
     /// Commit the offsets instead of only showing them.
     #[arg(long)]
     apply: bool,
+    /// Change nothing, which is the default.
+    #[arg(long, conflicts_with = "apply")]
+    dry_run: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -77,13 +81,18 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         after.insert((topic, partition), offset);
     }
 
-    let mut client = args.connect.client().await?;
+    let consent = Consent::given(!args.apply);
+    let mut client = consent.connect(&args.connect).await?;
+    if args.dry_run {
+        check_can_commit(&mut client, &group).await?;
+    }
     let before = committed(&mut client, &group).await?;
     apply_or_show(
         &mut client,
         args.format,
         &group,
-        args.apply,
+        consent,
+        None,
         (&before, &after),
     )
     .await
