@@ -60,7 +60,7 @@ JSON_ERRORS = [
     (KEYED, '{"id":1.5}', ["`id`", "integer"]),
     (KEYED, '{"id":1e999}', ["`id`"]),
     (KEYED, r'{"id":"\ud800"}', ["`id`", "surrogate"]),
-    (["--json-values", "--key-field", "user.id"], '{"user":{"id":1}}', [r"`user\.id`", "nested|top.level"]),
+    (["--json-values", "--key-field", "user.name"], '{"user":{"id":1}}', [r"`user\.name`", "missing"]),
 ]
 RUST_TERMS = re.compile(r"\b(i32|i64|map|sequence)\b")
 # This hint follows many errors, and must not satisfy a pattern.
