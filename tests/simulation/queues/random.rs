@@ -5,7 +5,7 @@ use crate::cluster::schedule::{FOLLOWER_1, Fault, FaultKind, LEADER, Step, fault
 use crate::draw;
 
 /// The number of seeds that run by default.
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 8;
 
 const KINDS: [FaultKind; 11] = [
     FaultKind::Cuts,
