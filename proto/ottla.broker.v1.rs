@@ -317,6 +317,17 @@ pub struct LendCleanedReply {
     #[prost(uint64, tag = "7")]
     pub size_bytes: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReserveRequest {
+    #[prost(uint32, tag = "1")]
+    pub bytes: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReserveReply {
+    /// Whether the callee has a throttle. If not, the caller need not ask for a while.
+    #[prost(bool, tag = "1")]
+    pub is_limited: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EndRequest {
     #[prost(message, optional, tag = "1")]
@@ -1381,6 +1392,28 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("ottla.broker.v1.Replication", "LendCleaned"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns once the callee's throttle has room for bytes that a new replica is to receive. From cluster version 15 on.
+        pub async fn reserve(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReserveRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReserveReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.broker.v1.Replication/Reserve",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.broker.v1.Replication", "Reserve"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Where a group's log ends, and what it holds, for those that are left of a group whose majority was given up.
         pub async fn end(
             &mut self,
@@ -1502,6 +1535,11 @@ pub mod replication_server {
             tonic::Response<super::LendCleanedReply>,
             tonic::Status,
         >;
+        /// Returns once the callee's throttle has room for bytes that a new replica is to receive. From cluster version 15 on.
+        async fn reserve(
+            &self,
+            request: tonic::Request<super::ReserveRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReserveReply>, tonic::Status>;
         /// Where a group's log ends, and what it holds, for those that are left of a group whose majority was given up.
         async fn end(
             &self,
@@ -1807,6 +1845,51 @@ pub mod replication_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LendCleanedSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.broker.v1.Replication/Reserve" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReserveSvc<T: Replication>(pub Arc<T>);
+                    impl<
+                        T: Replication,
+                    > tonic::server::UnaryService<super::ReserveRequest>
+                    for ReserveSvc<T> {
+                        type Response = super::ReserveReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReserveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replication>::reserve(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReserveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

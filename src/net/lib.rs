@@ -4,6 +4,7 @@
 //! runs the production broker code on top of it.
 
 mod accepted;
+pub mod rate_limit;
 pub mod tls_error;
 
 use std::collections::HashSet;

@@ -56,10 +56,10 @@ pub mod link;
 pub mod offsets;
 mod outbox;
 pub mod peers;
-mod rate_limit;
 pub(crate) mod read_budget;
 #[cfg(test)]
 mod reading_tests;
+mod receive_limit;
 mod route;
 pub mod serve;
 pub mod service;

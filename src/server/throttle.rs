@@ -11,8 +11,7 @@ use ottla_state::metadata::configs::{THROTTLE_RATES, parse_throttle_rate};
 use ottla_state::topic_config::Values;
 use tokio::sync::watch;
 
-/// The names of the two throttle configs. Kafka limits follower fetches and leader sends
-/// separately; Ottla applies the lower rate to leaders.
+/// The names of the two throttle configs: for what a broker receives, and for what it sends.
 pub const RATES: [&str; 2] = THROTTLE_RATES;
 
 type Rates = BTreeMap<&'static str, u64>;
@@ -50,22 +49,21 @@ impl Throttle {
             .collect()
     }
 
-    /// Applies the effective rate to `node` whenever this broker's rates or the defaults change.
+    /// Applies the effective rates to `node` whenever this broker's rates or the defaults change.
     pub async fn enforce(&self, controller: &ControllerHandle, node: &Node) {
         let (mut own, mut decided) = (self.rates.subscribe(), controller.decided());
-        let mut applied = None;
+        let mut applied = [None; 2];
         loop {
             let rates = own.borrow_and_update().clone();
-            let rate = controller.read(|it| effective_rate(&rates, it.default_broker_configs()));
-            // Setting the same rate again would reset the limiter and allow a burst.
-            if rate != applied {
-                node.peers().bound_pace(rate);
-                applied = rate;
-                match rate {
-                    Some(bytes_per_second) => {
-                        tracing::info!(bytes_per_second, "set the replication throttle");
-                    }
-                    None => tracing::info!("removed the replication throttle"),
+            let rates = controller.read(|it| effective_rates(&rates, it.default_broker_configs()));
+            if rates != applied {
+                let [receiving, sending] = rates;
+                node.peers().receiving().bound(receiving);
+                node.peers().bound_pace(sending);
+                applied = rates;
+                match rates {
+                    [None, None] => tracing::info!("removed the replication throttle"),
+                    _ => tracing::info!(receiving, sending, "set the replication throttle"),
                 }
             }
 
@@ -81,11 +79,11 @@ impl Throttle {
     }
 }
 
-/// Returns the lower of the two rates, each of which overrides its cluster-wide default.
-fn effective_rate(own: &Rates, defaults: &Values) -> Option<u64> {
+/// Returns the two rates, each of which overrides its cluster-wide default.
+fn effective_rates(own: &Rates, defaults: &Values) -> [Option<u64>; 2] {
     let default = |name: &str| parse_throttle_rate(name, defaults.get(name)?).ok();
     let rate = |name: &'static str| own.get(name).copied().or_else(|| default(name));
-    RATES.into_iter().filter_map(rate).min()
+    RATES.map(rate)
 }
 
 /// Returns the entry of [`RATES`] that equals `name`, if any.
@@ -99,14 +97,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rate_overrides_its_default_and_the_lower_rate_applies() {
+    fn each_rate_overrides_its_default() {
         let [follower, leader] = RATES;
         let defaults = Values::from([(follower.into(), "50".into()), (leader.into(), "9".into())]);
-        let rate =
-            |own: &[(&'static str, u64)]| effective_rate(&own.iter().copied().collect(), &defaults);
-        assert_eq!(rate(&[]), Some(9));
-        assert_eq!(rate(&[(leader, 70)]), Some(50));
-        assert_eq!(rate(&[(leader, 70), (follower, 80)]), Some(70));
-        assert_eq!(effective_rate(&Rates::new(), &Values::new()), None);
+        let rate = |own: &[(&'static str, u64)]| {
+            effective_rates(&own.iter().copied().collect(), &defaults)
+        };
+        assert_eq!(rate(&[]), [Some(50), Some(9)]);
+        assert_eq!(rate(&[(leader, 70)]), [Some(50), Some(70)]);
+        assert_eq!(effective_rates(&Rates::new(), &Values::new()), [None; 2]);
     }
 }

@@ -533,9 +533,15 @@ async fn step_membership(
         return ordered(partition, group.add_learners(missing)).await;
     }
 
+    // A replica whose data waits for its throttle may lack few entries, but many megabytes.
+    let is_throttled = |broker| {
+        node.peers()
+            .link(broker)
+            .is_some_and(|it| it.throttles(group.id()))
+    };
     let is_ready = |replica: &ReplicaId| {
         members.voters.iter().any(|set| set.contains(replica))
-            || members.is_caught_up(*replica, BEHIND_MAX)
+            || (members.is_caught_up(*replica, BEHIND_MAX) && !is_throttled(replica.broker))
     };
     if !goal.voters.iter().all(is_ready)
         || !has_majority(goal.voters, |broker| node.is_alive(broker))

@@ -16,9 +16,9 @@ use super::selection::id_list;
 
 /// Change or remove the reassignment throttle of all online brokers.
 ///
-/// The throttle limits the bytes per second that each broker sends to new replicas. It lasts until
-/// it is removed or the broker restarts. It overrides a cluster-wide default throttle, but cannot
-/// exceed cluster.move_bytes_per_second.
+/// The throttle limits the bytes per second that each broker sends and receives for new replicas. It
+/// lasts until it is removed or the broker restarts. It overrides a cluster-wide default throttle,
+/// but cannot exceed cluster.move_bytes_per_second.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla partition throttle 10MiB\n  ottla partition throttle off"

@@ -127,6 +127,9 @@ pub fn copy<'a>(
                 copy.remaining_offsets(),
             )
             .await?;
+            if node.all_voters_reachable(log.id()) {
+                node.peers().receiving().take(lent.entries.len()).await;
+            }
             let taken = on_disk(&log.disk(), Lane::Background, move || {
                 copy.write_chunk(&lent).map(|()| copy)
             })

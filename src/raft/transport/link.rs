@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_base::flaws::Flaws;
-use ottla_base::ids::BrokerId;
+use ottla_base::ids::{BrokerId, PartitionId};
 use ottla_base::sync::{Mutex, order};
-use ottla_net::Network;
+use ottla_net::{BoxFuture, Network};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -21,6 +21,7 @@ use super::disconnects::Ended;
 use super::proto::liveness_client::LivenessClient;
 use super::proto::membership_client::MembershipClient;
 use super::proto::replication_client::ReplicationClient;
+use super::receive_limit::ReceiveLimit;
 use super::{MESSAGE_BYTES_MAX, WINDOW_BYTES, beats, proto};
 use crate::liveness::Timing;
 use crate::shard::Shard;
@@ -49,6 +50,7 @@ pub struct Link {
     under_way: Arc<Semaphore>,
     catching_up: Arc<Semaphore>,
     reads: Reads,
+    receive_limit: ReceiveLimit,
 }
 
 impl std::fmt::Debug for Link {
@@ -114,6 +116,7 @@ impl Link {
             under_way: Arc::new(Semaphore::new(UNDER_WAY_KIB as usize)),
             catching_up: Arc::new(Semaphore::new(CATCH_UP_KIB as usize)),
             reads: Reads::default(),
+            receive_limit: ReceiveLimit::default(),
         }))
     }
 
@@ -133,6 +136,35 @@ impl Link {
     #[must_use]
     pub fn append_messages(&self) -> u64 {
         self.append_messages.load(Ordering::Relaxed)
+    }
+
+    /// Returns `false` if the peer has just said that it has no throttle for new replicas.
+    pub(super) fn may_throttle(&self) -> bool {
+        self.receive_limit.may_apply()
+    }
+
+    /// Returns whether the peer's throttle holds back the data of a group's new replica.
+    #[must_use]
+    pub fn throttles(&self, group: PartitionId) -> bool {
+        self.receive_limit.delays(group)
+    }
+
+    /// Returns the wait until the peer's throttle has room for `bytes`, unless it has no throttle.
+    pub(super) fn reserve(
+        self: &Arc<Self>,
+        group: PartitionId,
+        bytes: usize,
+        is_voter: impl Fn() -> bool + Send + 'static,
+    ) -> Option<BoxFuture<'static, ()>> {
+        let link = self.may_throttle().then(|| Arc::clone(self))?;
+        let request = self.request(proto::ReserveRequest {
+            bytes: bytes.try_into().unwrap_or(u32::MAX),
+        });
+        Some(Box::pin(async move {
+            link.receive_limit
+                .reserve(link.data(), (group, request), is_voter)
+                .await
+        }))
     }
 
     /// Returns a client for small messages that must not queue behind data.

@@ -8,12 +8,12 @@ use ottla_base::flaws::Flaws;
 use ottla_base::ids::{BrokerId, PartitionId};
 use ottla_base::sync::RwLock;
 use ottla_net::Network;
+use ottla_net::rate_limit::RateLimit;
 use tokio::runtime::Handle;
 
 use super::append_stream::AppendStream;
 use super::disconnects::{Ended, EndedHook};
 use super::link::Link;
-use super::rate_limit::RateLimit;
 use crate::liveness::Timing;
 use crate::shard::Shard;
 use crate::shards::Shards;
@@ -28,6 +28,7 @@ pub struct Peers {
     links: RwLock<BTreeMap<BrokerId, Arc<Link>>>,
     ended: Ended,
     pace: RateLimit,
+    receiving: RateLimit,
     beats: Option<Handle>,
     shard_count: OnceLock<usize>,
     shards: OnceLock<Shards>,
@@ -67,6 +68,7 @@ impl Peers {
             links: RwLock::default(),
             ended: Ended::default(),
             pace,
+            receiving: RateLimit::new(0),
             beats,
             shard_count: OnceLock::new(),
             shards: OnceLock::new(),
@@ -86,6 +88,11 @@ impl Peers {
     /// was configured at startup.
     pub fn bound_pace(&self, bytes_per_second: Option<u64>) {
         self.pace.bound(bytes_per_second);
+    }
+
+    /// Returns the throttle for what this broker's new replicas receive.
+    pub const fn receiving(&self) -> &RateLimit {
+        &self.receiving
     }
 
     /// Sets the number of shards that run the partitions' Raft groups. With 0, the default, there

@@ -58,8 +58,10 @@ pub(crate) async fn turn(bytes: u64, lacks: u64) -> ReadPermit {
         let reads = link.reads();
         Some(Arc::clone(if route.is_refused.load(Ordering::Relaxed) {
             &reads.tried
-        } else if lacks > FAR_BEHIND && !route.votes.votes(route.target.group, route.target.replica)
+        } else if (lacks > FAR_BEHIND && !route.is_voter())
+            || (link.may_throttle() && route.is_new_replica())
         {
+            // Data that waits for a throttle must not hold the voters' budget.
             &reads.filled
         } else {
             &reads.counting

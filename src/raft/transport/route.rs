@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use openraft::raft::AppendEntriesRequest;
+use ottla_base::ids::PartitionId;
 
 use super::commits::CommitDelivery;
 use super::groups::VotePolicy;
@@ -30,11 +31,25 @@ pub(super) struct Route {
 impl Route {
     /// Returns whether a request is for a learner that is far behind. Such requests are throttled.
     pub(super) fn fills(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        self.lags_by(request, FAR_BEHIND)
+    }
+
+    /// Returns whether a request leaves a learner more than `entries` behind the commit index.
+    pub(super) fn lags_by(&self, request: &AppendEntriesRequest<TypeConfig>, entries: u64) -> bool {
         let committed = request.leader_commit.as_ref().map(|id| id.index());
         let last = request.entries.last().map(|entry| entry.log_id.index());
         let is_far = last
             .zip(committed)
-            .is_some_and(|(last, committed)| last + FAR_BEHIND < committed);
-        is_far && !self.votes.votes(self.target.group, self.target.replica)
+            .is_some_and(|(last, committed)| last + entries < committed);
+        is_far && !self.is_voter()
+    }
+
+    pub(super) fn is_voter(&self) -> bool {
+        self.votes.votes(self.target.group, self.target.replica)
+    }
+
+    /// Returns whether the follower's throttle applies to this replica.
+    pub(super) fn is_new_replica(&self) -> bool {
+        self.target.group != PartitionId::CONTROLLER && !self.is_voter()
     }
 }

@@ -286,6 +286,18 @@ impl Replication for Service {
             .map(Response::new)
     }
 
+    async fn reserve(
+        &self,
+        request: Request<proto::ReserveRequest>,
+    ) -> Result<Response<proto::ReserveReply>, Status> {
+        self.check(&request)?;
+        let throttle = self.node.peers().receiving();
+        throttle.take(request.get_ref().bytes as usize).await;
+        Ok(Response::new(proto::ReserveReply {
+            is_limited: throttle.is_bounded(),
+        }))
+    }
+
     async fn lend_cleaned(
         &self,
         request: Request<proto::LendCleanedRequest>,

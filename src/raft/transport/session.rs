@@ -31,6 +31,8 @@ use crate::types::TypeConfig;
 /// The maximum number of in-flight requests per session. This is as many as the follower's core
 /// processes in one batch.
 const REQUESTS_MAX: usize = 64;
+/// The follower's throttle exempts smaller requests that bring a learner up to date.
+const UNTHROTTLED_BYTES_MAX: usize = 64 << 10;
 /// A session with more bytes than this in flight is considered to be catching up.
 const LIVE_BYTES_MAX: usize = 1 << 20;
 /// The response to a larger request is always handled immediately.
@@ -247,6 +249,7 @@ where
             return Err("the broker is down");
         }
         let fills = self.route.fills(&request);
+        let is_backlog = self.route.lags_by(&request, 0);
         self.reopen_if_needed();
         let (Some(session), Some(link)) = (&self.session, &self.link) else {
             return Err("the broker's address is unknown");
@@ -264,7 +267,12 @@ where
         // A response that is held back also holds its request's budget.
         self.is_next_routine = is_routine && bytes <= ROUTINE_BYTES_MAX;
         let catches_up = self.sent_bytes + bytes > LIVE_BYTES_MAX;
-        if !(fills || catches_up)
+        // A few entries can be many megabytes, so the follower's throttle applies to any backlog.
+        let is_bulk = (is_backlog || bytes > UNTHROTTLED_BYTES_MAX) && self.route.is_new_replica();
+        let reserved = is_bulk
+            .then(|| Arc::clone(&self.route))
+            .and_then(|route| link.reserve(route.target.group, bytes, move || route.is_voter()));
+        if !(fills || catches_up || reserved.is_some())
             && let Some(budget) = link.try_budget(bytes)
         {
             return self.send(frame, bytes, budget);
@@ -274,6 +282,9 @@ where
         let waiting = async move {
             if let Some(turn) = pace {
                 turn.await;
+            }
+            if let Some(reserved) = reserved {
+                reserved.await;
             }
             budget.await
         };

@@ -1,5 +1,5 @@
-//! Throttles this broker's total replication rate to new replicas, so that it does not delay
-//! clients.
+//! Limits the rate of bulk transfers, so that they do not delay clients.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,9 +48,19 @@ impl RateLimit {
     pub fn bound(&self, bytes_per_second: Option<u64>) {
         {
             let mut turns = self.turns.lock();
+            // Starting afresh would allow a burst.
+            if turns.bound == bytes_per_second {
+                return;
+            }
             (turns.bound, turns.free) = (bytes_per_second, None);
         }
         self.changed.send_replace(());
+    }
+
+    /// Returns whether the operator's limit is set.
+    #[must_use]
+    pub fn is_bounded(&self) -> bool {
+        self.turns.lock().bound.is_some()
     }
 
     /// Reserves `bytes` immediately, and returns a future that waits until they may be sent.
