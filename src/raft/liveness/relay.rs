@@ -157,6 +157,12 @@ impl Liveness {
     /// Returns whether a broker is reachable, either from this broker or from a peer.
     #[must_use]
     pub fn is_reported_alive(&self, broker: BrokerId, now: Duration) -> bool {
+        // A broker that said that it would stop and then closed its connection has ended.
+        let has_ended =
+            |peer: &Peer| peer.health.is_stopping && peer.is_alive() && peer.is_disconnected();
+        if self.peers.get(&broker).is_some_and(has_ended) {
+            return false;
+        }
         self.is_alive(broker) || self.relayed.has_broker(broker, now)
     }
 
