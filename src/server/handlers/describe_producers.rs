@@ -1,5 +1,5 @@
 //! DescribeProducers: returns the producer state and open transactions of the partitions that this
-//! broker leads.
+//! broker has a replica of.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
             partition_indexes.retain(|index| seen.insert((name.clone(), *index)));
             let allowed = call.check_topic(Operation::Read, &name);
             let partitions = partition_indexes.into_iter().map(|partition_index| {
-                match allowed.and_then(|()| leader_replica(call, &name, partition_index)) {
+                match allowed.and_then(|()| any_replica(call, &name, partition_index)) {
                     Ok(replica) => PartitionResponse {
                         partition_index,
                         active_producers: producers(&replica),
@@ -78,16 +78,25 @@ pub(super) fn leader_replica(
     topic: &str,
     index: i32,
 ) -> Result<Arc<Replica>, ErrorCode> {
+    find_replica(call, topic, index, |replica| replica.term().is_some())
+}
+
+fn any_replica(call: &Call, topic: &str, index: i32) -> Result<Arc<Replica>, ErrorCode> {
+    find_replica(call, topic, index, |_| true)
+}
+
+fn find_replica(
+    call: &Call,
+    topic: &str,
+    index: i32,
+    is_usable: fn(&Arc<Replica>) -> bool,
+) -> Result<Arc<Replica>, ErrorCode> {
     let id = call
         .context
         .controller
         .partition(topic, index)
         .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-    let replica = call
-        .context
-        .replicas
-        .get(id)
-        .filter(|replica| replica.term().is_some());
+    let replica = call.context.replicas.get(id).filter(is_usable);
     replica.ok_or_else(|| error::missing_partition(&call.context, id))
 }
 

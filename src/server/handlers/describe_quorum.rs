@@ -128,7 +128,8 @@ fn replica(
     let heard = member
         .silence
         .and_then(|silence| i64::try_from(silence.as_millis()).ok())
-        .map(|ms| now.0 - ms);
+        .map(|ms| now.0 - ms)
+        .or((member.broker == quorum.leader).then_some(now.0));
     let has_all = member.end.is_some_and(|end| end >= quorum.high_watermark);
     let directory = call.context.controller.read(|controller| {
         controller

@@ -332,18 +332,27 @@ fn describe_some(
         name,
         partitions,
     } = view;
-    let partitions = partitions.into_iter().filter_map(|(index, replica_nodes)| {
-        let state = topic_view::partition(&call.context, id, index, &replica_nodes);
-        is_shown(&state).then_some(MetadataResponsePartition {
-            error_code: state.error_code,
-            partition_index: index.0,
-            leader_id: state.leader_id,
-            leader_epoch: state.leader_epoch,
-            replica_nodes,
-            isr_nodes: state.isr,
-            offline_replicas: state.offline,
-        })
-    });
+    let partitions = partitions
+        .into_iter()
+        .filter_map(|(index, mut replica_nodes)| {
+            let mut state = topic_view::partition(&call.context, id, index, &replica_nodes);
+            // Clients of version 0 expect every replica to be among the listed brokers.
+            if call.version() == 0 && !state.offline.is_empty() {
+                replica_nodes.retain(|it| !state.offline.contains(it));
+                if !state.error_code.is_error() {
+                    state.error_code = ErrorCode::REPLICA_NOT_AVAILABLE;
+                }
+            }
+            is_shown(&state).then_some(MetadataResponsePartition {
+                error_code: state.error_code,
+                partition_index: index.0,
+                leader_id: state.leader_id,
+                leader_epoch: state.leader_epoch,
+                replica_nodes,
+                isr_nodes: state.isr,
+                offline_replicas: state.offline,
+            })
+        });
     MetadataResponseTopic {
         error_code: ErrorCode::NONE,
         is_internal: is_internal(&name),

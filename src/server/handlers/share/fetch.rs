@@ -154,6 +154,11 @@ impl ShareFetch {
                     );
                     fetch.fail(id, QueueError::new(ErrorCode::INVALID_REQUEST, why));
                 }
+                // As in Kafka, the first response of a session lists all its partitions.
+                if request.share_session_epoch == 0 && fetch.has_capacity() && session.contains(id)
+                {
+                    fetch.result(id);
+                }
                 if !partition.acknowledgement_batches.is_empty() {
                     acknowledgements
                         .entry(id)

@@ -34,10 +34,12 @@ impl Group {
     #[must_use]
     pub fn describe(&self, topics: &dyn Topics) -> DescribedGroup {
         let of = |(id, member): (&Text, &Member)| {
-            let given = member.current.assigned.iter();
-            let given = given.map(|(topic, has): (_, &BTreeMap<i32, i32>)| {
-                (*topic, has.keys().copied().collect())
-            });
+            // A member may still be consuming the partitions that it was asked to revoke.
+            let mut owned = BTreeMap::<TopicId, Vec<i32>>::new();
+            for (topic, partition) in member.current.held() {
+                owned.entry(topic).or_default().push(partition);
+            }
+            owned.values_mut().for_each(|it| it.sort_unstable());
             let target = self.targets.get(id).into_iter().flatten();
             let target =
                 target.map(|(topic, partitions)| (*topic, partitions.iter().copied().collect()));
@@ -50,7 +52,7 @@ impl Group {
                 client_host: member.metadata.client_host.clone(),
                 subscribed_topic_names: member.metadata.topics.clone(),
                 subscribed_topic_regex: Some(member.metadata.regex.clone().unwrap_or_default()),
-                assignment: named(given, topics),
+                assignment: named(owned.into_iter(), topics),
                 target_assignment: named(target, topics),
                 member_type: if member.is_classic() {
                     CLASSIC_MEMBER
