@@ -1,16 +1,17 @@
-//! Describes a group in one format for both the classic and the consumer (KIP-848) protocol.
+//! Describes a group in one format for the classic, consumer (KIP-848) and streams protocols.
+
+mod fetch;
+mod streams;
 
 use bytes::Bytes;
-use ottla_client::{Client, ClientError};
+pub use fetch::describe_group;
+use ottla_client::ClientError;
 use ottla_command::connect::Failure;
-use ottla_protocol::api::ApiKey;
 use ottla_protocol::consumer_protocol;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, consumer_group_describe as modern,
-    describe_groups as classic,
-};
+use ottla_protocol::messages::{consumer_group_describe as modern, describe_groups as classic};
+pub use streams::StreamsMember;
 
 /// The state that brokers report for a group that does not exist.
 const DEAD: &str = "Dead";
@@ -25,14 +26,17 @@ pub enum Kind {
     Classic,
     /// The coordinator assigns the partitions (KIP-848).
     Consumer,
+    /// The coordinator assigns the tasks of Kafka Streams (KIP-1071).
+    Streams,
 }
 
 impl Kind {
-    /// Returns the name of the group protocol: `classic` or `consumer`.
+    /// Returns the name of the group protocol: `classic`, `consumer` or `streams`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
+            Self::Streams => "streams",
         }
     }
 }
@@ -55,6 +59,8 @@ pub struct Group {
     pub epochs: Option<(i32, i32)>,
     /// The members of the group.
     pub members: Vec<Member>,
+    /// The topics of a streams group's topology that do not exist, and for which it waits.
+    pub missing_topics: Vec<String>,
 }
 
 /// A member of a group.
@@ -76,6 +82,8 @@ pub struct Member {
     pub share: Assignment,
     /// The target assignment. In a classic group it equals `share`.
     pub target: Assignment,
+    /// The tasks of a member of a streams group. `share` has the partitions of the active ones.
+    pub streams: Option<StreamsMember>,
 }
 
 /// A member's assignment.
@@ -90,7 +98,9 @@ pub enum Assignment {
 impl Group {
     /// Returns the assignor, if this is a group of consumers that has selected one.
     pub fn assignor(&self) -> Option<&str> {
-        (self.protocol_type == CONSUMER && !self.protocol.is_empty()).then_some(&*self.protocol)
+        ((self.protocol_type == CONSUMER || self.kind == Kind::Streams)
+            && !self.protocol.is_empty())
+        .then_some(&*self.protocol)
     }
 
     fn of_classic(coordinator: i32, group: classic::DescribedGroup) -> Self {
@@ -101,6 +111,7 @@ impl Group {
             protocol_type: group.protocol_type.to_string(),
             protocol: group.protocol_data.to_string(),
             epochs: None,
+            missing_topics: Vec::new(),
             members: group.members.into_iter().map(Member::of_classic).collect(),
         }
     }
@@ -113,6 +124,7 @@ impl Group {
             protocol_type: CONSUMER.to_owned(),
             protocol: group.assignor_name.to_string(),
             epochs: Some((group.group_epoch, group.assignment_epoch)),
+            missing_topics: Vec::new(),
             members: group.members.into_iter().map(Member::of_modern).collect(),
         }
     }
@@ -137,6 +149,7 @@ impl Member {
             epoch: None,
             target: share.clone(),
             share,
+            streams: None,
         }
     }
 
@@ -154,6 +167,7 @@ impl Member {
             epoch: Some(member.member_epoch),
             share: Assignment::of_modern(member.assignment),
             target: Assignment::of_modern(member.target_assignment),
+            streams: None,
         }
     }
 }
@@ -185,64 +199,6 @@ impl Assignment {
         let topics = share.topic_partitions.into_iter();
         Self::sorted(topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)))
     }
-}
-
-/// Fetches a group's description from its coordinator.
-///
-/// # Errors
-/// Returns [`Failure::NoGroup`] if the group does not exist.
-pub async fn describe_group(client: &mut Client, name: &str) -> Result<Group, Failure> {
-    let mut coordinator = client.coordinator(name).await?;
-    // Brokers before Kafka 3.7 do not support ConsumerGroupDescribe, and later ones may have it
-    // disabled.
-    if client
-        .broker(coordinator)
-        .await?
-        .version(ApiKey::ConsumerGroupDescribe)
-        .is_ok()
-    {
-        let request = ConsumerGroupDescribeRequest {
-            group_ids: vec![name.into()],
-            ..Default::default()
-        };
-        let asked = client.call_coordinator(name, &mut coordinator, &request, |it| {
-            Some(it.groups.first()?.error_code)
-        });
-        let found = asked
-            .await?
-            .groups
-            .into_iter()
-            .next()
-            .ok_or_else(|| missing_from_response(name))?;
-        let refused = [
-            ErrorCode::GROUP_ID_NOT_FOUND,
-            ErrorCode::UNSUPPORTED_VERSION,
-        ]
-        .contains(&found.error_code);
-        if !refused {
-            check(name, found.error_code, found.error_message.as_deref())?;
-            return Ok(Group::of_modern(coordinator, found));
-        }
-    }
-
-    let request = DescribeGroupsRequest {
-        groups: vec![name.into()],
-        ..DescribeGroupsRequest::default()
-    };
-    let asked = client.call_coordinator(name, &mut coordinator, &request, |it| {
-        Some(it.groups.first()?.error_code)
-    });
-    let found = asked
-        .await?
-        .groups
-        .into_iter()
-        .next()
-        .ok_or_else(|| missing_from_response(name))?;
-    if is_missing(&found) {
-        return Err(Failure::NoGroup(name.to_owned()));
-    }
-    check(name, found.error_code, found.error_message.as_deref())?;
-    Ok(Group::of_classic(coordinator, found))
 }
 
 fn missing_from_response(name: &str) -> Failure {

@@ -356,7 +356,9 @@ impl Health {
         (number > 0).then(|| {
             format!(
                 "Two replicas: {number} of {} topics reject writes while either broker is \
-                 offline; three replicas tolerate one failure\n{named}{more}\n",
+                 offline; three replicas tolerate one failure. Run `ottla partition reassign TOPIC \
+                 --replication-factor 3`, and set topics.round_up_replication_factor for new \
+                 topics\n{named}{more}\n",
                 self.topics
             )
         })

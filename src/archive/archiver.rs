@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use ottla_base::ids::BrokerId;
 use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
 use ottla_base::sync::Mutex;
 use ottla_net::BoxFuture;
 use ottla_replica::Replica;
 use ottla_state::archive::ArchiveKind;
+use ottla_state::broker_config::{DOWNLOAD_RATE, UPLOAD_RATE};
 use ottla_state::metadata::names::OFFSETS_TOPIC;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -43,6 +45,22 @@ pub struct Archiver {
 }
 
 impl Archiver {
+    /// Applies the dynamic limits on uploads and downloads whenever they change.
+    pub async fn enforce_rates(&self, broker: BrokerId) {
+        let environment = &self.environment;
+        let mut decided = environment.controller.decided();
+        loop {
+            let [upload, download] = environment.controller.read(|it| {
+                [UPLOAD_RATE, DOWNLOAD_RATE].map(|name| it.dynamic_configs(broker).number(name))
+            });
+            environment.shared.pacing.rate.bound(upload);
+            environment.reader.limit_downloads(download);
+            if decided.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Creates the archiver. It does nothing until [`Archiver::run`] is polled.
     #[must_use]
     pub fn new(environment: Environment) -> Arc<Self> {

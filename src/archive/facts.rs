@@ -7,6 +7,7 @@ use ottla_base::ids::{Offset, Timestamp};
 use ottla_log::Log;
 use ottla_state::archive::{ArchiveKind, ArchiveState};
 use ottla_state::topic_config::TopicConfig;
+use ottla_state::topic_config::tiering::Tiering;
 
 use crate::error::ArchiveError;
 use crate::kind::wanted_kind;
@@ -79,7 +80,22 @@ pub(crate) async fn gather(
     if tiering.is_none() && next >= marks.high_watermark {
         return Ok(facts);
     }
+    let lag = config.copy_lag.filter(|_| is_tiered).map(|lag| Tiering {
+        local_ms: lag.ms,
+        local_bytes: lag.bytes,
+        ..config.tiering
+    });
+    let waiting_since = state.uploaded_at.max(state.manifest.began_at);
     let inspect = move |log: &Log| {
+        if let Some(lag) = lag {
+            let due = local_limit(log, next..facts.last_stable, &lag, Timestamp(facts.now))?;
+            // A segment that is still written to never ages, so the last upload bounds the wait.
+            let waited = facts.now.saturating_sub(waiting_since);
+            let is_overdue = lag
+                .local_ms
+                .is_some_and(|ms| waited >= ms.saturating_mul(2));
+            facts.lag_end = due.or((!is_overdue).then_some(next));
+        }
         let pending = log.segments_from_offset(next)?;
         facts.pending_bytes = pending.iter().map(|segment| segment.size_bytes).sum();
         if let Some(tiering) = tiering {

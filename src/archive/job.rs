@@ -179,6 +179,7 @@ impl Job {
             .for_each(|it| it.expedite(&state, &mut facts));
         let plan = plan(&state, &facts, &leader.environment.settings);
         self.report.pending_bytes = facts.pending_bytes;
+        self.report.is_held_back = facts.lag_end.is_some() && plan.task.is_none();
 
         let is_settled = !matches!(
             plan.task,
@@ -232,7 +233,15 @@ impl Job {
             .tiering
             .local_ms
             .filter(|_| start < facts.high_watermark);
-        let retention = total.into_iter().chain(local).filter(|_| is_tiered);
+        let lag = config
+            .copy_lag
+            .and_then(|it| it.ms)
+            .filter(|_| facts.pending_bytes > 0);
+        let retention = total
+            .into_iter()
+            .chain(local)
+            .chain(lag)
+            .filter(|_| is_tiered);
         let paused = self
             .deletions_paused_until
             .filter(|_| facts.skips_deletions);
@@ -460,8 +469,9 @@ impl Job {
                 if is_reduced && state.growing().end >= self.drain_to.0 {
                     self.drain_to = limits.end;
                 }
-                return leader.upload(&mut self.markers).await;
+                return leader.upload(&mut self.markers, None).await;
             }
+            Task::UploadUntil(end) => return leader.upload(&mut self.markers, Some(end)).await,
             Task::PageDropped => leader.page_dropped().await,
             Task::Delete => {
                 let deleted = leader.delete_oldest().await;

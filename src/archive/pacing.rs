@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_base::sync::Mutex;
+use ottla_net::rate_limit::RateLimit;
 use ottla_store::request_timeout;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until};
@@ -21,6 +22,8 @@ pub(crate) struct Pacing {
     halvings: Mutex<u32>,
     /// When the rate limit allows the next upload.
     free_at: Mutex<Option<Instant>>,
+    /// The limit that an operator set at runtime.
+    pub(crate) rate: RateLimit,
 }
 
 impl Pacing {
@@ -29,6 +32,7 @@ impl Pacing {
             uploads: Semaphore::new(CONCURRENT_UPLOADS as usize),
             halvings: Mutex::default(),
             free_at: Mutex::default(),
+            rate: RateLimit::new(0),
         }
     }
 
@@ -51,6 +55,7 @@ impl Pacing {
 
     /// Waits until the rate limit allows an upload of this size.
     pub(crate) async fn throttle(&self, settings: &Settings, bytes: u64) {
+        self.rate.take(bytes.try_into().unwrap_or(usize::MAX)).await;
         let Some(rate) = settings.upload_rate else {
             return;
         };

@@ -31,6 +31,8 @@ pub(crate) struct Facts {
     pub(crate) evictable: Option<Offset>,
     /// Whether local retention waits for the upload of a sealed segment.
     pub(crate) blocks_eviction: bool,
+    /// If the topic delays its uploads, the end of the records that have waited long enough.
+    pub(crate) lag_end: Option<Offset>,
     /// The controller index of a copy of this partition, and the offset that it must include.
     pub(crate) flush: Option<(u64, Offset)>,
     pub(crate) cleaned: CleanedState,
@@ -67,6 +69,8 @@ pub(crate) enum Task {
     Delete,
     Rebuild,
     Upload,
+    /// Uploads only records before this offset.
+    UploadUntil(Offset),
     ConfirmFlush(u64),
 }
 
@@ -237,13 +241,20 @@ fn upload(
     }
 
     let next = state.growing().next_offset(facts.log_start);
+    let is_forced = facts.blocks_eviction
+        || next < facts.drain_to.max(facts.first_head_at)
+        || flush.is_some()
+        || state.rebuild.is_some();
+    let lag_end = facts.lag_end.filter(|_| !is_forced);
     let is_due = next < facts.high_watermark
-        && (facts.pending_bytes >= settings.object_bytes
-            || facts.blocks_eviction
-            || next < facts.drain_to.max(facts.first_head_at)
-            || flush.is_some()
-            || state.rebuild.is_some()
-            || timers.has_passed(state.uploaded_at, settings.upload_interval));
+        && lag_end.map_or_else(
+            || {
+                is_forced
+                    || facts.pending_bytes >= settings.object_bytes
+                    || timers.has_passed(state.uploaded_at, settings.upload_interval)
+            },
+            |end| next < end,
+        );
     if state.kind() == ArchiveKind::Compacted {
         let is_unsafe = is_due && state.growing().may_miss_tombstones(facts.cleaned.horizon);
         if is_unsafe || (facts.flush.is_none() && is_outdated(state, facts, settings, timers)) {
@@ -251,7 +262,7 @@ fn upload(
         }
     }
     *is_blocked = is_due && next >= facts.last_stable;
-    (is_due && !*is_blocked).then_some(Task::Upload)
+    (is_due && !*is_blocked).then_some(lag_end.map_or(Task::Upload, Task::UploadUntil))
 }
 
 /// Returns whether the backup of a compacted log may hold records that compaction has removed.

@@ -71,6 +71,8 @@ pub(crate) struct PartitionReport {
     pub(crate) pending_bytes: u64,
     /// Since when work has been due, and why it is not done.
     pub(crate) due: Option<(Instant, String)>,
+    /// Whether the topic's copy lag holds back all records that are not uploaded.
+    pub(crate) is_held_back: bool,
     pub(crate) unknown_objects: u64,
     /// Which offsets the store lacks.
     pub(crate) damage: Option<String>,
@@ -178,6 +180,9 @@ impl Reports {
         for id in &self.unsaved {
             let (after, noticed) = self.changes[id].1.oldest().expect("it has unsaved changes");
             restorable = restorable.min(after);
+            if self.reports.get(id).is_some_and(|it| it.is_held_back) {
+                continue;
+            }
             // A step that hangs reports nothing.
             due.insert(
                 *id,

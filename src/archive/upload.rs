@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::RaftIndex;
+use ottla_base::ids::{Offset, RaftIndex};
 use ottla_log::Log;
 use ottla_log::object::{ExportLimits, ExportedRange, MarkerScan};
 use ottla_protocol::batch::crc32c;
@@ -41,7 +41,11 @@ impl Leader<'_> {
     }
 
     /// Uploads one object and commits it. Returns without one if compaction has interfered.
-    pub(crate) async fn upload(&self, markers: &mut MarkerScan) -> Result<(), ArchiveError> {
+    pub(crate) async fn upload(
+        &self,
+        markers: &mut MarkerScan,
+        until: Option<Offset>,
+    ) -> Result<(), ArchiveError> {
         let (environment, flaws) = (self.environment, self.environment.flaws);
         let _permit = environment.shared.pacing.admit().await;
         // Checked first, so that nothing is read while the store is down.
@@ -54,7 +58,8 @@ impl Leader<'_> {
             .end_index
             .filter(|_| from.0 == manifest.end)
             .map(RaftIndex);
-        let limits = self.export_limits();
+        let mut limits = self.export_limits();
+        limits.end = limits.end.min(until.unwrap_or(limits.end));
         if from >= limits.end {
             return Ok(());
         }

@@ -174,7 +174,7 @@ pub(super) async fn start_admin(
     });
     crate::otlp::start(
         config,
-        security,
+        context,
         partitions,
         Arc::clone(&probe),
         stopping.clone(),

@@ -150,10 +150,8 @@ impl Broker {
         partitions.tasks.spawn(Arc::clone(security).keep_current());
         let shared = Arc::clone(&context);
         partitions.tasks.spawn(async move {
-            shared
-                .throttle
-                .enforce(&shared.controller, &shared.node)
-                .await;
+            let replication = shared.throttle.enforce(&shared.controller, &shared.node);
+            futures::future::join(replication, shared.archive.enforce_rates(shared.broker)).await;
         });
         if let Some(sink) = audit_sink {
             partitions.tasks.spawn(sink.run(Arc::clone(&context)));

@@ -39,7 +39,8 @@ impl Listeners {
     /// Binds all listener addresses. Connections are refused until [`Listeners::open`] is called.
     pub(super) async fn bind(config: &Config, network: &dyn Network) -> Result<Self, BrokerError> {
         let (mut all, mut sockets) = (Vec::new(), Vec::new());
-        for config in config.kafka.all_listeners() {
+        let kafka = &config.kafka;
+        for config in kafka.all_listeners() {
             let socket = network
                 .bind(&config.listen.to_string())
                 .await
@@ -47,6 +48,7 @@ impl Listeners {
             let advertised = config.advertised(socket.local_addr().port());
             all.push(Arc::new(OpenListener {
                 advertised,
+                proxies: kafka.proxies_of(&config).to_vec(),
                 config,
                 strangers: 0.into(),
             }));
@@ -126,7 +128,8 @@ impl Listeners {
                 .iter()
                 .any(|user| user == "User:ANONYMOUS");
         let open = self.each().filter(|(listener, socket)| {
-            socket.is_public() && !listener.authenticates() && !is_enforced
+            let is_public = socket.is_public() || !config.kafka.proxies_of(listener).is_empty();
+            is_public && !listener.authenticates() && !is_enforced
         });
         let mut open: Vec<String> = open
             .map(|(it, _)| format!("{} ({}, for clients)", it.listen, it.name))

@@ -102,6 +102,7 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         &mut admin.token,
         &mut admin.otlp_authorization,
         &mut config.storage.secret_key,
+        &mut config.delegation_tokens.secret,
     ];
     let secrets = secrets
         .into_iter()
@@ -117,6 +118,7 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         &mut tls.ca,
         &mut config.audit.file,
         &mut config.storage.ca,
+        &mut config.kerberos.keytab,
     ];
     let listeners = config.kafka.listener_certificates.values_mut();
     let ports = [

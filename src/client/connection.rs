@@ -258,6 +258,11 @@ impl Connection {
             }
         }
 
+        if login.mechanism == Mechanism::Gssapi {
+            return Err(denied(
+                "this client does not support GSSAPI; use a password or a token".to_owned(),
+            ));
+        }
         let (mut exchange, mut message) = SaslExchange::begin(login);
         loop {
             let said = self

@@ -33,6 +33,7 @@ impl SaslExchange {
             }
             Mechanism::ScramSha256 => ScramHash::Sha256,
             Mechanism::ScramSha512 => ScramHash::Sha512,
+            Mechanism::Gssapi => unreachable!("the caller refuses this mechanism"),
         };
         let client = scram::Client::new(hash, &login.user, scram::nonce());
         let first = client.first();

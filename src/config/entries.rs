@@ -107,7 +107,7 @@ fn accepts_value(key: &str, value: &RawValue<'_>) -> Option<bool> {
     match key.rsplit_once('.')? {
         (listener::KEY, name) => listener::KEYS.contains(&name).then(|| {
             Listener::blank()
-                .set(&mut crate::CertificateFiles::default(), name, value)
+                .set(&mut listener::ListenerOptions::default(), name, value)
                 .is_ok()
         }),
         _ => KEYS

@@ -14,6 +14,7 @@ mod environment;
 mod host_port;
 mod http_ports;
 mod java_regex;
+mod kerberos;
 pub mod lenient;
 mod listener;
 mod load;
@@ -33,6 +34,9 @@ pub use entries::{ConfigEntry, entries};
 pub use environment::kafka_hint;
 pub use host_port::HostPort;
 pub use http_ports::{COMPATIBILITY_LEVELS, Gateway, HttpListen, Registry};
+pub use ipnet::IpNet;
+pub use kerberos::{Kerberos, KerberosRules};
+use listener::ListenerOptions;
 pub use listener::{ClientCertificates, Listener, Protocol};
 use ottla_base::ids::BrokerId;
 pub use principal_rules::PrincipalRules;
@@ -40,7 +44,8 @@ pub use problem::{Problem, Problems, ValueOrigin};
 pub use queues::Queues;
 pub use read::{Flag, Sources};
 pub use security::{
-    Audit, BROKER_NAME, CertificateFiles, Mechanism, Oauth, PeerTls, Secret, Security, Tls,
+    Audit, BROKER_NAME, CertificateFiles, DelegationTokens, Mechanism, Oauth, PeerTls, Secret,
+    Security, Tls,
 };
 pub use storage::{
     BucketAddressing, CredentialSource, Storage, StorageLocation, StorageService, UploadChecksum,
@@ -84,6 +89,10 @@ pub struct Config {
     pub security: Security,
     /// Validation of OAUTHBEARER tokens.
     pub oauth: Oauth,
+    /// Authentication with Kerberos.
+    pub kerberos: Kerberos,
+    /// Delegation tokens.
+    pub delegation_tokens: DelegationTokens,
     /// The audit log.
     pub audit: Audit,
 }
@@ -148,6 +157,10 @@ pub struct Kafka {
     pub listeners: Vec<Listener>,
     /// The certificate files set in `[[kafka.listener]]` tables, keyed by listener name.
     pub listener_certificates: BTreeMap<String, CertificateFiles>,
+    /// The networks whose connections to the primary listener start with a PROXY header.
+    pub proxies: Vec<IpNet>,
+    /// The `proxies` set in `[[kafka.listener]]` tables, keyed by listener name.
+    pub listener_proxies: BTreeMap<String, Vec<IpNet>>,
 }
 
 impl Kafka {
@@ -155,15 +168,32 @@ impl Kafka {
     /// `[tls]`.
     #[must_use]
     pub fn certificate_of(&self, listener: &Listener) -> CertificateFiles {
-        let is_first = self
-            .listeners
-            .iter()
-            .all(|other| other.name != listener.name);
-        let own = self
-            .listener_certificates
-            .get(&listener.name)
-            .or(is_first.then_some(&self.certificate));
+        let own = self.listener_certificates.get(&listener.name);
+        let own = own.or(self.is_primary(listener).then_some(&self.certificate));
         own.cloned().unwrap_or_default()
+    }
+
+    /// Returns the networks whose connections to a listener start with a PROXY header.
+    #[must_use]
+    pub fn proxies_of(&self, listener: &Listener) -> &[IpNet] {
+        let own = self.listener_proxies.get(&listener.name);
+        let own = own.or(self.is_primary(listener).then_some(&self.proxies));
+        own.map_or(&[], Vec::as_slice)
+    }
+
+    fn is_primary(&self, listener: &Listener) -> bool {
+        self.listeners
+            .iter()
+            .all(|other| other.name != listener.name)
+    }
+
+    fn set_options(&mut self, name: &str, ListenerOptions { files, proxies }: ListenerOptions) {
+        self.listener_certificates.insert(name.to_owned(), files);
+        self.listener_certificates
+            .retain(|_, files| *files != CertificateFiles::default());
+        self.listener_proxies.insert(name.to_owned(), proxies);
+        self.listener_proxies
+            .retain(|_, proxies| !proxies.is_empty());
     }
 
     /// Returns all listeners, starting with the primary one.
@@ -246,6 +276,9 @@ pub struct Topics {
     pub partitions: i32,
     /// The default replication factor. `None` means 3, or the number of brokers if there are fewer.
     pub replication_factor: Option<i16>,
+    /// Whether a new topic that asks for two replicas gets three. A quorum of two tolerates no
+    /// failure.
+    pub round_up_replication_factor: bool,
     /// How long records are retained, in milliseconds. `None` means forever. Kafka's
     /// `retention.ms`.
     pub retention_ms: Option<i64>,
@@ -411,6 +444,8 @@ impl Default for Kafka {
             name: None,
             listeners: Vec::new(),
             listener_certificates: BTreeMap::new(),
+            proxies: Vec::new(),
+            listener_proxies: BTreeMap::new(),
         }
     }
 }
@@ -440,6 +475,7 @@ impl Default for Topics {
             auto_create: true,
             partitions: 1,
             replication_factor: None,
+            round_up_replication_factor: false,
             retention_ms: Some(7 * 24 * 3_600_000),
             retention_bytes: None,
             segment_bytes: 1 << 30,
@@ -538,9 +574,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 70 general keys, 36
+/// A cap on the number of keys, to keep the configuration manageable: 71 general keys, 44
 /// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 70 + 36 + 17;
+const KEYS_MAX: usize = 71 + 44 + 17;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -614,6 +650,9 @@ const KEYS: &[Key] = &[
     key("kafka", "ca", |c, v| {
         v.path_or_empty().map(|path| c.kafka.certificate.ca = path)
     }),
+    key("kafka", "proxies", |c, v| {
+        listener::read_proxies(v).map(|all| c.kafka.proxies = all)
+    }),
     key("cluster", "name", |c, v| {
         v.text().map(|name| c.cluster.name = name)
     }),
@@ -672,6 +711,10 @@ const KEYS: &[Key] = &[
     key("topics", "replication_factor", |c, v| {
         v.number(-1, i16::MAX)
             .map(|n| c.topics.replication_factor = (n > 0).then_some(n))
+    }),
+    key("topics", "round_up_replication_factor", |c, v| {
+        v.boolean()
+            .map(|yes| c.topics.round_up_replication_factor = yes)
     }),
     key("topics", "retention_ms", |c, v| {
         v.number(-1, i64::MAX)
@@ -975,6 +1018,30 @@ const KEYS: &[Key] = &[
     }),
     key("oauth", "clock_skew_seconds", |c, v| {
         v.number(0, 3_600).map(|n| c.oauth.clock_skew_seconds = n)
+    }),
+    key("kerberos", "keytab", |c, v| {
+        v.path_or_empty().map(|path| c.kerberos.keytab = path)
+    }),
+    key("kerberos", "service_name", |c, v| {
+        v.text().map(|name| c.kerberos.service_name = name)
+    }),
+    key("kerberos", "principal_rules", |c, v| {
+        KerberosRules::read(v).map(|rules| c.kerberos.principal_rules = rules)
+    }),
+    key("kerberos", "clock_skew_seconds", |c, v| {
+        v.number(1, 3_600)
+            .map(|n| c.kerberos.clock_skew_seconds = n)
+    }),
+    key("delegation_tokens", "secret", |c, v| {
+        Secret::read(v).map(|secret| c.delegation_tokens.secret = secret)
+    }),
+    key("delegation_tokens", "lifetime_seconds", |c, v| {
+        v.number(1, 31_536_000)
+            .map(|n| c.delegation_tokens.lifetime_seconds = n)
+    }),
+    key("delegation_tokens", "renewal_seconds", |c, v| {
+        v.number(1, 31_536_000)
+            .map(|n| c.delegation_tokens.renewal_seconds = n)
     }),
     key("audit", "file", |c, v| {
         v.path_or_empty().map(|path| c.audit.file = path)

@@ -1,12 +1,16 @@
 //! The configuration of one client listener (`[[kafka.listener]]`).
 
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
 use crate::host_port::HostPort;
 use crate::security::CertificateFiles;
 use crate::value::RawValue;
 
 /// The full name of the TOML array of listener tables.
 pub(super) const KEY: &str = "kafka.listener";
-pub(super) const KEYS: [&str; 8] = [
+pub(super) const KEYS: [&str; 9] = [
     "name",
     "listen",
     "advertise",
@@ -15,6 +19,7 @@ pub(super) const KEYS: [&str; 8] = [
     "cert",
     "key",
     "ca",
+    "proxies",
 ];
 
 /// The prefix of the environment variables `OTTLA_KAFKA_LISTENER_<NAME>_<KEY>`.
@@ -30,6 +35,39 @@ pub(super) fn split_variable(variable: &str) -> Option<(&str, &'static str)> {
         let name = rest.strip_suffix(&key.to_uppercase())?.strip_suffix('_')?;
         (!name.is_empty()).then_some((name, key))
     })
+}
+
+/// The keys of a listener table that [`crate::Kafka`] stores by listener name.
+#[derive(Default)]
+pub(super) struct ListenerOptions {
+    pub(super) files: CertificateFiles,
+    pub(super) proxies: Vec<IpNet>,
+}
+
+/// Parses the addresses and networks from which the PROXY protocol is accepted.
+pub(super) fn read_proxies(value: &RawValue<'_>) -> Result<Vec<IpNet>, String> {
+    let network = |text: &String| {
+        let address = || {
+            text.parse()
+                .map(|it: IpAddr| IpNet::from(it.to_canonical()))
+        };
+        match text.parse::<IpNet>().or_else(|_| address()) {
+            Ok(network) if network != network.trunc() => Err(format!(
+                "must not contain {text}, which would trust all of {}; write the network's first \
+                 address, or no prefix length",
+                network.trunc()
+            )),
+            Ok(network) if network.prefix_len() > 0 => Ok(network),
+            Ok(_) => Err(format!(
+                "must not contain {text}: every client could claim any address; list only the \
+                 load balancers"
+            )),
+            Err(_) => Err(format!(
+                "must be IP addresses or networks, like [\"10.0.8.0/24\"], not {text:?}"
+            )),
+        }
+    };
+    value.list()?.iter().map(network).collect()
 }
 
 /// A listener for Kafka clients.
@@ -136,7 +174,7 @@ impl Listener {
 
     pub(super) fn set(
         &mut self,
-        files: &mut CertificateFiles,
+        ListenerOptions { files, proxies }: &mut ListenerOptions,
         key: &str,
         value: &RawValue<'_>,
     ) -> Result<(), String> {
@@ -151,6 +189,7 @@ impl Listener {
             "cert" => files.cert = value.path_or_empty()?,
             "key" => files.key = value.path_or_empty()?,
             "ca" => files.ca = value.path_or_empty()?,
+            "proxies" => *proxies = read_proxies(value)?,
             _ => return Err("unknown key".to_owned()),
         }
         Ok(())

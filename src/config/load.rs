@@ -4,7 +4,7 @@ use crate::host_port::HostPort;
 use crate::listener::{ClientCertificates, Listener};
 use crate::problem::{Problem, Problems, ValueOrigin};
 use crate::read::Sources;
-use crate::security::{CertificateFiles, PeerTls};
+use crate::security::{CertificateFiles, Mechanism, PeerTls};
 use crate::{Config, Kafka, listener, read};
 
 /// The broker id key, which must be set explicitly if `cluster.seeds` is set.
@@ -102,6 +102,22 @@ impl Config {
         }
     }
 
+    /// Returns the enabled SASL mechanisms that have what they need.
+    #[must_use]
+    pub fn offered_mechanisms(&self) -> Vec<Mechanism> {
+        let is_usable = |mechanism: &Mechanism| match mechanism {
+            Mechanism::OauthBearer => self.oauth.jwks.is_some(),
+            Mechanism::Gssapi => self.kerberos.keytab.is_some(),
+            Mechanism::Plain | Mechanism::ScramSha256 | Mechanism::ScramSha512 => true,
+        };
+        self.security
+            .mechanisms
+            .iter()
+            .copied()
+            .filter(is_usable)
+            .collect()
+    }
+
     fn validate_listeners(&self) -> Vec<(&'static str, String)> {
         let (all, mut found) = (self.kafka.all_listeners(), Vec::new());
         for (at, it) in all.iter().enumerate() {
@@ -183,6 +199,8 @@ impl Config {
                 .all_listeners()
                 .iter()
                 .any(|it| it.protocol.has_tls());
+        let is_scram =
+            |it: &Mechanism| matches!(it, Mechanism::ScramSha256 | Mechanism::ScramSha512);
         let rules = [
             (
                 is_half(&self.cluster.certificate),
@@ -239,6 +257,23 @@ impl Config {
                 "oauth.jwks",
                 "needs oauth.issuer and oauth.audience: without them, tokens issued for any other \
                  service would be accepted",
+            ),
+            (
+                self.security.mechanisms == [Mechanism::Gssapi] && self.kerberos.keytab.is_none(),
+                "security.mechanisms",
+                "GSSAPI needs kerberos.keytab",
+            ),
+            (
+                self.kerberos.keytab.is_some()
+                    && !self.security.mechanisms.contains(&Mechanism::Gssapi),
+                "kerberos.keytab",
+                "has no effect unless security.mechanisms includes GSSAPI",
+            ),
+            (
+                self.delegation_tokens.secret.is_some()
+                    && !self.security.mechanisms.iter().any(is_scram),
+                "delegation_tokens.secret",
+                "needs a SCRAM mechanism in security.mechanisms, with which tokens authenticate",
             ),
             (
                 self.audit.file.is_some() && self.audit.topic.is_some(),

@@ -110,13 +110,19 @@ impl PrincipalRules {
 }
 
 /// Compiles a pattern that must match the whole subject.
-fn compile(java: &str) -> Result<fancy_regex::Regex, String> {
-    let pattern = java_regex::translate(java)?;
+pub(super) fn compile(java: &str) -> Result<fancy_regex::Regex, String> {
     // Validate the bare pattern first, because an unbalanced pattern such as `a)(b` would become
     // valid inside the wrapping group.
-    let whole = fancy_regex::Regex::new(&pattern)
-        .and_then(|_| fancy_regex::Regex::new(&format!("^(?:{pattern})$")));
-    whole.map_err(|error| match error.to_string() {
+    let bare = compile_unanchored(java)?;
+    build(&format!("^(?:{})$", bare.as_str()))
+}
+
+pub(super) fn compile_unanchored(java: &str) -> Result<fancy_regex::Regex, String> {
+    build(&java_regex::translate(java)?)
+}
+
+fn build(pattern: &str) -> Result<fancy_regex::Regex, String> {
+    fancy_regex::Regex::new(pattern).map_err(|error| match error.to_string() {
         text if text.contains("lookbehinds") => {
             "a lookbehind of variable length is not supported".to_owned()
         }
@@ -138,7 +144,7 @@ fn group_name(text: &str) -> Option<(&str, &str)> {
 
 /// Checks that every named group in the replacement exists in the pattern. A reference to a missing
 /// group would map all subjects to the same name.
-fn check_names(replacement: &str, pattern: &fancy_regex::Regex) -> Result<(), String> {
+pub(super) fn check_names(replacement: &str, pattern: &fancy_regex::Regex) -> Result<(), String> {
     let mut rest = replacement.chars();
     while let Some(next) = rest.next() {
         match (next, group_name(rest.as_str())) {
@@ -159,7 +165,7 @@ fn check_names(replacement: &str, pattern: &fancy_regex::Regex) -> Result<(), St
 
 /// Expands a replacement string using Java's rules. As in Kafka, `$n` is literal text if there is
 /// no group `n`.
-fn expand(replacement: &str, groups: &fancy_regex::Captures<'_, str>) -> Option<String> {
+pub(super) fn expand(replacement: &str, groups: &fancy_regex::Captures<'_, str>) -> Option<String> {
     let (mut name, mut rest) = (String::new(), replacement.chars());
     while let Some(next) = rest.next() {
         let after = rest.as_str();

@@ -7,10 +7,10 @@ use toml::de::{DeTable, DeValue};
 
 use crate::environment::is_injected;
 use crate::lenient::describe_confusable;
-use crate::listener::Listener;
+use crate::listener::{Listener, ListenerOptions};
 use crate::problem::{Problem, ValueOrigin, nearest};
 use crate::value::RawValue;
-use crate::{CertificateFiles, Config, KEYS, Key, listener};
+use crate::{Config, KEYS, Key, listener};
 
 /// The prefix of the environment variables that set keys, which have the form
 /// `OTTLA_<SECTION>_<KEY>`.
@@ -234,11 +234,12 @@ impl Reader<'_> {
                 return self.problem(origin(at), listener::KEY, NO_TABLES, None);
             };
             let (mut listener, mut left) = (Listener::blank(), listener::REQUIRED_KEYS.to_vec());
-            let mut files = CertificateFiles::default();
+            let mut options = ListenerOptions::default();
             for (name, value) in entries {
                 let (name, at) = (name.get_ref(), name.span().start);
                 left.retain(|needed| needed != name);
-                if let Err(what) = listener.set(&mut files, name, &RawValue::Toml(value.get_ref()))
+                if let Err(what) =
+                    listener.set(&mut options, name, &RawValue::Toml(value.get_ref()))
                 {
                     let near = nearest(name, listener::KEYS)
                         .filter(|near| near != name)
@@ -256,12 +257,7 @@ impl Reader<'_> {
             }
 
             let listener = listener.named();
-            if files != CertificateFiles::default() {
-                self.config
-                    .kafka
-                    .listener_certificates
-                    .insert(listener.name.clone(), files);
-            }
+            self.config.kafka.set_options(&listener.name, options);
             self.config.kafka.listeners.push(listener);
         }
     }
@@ -283,14 +279,18 @@ impl Reader<'_> {
             }
         };
         let files = kafka.listener_certificates.get(&listener.name);
-        let mut files = files.cloned().unwrap_or_default();
+        let proxies = kafka.listener_proxies.get(&listener.name);
+        let mut options = ListenerOptions {
+            files: files.cloned().unwrap_or_default(),
+            proxies: proxies.cloned().unwrap_or_default(),
+        };
 
         for variable in variables {
             missing.retain(|key| *key != variable.key);
             let outcome = if variable.value.contains(char::REPLACEMENT_CHARACTER) {
                 Err("is not UTF-8".to_owned())
             } else {
-                listener.set(&mut files, variable.key, &RawValue::Text(variable.value))
+                listener.set(&mut options, variable.key, &RawValue::Text(variable.value))
             };
             if let Err(what) = outcome {
                 let key = format!("{}.{}", listener::KEY, variable.key);
@@ -306,12 +306,7 @@ impl Reader<'_> {
         self.origins
             .insert(listener::KEY.to_owned(), origin(&variables[0]));
         let kafka = &mut self.config.kafka;
-        kafka.listener_certificates.remove(&listener.name);
-        if files != CertificateFiles::default() {
-            kafka
-                .listener_certificates
-                .insert(listener.name.clone(), files);
-        }
+        kafka.set_options(&listener.name, options);
         match position {
             Some(at) => kafka.listeners[at] = listener,
             None => kafka.listeners.push(listener),

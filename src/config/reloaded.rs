@@ -100,9 +100,18 @@ pub fn secret<T>(
     place: &Secret,
     make: impl Fn(&str) -> T + Send + Sync + 'static,
 ) -> Result<Reloaded<T>, String> {
+    checked_secret(key, place, move |text| Ok(make(text)))
+}
+
+/// Like [`secret`], for a conversion that can reject the secret.
+pub fn checked_secret<T>(
+    key: &'static str,
+    place: &Secret,
+    make: impl Fn(&str) -> Result<T, String> + Send + Sync + 'static,
+) -> Result<Reloaded<T>, String> {
     let make = move |text: &str| match text.trim_end_matches(['\r', '\n']) {
         "" => Err("the secret is empty".to_owned()),
-        text => Ok(make(text)),
+        text => make(text),
     };
     match place.clone() {
         Secret::File(path) => Reloaded::open(key, vec![path], move |files| {

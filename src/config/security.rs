@@ -1,4 +1,5 @@
-//! The security sections of the configuration: `[tls]`, `[security]`, `[oauth]` and `[audit]`.
+//! The security sections of the configuration: `[tls]`, `[security]`, `[oauth]`,
+//! `[delegation_tokens]` and `[audit]`.
 
 use std::path::PathBuf;
 
@@ -137,6 +138,8 @@ pub enum Mechanism {
     ScramSha512,
     /// SASL/OAUTHBEARER: the client sends a token.
     OauthBearer,
+    /// SASL/GSSAPI: the client sends a Kerberos ticket.
+    Gssapi,
 }
 
 impl Mechanism {
@@ -146,7 +149,11 @@ impl Mechanism {
         ("SCRAM-SHA-256", Self::ScramSha256),
         ("SCRAM-SHA-512", Self::ScramSha512),
         ("OAUTHBEARER", Self::OauthBearer),
+        ("GSSAPI", Self::Gssapi),
     ];
+
+    /// The mechanisms that Ottla's own client supports: all but GSSAPI.
+    pub const CLIENT_WORDS: &'static [(&'static str, Self)] = Self::WORDS.split_at(4).0;
 
     /// Returns the SASL name of the mechanism, such as `SCRAM-SHA-256`.
     #[must_use]
@@ -210,6 +217,30 @@ impl Default for Oauth {
             audience: Vec::new(),
             principal_claim: "sub".into(),
             clock_skew_seconds: 30,
+        }
+    }
+}
+
+/// The `[delegation_tokens]` section: tokens with which jobs authenticate as their owner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DelegationTokens {
+    /// The secret from which all brokers derive the tokens' passwords. If it is not set, tokens
+    /// are disabled. Kafka's `delegation.token.secret.key`.
+    pub secret: Option<Secret>,
+    /// The longest time for which a token can be renewed, in seconds. Kafka's
+    /// `delegation.token.max.lifetime.ms`.
+    pub lifetime_seconds: u32,
+    /// The longest time until a token must be renewed, in seconds. Kafka's
+    /// `delegation.token.expiry.time.ms`.
+    pub renewal_seconds: u32,
+}
+
+impl Default for DelegationTokens {
+    fn default() -> Self {
+        Self {
+            secret: None,
+            lifetime_seconds: 7 * 24 * 3_600,
+            renewal_seconds: 24 * 3_600,
         }
     }
 }

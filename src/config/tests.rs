@@ -68,6 +68,7 @@ client_certificates = "wanted"
 cert = "/etc/ottla/kafka.crt"
 key = "/etc/ottla/kafka.key"
 ca = "/etc/ottla/kafka-ca.crt"
+proxies = ["10.0.8.0/24", "::1"]
 [cluster]
 name = "orders"
 listen = "0.0.0.0:9193"
@@ -87,6 +88,7 @@ ca = "/etc/ottla/cluster-ca.crt"
 auto_create = false
 partitions = 0x10
 replication_factor = 3
+round_up_replication_factor = true
 retention_ms = -1
 retention_bytes = 1_000_000
 segment_bytes = 1048576
@@ -179,7 +181,7 @@ principal_rules = "RULE:^CN=([^,]+).*$/$1/L,DEFAULT"
 open = true
 admin_password = "file:/etc/ottla/admin.password"
 super_users = ["User:CN=ann,O=shop", "User:bob"]
-mechanisms = ["SCRAM-SHA-512", "OAUTHBEARER"]
+mechanisms = ["SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"]
 session_seconds = 17
 [oauth]
 jwks = "https://login.example.com/keys"
@@ -188,6 +190,15 @@ issuer = "https://login.example.com"
 audience = ["kafka", "ottla"]
 principal_claim = "client_id"
 clock_skew_seconds = 18
+[kerberos]
+keytab = "/etc/ottla/ottla.keytab"
+service_name = "events"
+principal_rules = "RULE:[2:$1@$0](.*@EXAMPLE.COM)s/@.*//,DEFAULT"
+clock_skew_seconds = 25
+[delegation_tokens]
+secret = "file:/etc/ottla/tokens.secret"
+lifetime_seconds = 27
+renewal_seconds = 26
 [audit]
 file = "/var/log/ottla/audit.jsonl"
 topic = ""

@@ -399,6 +399,14 @@ impl Metrics {
         self.resources.pushes_failed.inc_by((!is_taken).into());
     }
 
+    /// Counts the forwarding of a client's metrics. `is_taken` is whether the collector accepted them.
+    pub fn client_pushed(&self, is_taken: bool) {
+        self.resources.client_pushes.inc();
+        self.resources
+            .client_pushes_failed
+            .inc_by((!is_taken).into());
+    }
+
     /// Updates the exported consumer group metrics.
     pub fn show_groups(&self, figures: GroupStats) {
         self.groups.show(figures);

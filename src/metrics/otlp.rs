@@ -5,12 +5,14 @@
 //! work for both.
 
 mod messages;
+mod relabel;
 
 use messages::{
     CUMULATIVE, Gauge, Histogram, HistogramDataPoint, KeyValue, Metric, NumberDataPoint, Sum,
 };
 use ottla_base::ids::Timestamp;
 use prost::Message as _;
+pub use relabel::relabel;
 
 use crate::resources::MetricsOrigin;
 

@@ -68,6 +68,8 @@ pub(super) struct ResourceMetrics {
     pub(super) of_process: Registry,
     pub(super) pushes: Counter,
     pub(super) pushes_failed: Counter,
+    pub(super) client_pushes: Counter,
+    pub(super) client_pushes_failed: Counter,
 }
 
 impl ResourceMetrics {
@@ -90,6 +92,11 @@ impl ResourceMetrics {
             "Failed pushes to admin.otlp",
             pushes_failed.clone(),
         );
+        let mut counter = |name: &str, help: &str| {
+            let counter = Counter::default();
+            registry.register(name, help, counter.clone());
+            counter
+        };
         Self {
             origin: None,
             disk,
@@ -97,6 +104,14 @@ impl ResourceMetrics {
             of_process,
             pushes,
             pushes_failed,
+            client_pushes: counter(
+                "otlp_client_pushes",
+                "Pushes of clients' metrics to admin.otlp, successful or not",
+            ),
+            client_pushes_failed: counter(
+                "otlp_client_pushes_failed",
+                "Failed pushes of clients' metrics to admin.otlp",
+            ),
         }
     }
 

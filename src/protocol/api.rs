@@ -154,6 +154,14 @@ apis! {
     SaslAuthenticate = 36: 0..=2, advertised Some(0..=2), flexible 2, max SMALL_REQUEST_MAX_BYTES;
     /// Adds partitions to topics.
     CreatePartitions = 37: 0..=3, advertised Some(0..=3), flexible 2, max LIST_REQUEST_MAX_BYTES;
+    /// Creates a delegation token (KIP-48).
+    CreateDelegationToken = 38: 1..=3, advertised Some(1..=3), flexible 2, max SMALL_REQUEST_MAX_BYTES;
+    /// Extends the life of a delegation token.
+    RenewDelegationToken = 39: 1..=2, advertised Some(1..=2), flexible 2, max SMALL_REQUEST_MAX_BYTES;
+    /// Ends the life of a delegation token.
+    ExpireDelegationToken = 40: 1..=2, advertised Some(1..=2), flexible 2, max SMALL_REQUEST_MAX_BYTES;
+    /// Lists delegation tokens.
+    DescribeDelegationToken = 41: 1..=3, advertised Some(1..=3), flexible 2, max SMALL_REQUEST_MAX_BYTES;
     /// Deletes empty groups.
     DeleteGroups = 42: 0..=3, advertised Some(0..=3), flexible 2, max LIST_REQUEST_MAX_BYTES;
     /// Triggers preferred leader election (KIP-460).
@@ -192,6 +200,10 @@ apis! {
     ConsumerGroupHeartbeat = 68: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Describes consumer groups and their members (KIP-848).
     ConsumerGroupDescribe = 69: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Returns the metrics that a client should push (KIP-714).
+    GetTelemetrySubscriptions = 71: 0..=0, advertised Some(0..=0), flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Carries a client's metrics.
+    PushTelemetry = 72: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Lists the resources that have configs (KIP-1142).
     ListConfigResources = 74: 0..=1, advertised Some(0..=1), flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Describes topics and partitions, with pagination (KIP-966).
@@ -204,12 +216,18 @@ apis! {
     ShareFetch = 78: 1..=2, advertised Some(1..=2), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Acknowledges acquired records.
     ShareAcknowledge = 79: 1..=2, advertised Some(1..=2), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Keeps the session of a streams group member alive and returns its tasks (KIP-1071).
+    StreamsGroupHeartbeat = 88: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Describes streams groups and their members.
+    StreamsGroupDescribe = 89: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Returns the start offsets and the lag of share groups.
     DescribeShareGroupOffsets = 90: 0..=1, advertised Some(0..=1), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Resets the start offsets of an empty share group.
     AlterShareGroupOffsets = 91: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Deletes an empty share group's state for some topics.
     DeleteShareGroupOffsets = 92: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
+    /// Carries the processors of a streams group's topology (KIP-1331).
+    StreamsGroupTopologyDescriptionUpdate = 93: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Returns a broker's recent throughput and slow requests.
     OttlaDescribeBroker = 20000: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Returns the recent lag of a group.

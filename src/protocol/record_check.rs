@@ -62,6 +62,19 @@ pub fn check_records(
     max_bytes: usize,
     mut each: impl FnMut(Framing),
 ) -> Result<usize, BatchError> {
+    check_sized_records(header, batch, max_bytes, |framing, _| each(framing))
+}
+
+/// Like [`check_records`], but also passes each record's uncompressed size to `each`.
+///
+/// # Errors
+/// Returns the error of the first check that fails.
+pub fn check_sized_records(
+    header: &BatchHeader,
+    batch: &[u8],
+    max_bytes: usize,
+    mut each: impl FnMut(Framing, usize),
+) -> Result<usize, BatchError> {
     let mut walked = RecordValidator {
         next: 0,
         count: header.record_count,
@@ -118,7 +131,8 @@ pub fn check_records(
             if let Some(ended) = long.ended {
                 ended.map_err(failed)?;
             }
-            each(walked?);
+            let (framing, size) = walked?;
+            each(framing, size);
             window.copy_within(at..end, 0);
             filled = end - at;
         }
@@ -152,7 +166,7 @@ impl RecordValidator {
         &mut self,
         mut records: &'a [u8],
         is_all: bool,
-        each: &mut impl FnMut(Framing),
+        each: &mut impl FnMut(Framing, usize),
     ) -> Result<&'a [u8], BatchError> {
         while self.next < self.count {
             let wrong = |error| BatchError::Record {
@@ -163,7 +177,7 @@ impl RecordValidator {
                 Err(RecordError::CutShort) if !is_all => break,
                 split => split.map_err(wrong)?,
             };
-            each(check_framing(record).map_err(wrong)?);
+            each(check_framing(record).map_err(wrong)?, record.len());
             records = rest;
             self.next += 1;
         }
@@ -174,7 +188,7 @@ impl RecordValidator {
     fn check_large_record<R: Read>(
         &mut self,
         record: &mut StreamedRecord<'_, R>,
-    ) -> Result<Framing, BatchError> {
+    ) -> Result<(Framing, usize), BatchError> {
         let wrong = |error| BatchError::Record {
             index: self.next,
             error,
@@ -182,13 +196,14 @@ impl RecordValidator {
         let mut front = &record.window[..record.filled];
         record.left = get_length(&mut front).map_err(wrong)?;
         record.at = record.filled - front.len();
+        let size = record.left;
         let framing = check_framing(&mut *record).map_err(wrong)?;
         // The batch may have ended in the middle of a skipped field.
         if record.ended.is_some() {
             return Err(wrong(RecordError::CutShort));
         }
         self.next += 1;
-        Ok(framing)
+        Ok((framing, size))
     }
 }
 

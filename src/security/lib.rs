@@ -5,7 +5,9 @@
 //!   [`peers`] (inter-broker TLS), `identity` (this process's chain and key), `trust` (peer
 //!   verification), `pem`, `x509`, `subject` (principal names), `tls_error`, [`authority`] (issues
 //!   certificates).
-//! - SASL: [`sasl`] (the exchange), [`scram`], `passwords`, `token` and `jwks` (OAUTHBEARER).
+//! - SASL: [`sasl`] (the exchange), [`scram`], `passwords`, `token` and `jwks` (OAUTHBEARER),
+//!   `kerberos` (GSSAPI), [`delegation`] (delegation tokens).
+//! - [`proxy`]: the client's address behind a load balancer.
 //! - Shared: [`audit`] (the audit log queue), [`buckets`] (rate limiting), `reloaded` (values
 //!   reloaded when their files change).
 //! - Outgoing requests: `http`, used by `jwks` and by the metrics `collector`.
@@ -14,13 +16,18 @@ pub mod audit;
 pub mod authority;
 pub mod buckets;
 mod certificates;
+pub mod delegation;
 mod deprecated;
+#[doc(hidden)]
+pub mod fuzzing;
 mod identity;
 mod jwks;
+mod kerberos;
 mod passwords;
 pub mod peers;
 mod pem;
 mod principal;
+pub mod proxy;
 pub mod sasl;
 pub mod scram;
 mod state;

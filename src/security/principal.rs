@@ -9,6 +9,7 @@ pub struct Principal {
     name: String,
     /// Whether the principal is a super user, which bypasses all ACL checks.
     pub is_super: bool,
+    pub(super) token_id: Option<String>,
 }
 
 impl Principal {
@@ -17,6 +18,7 @@ impl Principal {
         Self {
             is_super: super_users.contains(&name),
             name,
+            token_id: None,
         }
     }
 
@@ -30,6 +32,20 @@ impl Principal {
     #[must_use]
     pub fn user(&self) -> &str {
         &self.name["User:".len()..]
+    }
+
+    /// Returns the id of the delegation token with which the client has authenticated, if any.
+    #[must_use]
+    pub fn token_id(&self) -> Option<&str> {
+        self.token_id.as_deref()
+    }
+
+    /// Returns whether both are the same user with the same rights, if perhaps with other tokens.
+    #[must_use]
+    pub fn has_rights_of(&self, other: &Self) -> bool {
+        self.name() == other.name()
+            && self.is_super == other.is_super
+            && self.token_id.is_some() == other.token_id.is_some()
     }
 
     /// Returns whether the client is unauthenticated.

@@ -5,13 +5,14 @@ use std::net::IpAddr;
 
 use ottla_base::ids::Timestamp;
 use ottla_config::Mechanism;
-use ottla_state::access::{NAME_BYTES_MAX, ScramHash};
+use ottla_state::access::{Credential, NAME_BYTES_MAX, ScramHash};
+use ottla_state::clients::DelegationToken;
 
 use crate::passwords::CredentialLookup;
 use crate::principal::Principal;
-use crate::scram;
 use crate::scram::{ChallengeState, ClientFirst};
 use crate::state::Security;
+use crate::{kerberos, scram};
 
 /// The maximum size of a PLAIN or SCRAM message.
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
@@ -28,9 +29,34 @@ pub struct Exchange {
 
 enum State {
     First,
-    Proof(String, ChallengeState),
+    Proof(Account, ChallengeState),
+    Kerberos(kerberos::Exchange),
     /// The broker has sent the invalid-token error and is waiting for the client's acknowledgment.
     Refused(AuthenticationFailure),
+}
+
+/// The name with which a SCRAM client authenticates.
+enum Account {
+    User(String),
+    Token(String),
+}
+
+/// A function that looks up a delegation token by its id in the controller state.
+pub type TokenLookup<'a> = &'a (dyn Fn(&str) -> Option<DelegationToken> + Sync);
+
+/// The reason why an exchange has ended without a login.
+#[derive(Debug)]
+pub enum Rejection {
+    /// The client should get an error, which clients treat as fatal.
+    Final(AuthenticationFailure),
+    /// The connection should be closed without an error, so that the client tries again.
+    Temporary(AuthenticationFailure),
+}
+
+impl From<AuthenticationFailure> for Rejection {
+    fn from(failure: AuthenticationFailure) -> Self {
+        Self::Final(failure)
+    }
 }
 
 /// The broker state and client details that a SASL exchange needs.
@@ -47,12 +73,23 @@ pub struct ExchangeContext<'a> {
 }
 
 /// The result of processing one client message.
-pub enum ExchangeStep {
+pub enum ExchangeStep<M = String> {
     /// A challenge to send to the client, and the exchange that expects the client's response.
-    Challenge(String, Exchange),
+    Challenge(M, Exchange),
     /// Authentication succeeded. Holds the final message to send to the client, and the resulting
     /// login.
-    Done(String, Login),
+    Done(M, Login),
+}
+
+impl<M> ExchangeStep<M> {
+    pub(crate) fn map<N>(self, convert: impl FnOnce(M) -> N) -> ExchangeStep<N> {
+        match self {
+            Self::Challenge(message, exchange) => {
+                ExchangeStep::Challenge(convert(message), exchange)
+            }
+            Self::Done(message, login) => ExchangeStep::Done(convert(message), login),
+        }
+    }
 }
 
 /// The result of a successful authentication.
@@ -134,9 +171,25 @@ impl Exchange {
     ///
     /// # Errors
     /// Fails if authentication fails, which ends the exchange.
-    pub async fn step(
+    pub async fn advance(
         self,
         setting: ExchangeContext<'_>,
+        tokens: TokenLookup<'_>,
+        message: &[u8],
+    ) -> Result<ExchangeStep<Vec<u8>>, Rejection> {
+        match self.mechanism {
+            Mechanism::Gssapi => gssapi(setting, self.state, message),
+            _ => Ok(self
+                .advance_text(setting, tokens, message)
+                .await?
+                .map(String::into_bytes)),
+        }
+    }
+
+    async fn advance_text(
+        self,
+        setting: ExchangeContext<'_>,
+        tokens: TokenLookup<'_>,
         message: &[u8],
     ) -> Result<ExchangeStep, AuthenticationFailure> {
         let Self { mechanism, state } = self;
@@ -152,15 +205,16 @@ impl Exchange {
         let next =
             |(challenge, state)| ExchangeStep::Challenge(challenge, Self { mechanism, state });
         match (state, mechanism) {
-            (State::Proof(user, challenged), _) => {
-                scram_proof(setting, &user, &challenged, message).await
+            (State::Proof(account, challenged), _) => {
+                scram_proof(setting, tokens, &account, &challenged, message).await
             }
+            (_, Mechanism::Gssapi) => unreachable!("its messages are not text"),
             (_, Mechanism::Plain) => plain(setting, message).await,
             (_, Mechanism::ScramSha256) => {
-                scram_first(setting, ScramHash::Sha256, message).map(next)
+                scram_first(setting, tokens, ScramHash::Sha256, message).map(next)
             }
             (_, Mechanism::ScramSha512) => {
-                scram_first(setting, ScramHash::Sha512, message).map(next)
+                scram_first(setting, tokens, ScramHash::Sha512, message).map(next)
             }
             (_, Mechanism::OauthBearer) => {
                 let (acts_as, token) = parse_bearer_message(message)
@@ -173,6 +227,51 @@ impl Exchange {
                     )),
                 })
             }
+        }
+    }
+}
+
+fn gssapi(
+    setting: ExchangeContext<'_>,
+    state: State,
+    message: &[u8],
+) -> Result<ExchangeStep<Vec<u8>>, Rejection> {
+    let acceptor = setting.security.kerberos.as_ref();
+    let acceptor =
+        acceptor.ok_or_else(|| AuthenticationFailure::new("kerberos.keytab is not set"))?;
+    let (user, step) = match state {
+        State::Kerberos(exchange) => (Some(exchange.user().to_owned()), exchange.step(message)),
+        _ => (
+            None,
+            kerberos::Exchange::start(acceptor, message, setting.now),
+        ),
+    };
+    let failure = |why: &str| AuthenticationFailure {
+        user,
+        ..AuthenticationFailure::new(why)
+    };
+    match step {
+        Ok(kerberos::Step::Challenge(challenge, exchange)) => {
+            let (mechanism, state) = (Mechanism::Gssapi, State::Kerberos(exchange));
+            Ok(ExchangeStep::Challenge(
+                challenge,
+                Exchange { mechanism, state },
+            ))
+        }
+        Ok(kerberos::Step::Done(user)) => {
+            let principal = setting.security.principal(&user);
+            Ok(ExchangeStep::Done(
+                Vec::new(),
+                Login {
+                    principal,
+                    ends: None,
+                },
+            ))
+        }
+        Err(kerberos::Refusal::Temporary(why)) => Err(Rejection::Temporary(failure(why))),
+        Err(kerberos::Refusal::Invalid(why)) => {
+            let told = format!("Kerberos authentication failed: {why}");
+            Err(failure(&why).with_client_message(&told).into())
         }
     }
 }
@@ -237,20 +336,48 @@ async fn plain(
     ))
 }
 
+impl Account {
+    fn name(&self) -> &str {
+        let (Self::User(name) | Self::Token(name)) = self;
+        name
+    }
+
+    fn credential(
+        &self,
+        setting: ExchangeContext<'_>,
+        tokens: TokenLookup<'_>,
+        hash: ScramHash,
+    ) -> Option<Credential> {
+        match self {
+            Self::User(user) => setting
+                .security
+                .passwords
+                .credential(setting.stored, user, hash),
+            Self::Token(id) => tokens(id)?.credential(hash),
+        }
+    }
+}
+
 fn scram_first(
     setting: ExchangeContext<'_>,
+    tokens: TokenLookup<'_>,
     hash: ScramHash,
     message: &str,
 ) -> Result<(String, State), AuthenticationFailure> {
     let first = ClientFirst::parse(message)
         .ok_or_else(|| AuthenticationFailure::new("a malformed first SCRAM message"))?;
-    let known = setting
-        .security
-        .passwords
-        .credential(setting.stored, &first.user, hash);
-    let known = known.ok_or_else(|| {
-        AuthenticationFailure::of(&first.user, "there is no such user with this mechanism")
-    })?;
+    let (account, unknown) = match first.is_token {
+        true => (
+            Account::Token(first.user.clone()),
+            "there is no such delegation token",
+        ),
+        false => (
+            Account::User(first.user.clone()),
+            "there is no such user with this mechanism",
+        ),
+    };
+    let known = account.credential(setting, tokens, hash);
+    let known = known.ok_or_else(|| AuthenticationFailure::of(&first.user, unknown))?;
     if first
         .acts_as
         .as_ref()
@@ -263,36 +390,65 @@ fn scram_first(
         .with_client_message(AUTHORIZATION_ID_MISMATCH));
     }
     let (challenge, challenged) = first.challenge(hash, &known, &scram::nonce());
-    Ok((challenge, State::Proof(first.user, challenged)))
+    Ok((challenge, State::Proof(account, challenged)))
 }
 
 async fn scram_proof(
     setting: ExchangeContext<'_>,
-    user: &str,
+    tokens: TokenLookup<'_>,
+    account: &Account,
     challenged: &ChallengeState,
     message: &str,
 ) -> Result<ExchangeStep, AuthenticationFailure> {
-    let passwords = &setting.security.passwords;
+    let (passwords, name) = (&setting.security.passwords, account.name());
     // Look up the credential again, because the user may have been deleted since the challenge was
     // sent.
     let verify = || {
         challenged.verify(
-            &passwords.credential(setting.stored, user, challenged.hash)?,
+            &account.credential(setting, tokens, challenged.hash)?,
             message,
         )
     };
-    match passwords.verify_proof(setting.address, user, verify).await {
-        Some(own_proof) => Ok(ExchangeStep::Done(own_proof, password_login(setting, user))),
-        None => Err(AuthenticationFailure::of(
-            user,
+    let Some(own_proof) = passwords.verify_proof(setting.address, name, verify).await else {
+        return Err(AuthenticationFailure::of(
+            name,
             "the password is wrong, or the proof is not for this exchange",
-        )),
-    }
+        ));
+    };
+    let login = match account {
+        Account::User(user) => password_login(setting, user),
+        // The client has proved that it holds the token, so it may learn what is wrong with it.
+        Account::Token(id) => token_login(setting, tokens(id)).map_err(|why| {
+            AuthenticationFailure::of(id, why)
+                .with_client_message(&format!("Authentication failed: {why}"))
+        })?,
+    };
+    Ok(ExchangeStep::Done(own_proof, login))
+}
+
+fn token_login(
+    setting: ExchangeContext<'_>,
+    token: Option<DelegationToken>,
+) -> Result<Login, &'static str> {
+    let security = setting.security;
+    let issuer = security.tokens.as_ref();
+    let issuer = issuer.ok_or("this broker has no delegation_tokens.secret")?;
+    let token = token.ok_or("the delegation token was deleted")?;
+    issuer.check(&token, setting.now)?;
+
+    let mut principal = security.principal(&token.owner);
+    // A Kerberos principal or a certificate may have the name of the configured admin too.
+    principal.is_super |= token.is_of_admin && security.has_password_of(&token.owner);
+    principal.token_id = Some(token.id);
+    Ok(Login {
+        principal,
+        ends: Some(Timestamp(token.expires)),
+    })
 }
 
 /// Parses an OAUTHBEARER message into its optional authorization id and its token (RFC 7628,
 /// section 3.1).
-fn parse_bearer_message(message: &str) -> Option<(Option<String>, &str)> {
+pub(super) fn parse_bearer_message(message: &str) -> Option<(Option<String>, &str)> {
     let (acts_as, pairs) = scram::split_header(message)?;
     let mut pairs = pairs
         .strip_prefix('\x01')?

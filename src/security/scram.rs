@@ -108,6 +108,8 @@ fn unescape(name: &str) -> Option<String> {
 pub(super) struct ClientFirst<'a> {
     pub(super) user: String,
     pub(super) acts_as: Option<String>,
+    /// Whether `user` is the id of a delegation token.
+    pub(super) is_token: bool,
     header: &'a str,
     bare: &'a str,
     nonce: &'a str,
@@ -121,11 +123,11 @@ impl<'a> ClientFirst<'a> {
         let is_nonce =
             |nonce: &&str| !nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic());
         let nonce = parts.next()?.strip_prefix("r=").filter(is_nonce)?;
-        // Reject delegation token authentication, in which the user name is a token id.
         let is_token = parts.any(|extension| extension == "tokenauth=true");
-        (!is_token).then(|| Self {
+        Some(Self {
             user,
             acts_as,
+            is_token,
             header: &message[..message.len() - bare.len()],
             bare,
             nonce,

@@ -18,7 +18,9 @@ use subtle::ConstantTimeEq as _;
 use crate::audit::Audit;
 use crate::buckets::Buckets;
 use crate::certificates::PortCertificates;
+use crate::delegation::TokenIssuer;
 use crate::jwks::Issuer;
+use crate::kerberos::Acceptor;
 use crate::passwords::Passwords;
 use crate::peers::{AcceptedPeers, SecureNetwork};
 use crate::principal::{ANONYMOUS, Principal};
@@ -37,6 +39,9 @@ pub struct Security {
     rules: PrincipalRules,
     pub(super) passwords: Passwords,
     pub(super) issuer: Option<Issuer>,
+    pub(super) kerberos: Option<Acceptor>,
+    /// The issuer of delegation tokens, if they are enabled.
+    pub tokens: Option<TokenIssuer>,
     admin_token: Option<Reloaded<String>>,
     clock: Arc<dyn Clock>,
     /// The network for inter-broker connections.
@@ -93,8 +98,6 @@ impl Security {
         };
 
         let issuer = Issuer::open(&config.oauth)?;
-        let mut mechanisms = config.security.mechanisms.clone();
-        mechanisms.retain(|mechanism| *mechanism != Mechanism::OauthBearer || issuer.is_some());
         let token = config
             .admin
             .token
@@ -117,10 +120,12 @@ impl Security {
             rules: config.tls.principal_rules.clone(),
             passwords: Passwords::open(config.security.admin_password.as_ref())?,
             issuer,
+            kerberos: Acceptor::open(&config.kerberos, clock.now())?,
+            tokens: TokenIssuer::open(&config.delegation_tokens)?,
             admin_token: token.transpose()?,
             clock: Arc::clone(clock),
             super_users: config.security.super_users.clone(),
-            mechanisms,
+            mechanisms: config.offered_mechanisms(),
             session_max: Some(Duration::from_secs(config.security.session_seconds.into()))
                 .filter(|it| !it.is_zero()),
             is_configured: knows_users || config.security.has_super_user(),
@@ -235,6 +240,8 @@ impl Security {
     pub async fn keep_current(self: Arc<Self>) {
         let has_secrets = self.passwords.admin.is_some()
             || self.admin_token.is_some()
+            || self.kerberos.is_some()
+            || self.tokens.is_some()
             || self.collector.as_deref().is_some_and(Collector::has_secret);
         if self.certificates.all().next().is_none() && self.issuer.is_none() && !has_secrets {
             return;
@@ -270,6 +277,8 @@ impl Security {
             self.passwords.admin.as_ref().map(Reloaded::reload),
             self.admin_token.as_ref().map(Reloaded::reload),
             self.issuer.as_ref().map(Issuer::reload),
+            self.kerberos.as_ref().map(Acceptor::reload),
+            self.tokens.as_ref().map(TokenIssuer::reload),
             self.collector.as_deref().map(Collector::reload),
         ];
         let certificates = self.certificates.all().map(|it| Some(it.reload()));

@@ -1,28 +1,32 @@
-//! Admits a new connection: applies the connection rate quota of its IP address, then runs the TLS
-//! handshake and SASL authentication.
+//! Admits a new connection: reads its PROXY header, applies the limits of its IP address, then runs
+//! the TLS handshake and SASL authentication.
 //!
 //! A client must authenticate within [`AUTHENTICATION_TIMEOUT`]. Until then it may only send small
 //! frames, which do not count against the request memory budget.
 
+use std::hash::Hash;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_config::Protocol;
+use ottla_config::{Mechanism, Protocol};
 use ottla_net::Connection;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::frame::{FrameError, SIZE_BYTES, decode_request};
 use ottla_protocol::header::{HeaderError, RequestHeader};
 use ottla_security::audit::Event;
+use ottla_security::proxy;
 use ottla_state::access::Quota;
+use ottla_state::broker_config::CONNECTION_RATE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::authentication::{AUTHENTICATION_TIMEOUT, SaslState};
 use crate::call::{Call, reply};
+use crate::connection_counts::CountedConnection;
 use crate::context::Context;
 use crate::handlers::api_versions;
 use crate::listener::OpenListener;
@@ -36,6 +40,8 @@ const FRAME_BYTES_MAX: usize = 96 << 10;
 const REQUESTS_MAX: usize = 16;
 /// The maximum time that the connection rate quota delays a connection. Kafka uses the same value.
 const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
+/// A proxy sends its header as soon as it has connected.
+const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for a rejected client to close the connection first. kafka-python discards a
 /// response if it reads the response and EOF together.
 const REJECTION_LINGER: Duration = Duration::from_millis(100);
@@ -53,9 +59,15 @@ pub(super) struct AdmittedConnection {
 struct UnauthenticatedGuard<'a>(&'a OpenListener);
 
 impl<'a> UnauthenticatedGuard<'a> {
-    fn count(listener: &'a OpenListener, connections_max: usize) -> Option<Self> {
+    fn count(context: &Context, listener: &'a OpenListener) -> Result<Self, ConnectionError> {
         let counted = Self(listener);
-        (listener.strangers.fetch_add(1, Relaxed) < connections_max.div_ceil(2)).then_some(counted)
+        match listener.strangers.fetch_add(1, Relaxed) < context.connections_max().div_ceil(2) {
+            true => Ok(counted),
+            false => Err(over_limit(
+                context,
+                "too many unauthenticated connections on this listener",
+            )),
+        }
     }
 }
 
@@ -65,15 +77,66 @@ impl Drop for UnauthenticatedGuard<'_> {
     }
 }
 
-/// Throttles and authenticates a new connection. Returns `None` if the client disconnected or was
-/// sent an authentication error.
-pub(super) async fn admit(
+fn over_limit(context: &Context, why: &str) -> ConnectionError {
+    context.metrics.connections_refused.inc();
+    ConnectionError::Refused(why.to_owned())
+}
+
+/// Limits and authenticates a new connection, and sets `peer` to the client behind a proxy. Returns
+/// `None` if the client disconnected or was sent an authentication error.
+pub(super) async fn admit<'a>(
+    context: &'a Arc<Context>,
+    listener: Arc<OpenListener>,
+    mut connection: Connection,
+    peer: &mut SocketAddr,
+) -> Result<Option<(AdmittedConnection, CountedConnection<'a>)>, ConnectionError> {
+    if listener.is_proxy(peer.ip()) {
+        let client = Box::pin(read_proxy_header(context, &listener, &mut connection)).await?;
+        *peer = client.unwrap_or(*peer);
+        connection.peer = *peer;
+    }
+
+    let address = peer.ip().to_canonical();
+    let limit = context.dynamic(|it| it.connections_from(address));
+    let counted = context.connections.add(address, limit).ok_or_else(|| {
+        over_limit(
+            context,
+            "the client's IP address has reached max.connections.per.ip, or its override",
+        )
+    })?;
+    throttle_connection(context, address).await?;
+    let admitted = identify(context, listener, connection).await?;
+    Ok(admitted.map(|it| (it, counted)))
+}
+
+async fn read_proxy_header(
+    context: &Context,
+    listener: &OpenListener,
+    connection: &mut Connection,
+) -> Result<Option<SocketAddr>, ConnectionError> {
+    let _unauthenticated = UnauthenticatedGuard::count(context, listener)?;
+    match timeout(
+        PROXY_HEADER_TIMEOUT,
+        proxy::read_header(&mut connection.reader),
+    )
+    .await
+    {
+        Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+            Err(ConnectionError::Refused(error.to_string()))
+        }
+        Ok(client) => Ok(client?),
+        Err(_) => Err(ConnectionError::Refused(format!(
+            "a proxy sent no PROXY header within {} s",
+            PROXY_HEADER_TIMEOUT.as_secs()
+        ))),
+    }
+}
+
+async fn identify(
     context: &Arc<Context>,
     listener: Arc<OpenListener>,
     connection: Connection,
 ) -> Result<Option<AdmittedConnection>, ConnectionError> {
-    throttle_connection(context, connection.peer.ip().to_canonical()).await?;
-
     let session = Session::new(listener, context.security.anonymous());
     let anonymous = AdmittedConnection {
         connection,
@@ -85,13 +148,7 @@ pub(super) async fn admit(
     }
 
     let listener = Arc::clone(&anonymous.session.listener);
-    let Some(_unauthenticated) = UnauthenticatedGuard::count(&listener, context.limits.connections)
-    else {
-        context.metrics.connections_refused.inc();
-        return Err(ConnectionError::Refused(
-            "too many unauthenticated connections on this listener".to_owned(),
-        ));
-    };
+    let _unauthenticated = UnauthenticatedGuard::count(context, &listener)?;
 
     // Box the future so that it does not enlarge the connection's task for the connection's whole
     // lifetime.
@@ -121,21 +178,46 @@ pub(super) async fn admit(
     }
 }
 
-/// Delays a connection to enforce the connection rate quota of its IP address. A connection that
-/// would wait too long is rejected and does not count against the quota.
+/// Enforces the connection rate quota of the client's IP address, and then the broker's rate.
 async fn throttle_connection(context: &Context, address: IpAddr) -> Result<(), ConnectionError> {
-    let Some(rate) = context
-        .controller
-        .read(|it| it.access().quotas.of_address(address))
-    else {
-        return Ok(());
-    };
+    let (of_address, of_broker) = context.controller.read(|it| {
+        let of_broker = it.dynamic_configs(context.broker).number(CONNECTION_RATE);
+        (it.access().quotas.of_address(address), of_broker)
+    });
+    let mut delay = Duration::ZERO;
+    if let Some(rate) = of_address {
+        delay = connection_delay(context, (Quota::Connections, address), rate.get()).ok_or_else(
+            || {
+                over_limit(
+                    context,
+                    &format!(
+                        "the client's IP address exceeds its {} quota",
+                        Quota::Connections
+                    ),
+                )
+            },
+        )?;
+    }
+    if let Some(rate) = of_broker {
+        let refused = || {
+            over_limit(
+                context,
+                &format!("new connections exceed {CONNECTION_RATE}"),
+            )
+        };
+        delay = delay.max(connection_delay(context, CONNECTION_RATE, rate).ok_or_else(refused)?);
+    }
+    if !delay.is_zero() {
+        sleep(delay).await;
+    }
+    Ok(())
+}
+
+/// Returns how long a connection must wait for a rate. One that would wait too long gets `None`,
+/// and does not count against the rate.
+fn connection_delay(context: &Context, key: impl Hash, rate: f64) -> Option<Duration> {
     let (buckets, now) = (&context.security.quotas, Instant::now());
-    let bucket = buckets.of(
-        (Quota::Connections, address),
-        rate.get(),
-        CONNECTION_DELAY_MAX,
-    );
+    let bucket = buckets.of(key, rate, CONNECTION_DELAY_MAX);
     let is_refused = buckets.debt(bucket, now) >= CONNECTION_DELAY_MAX;
     let delay = if is_refused {
         CONNECTION_DELAY_MAX
@@ -147,18 +229,7 @@ async fn throttle_connection(context: &Context, address: IpAddr) -> Result<(), C
         .metrics
         .throttled
         .inc_by(delay.as_secs_f64());
-
-    if is_refused {
-        context.metrics.connections_refused.inc();
-        return Err(ConnectionError::Refused(format!(
-            "the client's IP address exceeds its {} quota",
-            Quota::Connections
-        )));
-    }
-    if !delay.is_zero() {
-        sleep(delay).await;
-    }
-    Ok(())
+    (!is_refused).then_some(delay)
 }
 
 async fn authenticate(
@@ -222,7 +293,7 @@ async fn authenticate(
             }
             if let Some(principal) = client.sign_in.principal.clone() {
                 return Ok(Some(AdmittedConnection {
-                    session: Session::new(listener, principal),
+                    session: client.session.authenticated_as(principal),
                     ..client
                 }));
             }
@@ -276,7 +347,12 @@ async fn handle_unauthenticated_request(
         && call.version() == 0
         && sign_in.is_in_progress()
     {
-        let response = sign_in.step(&call, &read_frame(connection).await?).await;
+        let is_kerberos = sign_in.mechanism() == Some(Mechanism::Gssapi);
+        let response = sign_in.step(&call, &read_frame(connection).await?).await?;
+        // A Kerberos client is done once it has sent its last message, and expects no response.
+        if is_kerberos && !sign_in.is_in_progress() {
+            return Ok(!response.error_code.is_error());
+        }
         let size = u32::try_from(response.auth_bytes.len())
             .expect("a SASL message is small")
             .to_be_bytes();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::Mechanism;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::frame::decode_request;
@@ -13,11 +14,14 @@ use ottla_protocol::messages::{
 use ottla_protocol::value::Text;
 use ottla_security::Principal;
 use ottla_security::audit::Event;
-use ottla_security::sasl::{AuthenticationFailure, Exchange, ExchangeContext, ExchangeStep, Login};
+use ottla_security::sasl::{
+    AuthenticationFailure, Exchange, ExchangeContext, ExchangeStep, Login, Rejection,
+};
 use ottla_state::access::ScramHash;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::call::Call;
+use crate::context::Context;
 use crate::reply::{ConnectionError, Reply};
 
 /// The maximum time that a connection may stay unauthenticated.
@@ -42,6 +46,26 @@ impl SaslState {
         self.exchange.is_some()
     }
 
+    /// Returns the mechanism of the exchange that is in progress.
+    pub(super) fn mechanism(&self) -> Option<Mechanism> {
+        self.exchange.as_ref().map(Exchange::mechanism)
+    }
+
+    /// Returns whether the client's delegation token has been revoked. In Kafka, its open
+    /// connections keep working.
+    pub(super) fn is_revoked(&self, context: &Context) -> bool {
+        let Some(id) = self.principal.as_ref().and_then(Principal::token_id) else {
+            return false;
+        };
+        let (issuer, now) = (context.security.tokens.as_ref(), context.clock.now());
+        context.controller.read(|it| {
+            let token = it.clients().tokens.get(id);
+            issuer
+                .zip(token)
+                .is_none_or(|(issuer, token)| issuer.check(token, now).is_err())
+        })
+    }
+
     /// Returns whether an authenticated client's request must go to [`SaslState::handle`], because
     /// the client is re-authenticating or its session has expired.
     pub(super) fn intercepts(&self, api: ApiKey) -> bool {
@@ -64,7 +88,7 @@ impl SaslState {
             }
             (ApiKey::SaslAuthenticate, true) => {
                 let request: SaslAuthenticateRequest = decode_request(body, call.version())?;
-                let response = self.step(call, &request.auth_bytes).await;
+                let response = self.step(call, &request.auth_bytes).await?;
                 if response.error_code.is_error() {
                     call.reply(&response).last()
                 } else {
@@ -132,8 +156,12 @@ impl SaslState {
 
     /// Processes the client's next message in the SASL exchange that [is in
     /// progress](Self::is_in_progress). If the response has an error, the caller closes the
-    /// connection.
-    pub(super) async fn step(&mut self, call: &Call, message: &[u8]) -> SaslAuthenticateResponse {
+    /// connection. A temporary failure gets no response, because clients do not retry after one.
+    pub(super) async fn step(
+        &mut self,
+        call: &Call,
+        message: &[u8],
+    ) -> Result<SaslAuthenticateResponse, ConnectionError> {
         let (exchange, began) = (
             self.exchange
                 .take()
@@ -153,37 +181,51 @@ impl SaslState {
             now: context.clock.now(),
         };
         let is_noted = exchange.refusal().is_some();
-        let step = timeout(AUTHENTICATION_TIMEOUT / 2, exchange.step(setting, message)).await;
+        let tokens = |id: &str| {
+            context
+                .controller
+                .read(|it| it.clients().tokens.get(id).cloned())
+        };
+        let step = timeout(
+            AUTHENTICATION_TIMEOUT / 2,
+            exchange.advance(setting, &tokens, message),
+        )
+        .await;
 
-        let said = |text: String| SaslAuthenticateResponse {
-            auth_bytes: text.into(),
+        let said = |message: Vec<u8>| SaslAuthenticateResponse {
+            auth_bytes: message.into(),
             error_message: Some("".into()),
             ..Default::default()
         };
         let failure = match step.unwrap_or_else(|_| {
-            Err(AuthenticationFailure::new(
-                "too many failed attempts from the client's address",
-            ))
+            Err(
+                AuthenticationFailure::new("too many failed attempts from the client's address")
+                    .into(),
+            )
         }) {
             Ok(ExchangeStep::Challenge(challenge, exchange)) => {
                 if let Some(failure) = exchange.refusal() {
                     record_failure(call, failure, mechanism);
                 }
                 self.exchange = Some(exchange);
-                return said(challenge);
+                return Ok(said(challenge));
             }
             Ok(ExchangeStep::Done(proof, login)) => {
                 match self.begin_session(call, login, mechanism) {
                     Ok(session_lifetime_ms) => {
-                        return SaslAuthenticateResponse {
+                        return Ok(SaslAuthenticateResponse {
                             session_lifetime_ms,
                             ..said(proof)
-                        };
+                        });
                     }
                     Err(failure) => failure,
                 }
             }
-            Err(failure) => failure,
+            Err(Rejection::Final(failure)) => failure,
+            Err(Rejection::Temporary(failure)) => {
+                record_failure(call, &failure, mechanism);
+                return Err(ConnectionError::Refused(failure.why));
+            }
         };
 
         if !is_noted {
@@ -205,11 +247,11 @@ impl SaslState {
             )
         };
         let error_message = Some(failure.told.unwrap_or_else(generic).into());
-        SaslAuthenticateResponse {
+        Ok(SaslAuthenticateResponse {
             error_code: ErrorCode::SASL_AUTHENTICATION_FAILED,
             error_message,
             ..Default::default()
-        }
+        })
     }
 
     /// Starts the authenticated session. Returns its lifetime in milliseconds, or 0 if it lasts as
@@ -224,7 +266,7 @@ impl SaslState {
         if let Some(before) = self
             .principal
             .as_ref()
-            .filter(|before| **before != principal)
+            .filter(|before| !before.has_rights_of(&principal))
         {
             let (old, new) = (before.user(), principal.user());
             let told = format!(
@@ -251,10 +293,13 @@ impl SaslState {
         self.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
         security.metrics.logins.inc();
         if let Some(audit) = &security.audit {
+            let token = principal
+                .token_id()
+                .map(|id| format!("{mechanism}: delegation token {id}"));
             audit.record(
                 Event {
                     principal: principal.name(),
-                    detail: mechanism,
+                    detail: token.as_deref().unwrap_or(mechanism),
                     ..call.event("login", true)
                 },
                 false,
@@ -288,9 +333,11 @@ fn record_failure(call: &Call, failure: &AuthenticationFailure, mechanism: &str)
             false,
         );
     }
+    // Later words may quote the client, which could then fill the limiter.
+    let cause = detail.split(' ').take(6).collect::<String>();
     if context
         .incompatible
-        .is_due(call.peer.ip(), detail.clone(), Instant::now())
+        .is_due(call.peer.ip(), cause, Instant::now())
     {
         let user = failure.user.as_deref().unwrap_or_default();
         tracing::warn!(peer = %call.peer, ?user, why = detail, "authentication failed (logged once per hour per client)");

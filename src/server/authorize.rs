@@ -183,7 +183,12 @@ impl Call {
         self.check(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    fn check(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ErrorCode> {
+    pub(super) fn check(
+        &self,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> Result<(), ErrorCode> {
         self.record_decision(self.may(operation, kind, name), operation, kind, name)
     }
 
@@ -224,7 +229,10 @@ impl Call {
             ResourceType::Topic => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
             ResourceType::Group => ErrorCode::GROUP_AUTHORIZATION_FAILED,
             ResourceType::TransactionalId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            _ => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+            ResourceType::DelegationToken | ResourceType::User => {
+                ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED
+            }
+            ResourceType::Cluster => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         })
     }
 

@@ -3,18 +3,34 @@
 
 use ottla_protocol::api::ApiKey as Api;
 use ottla_state::access::Operation::{
-    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
-    Read, Write,
+    Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
+    DescribeTokens, IdempotentWrite, Read, Write,
 };
-use ottla_state::access::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use ottla_state::access::ResourceType::{
+    Cluster, DelegationToken, Group, Topic, TransactionalId, User,
+};
 use ottla_state::access::{Operation, ResourceType};
 
-/// Returns every permission that the handler of `api` may check. Only the APIs that a client needs
-/// to authenticate have no checks.
+/// Returns every permission that the handler of `api` may check. An API has none if clients need it
+/// to authenticate or to push their own metrics, or if the request holds the token that it changes.
 #[must_use]
 pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
     match api {
-        Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate => &[],
+        Api::ApiVersions
+        | Api::SaslHandshake
+        | Api::SaslAuthenticate
+        | Api::GetTelemetrySubscriptions
+        | Api::PushTelemetry
+        | Api::RenewDelegationToken
+        | Api::ExpireDelegationToken => &[],
+        Api::CreateDelegationToken => &[(CreateTokens, User)],
+        Api::DescribeDelegationToken => &[(Describe, DelegationToken), (DescribeTokens, User)],
+        Api::StreamsGroupHeartbeat => &[
+            (Read, Group),
+            (Describe, Topic),
+            (Create, Topic),
+            (Create, Cluster),
+        ],
         Api::Produce => &[(Write, TransactionalId), (Write, Topic)],
         Api::Fetch => &[(Read, Topic), (ClusterAction, Cluster)],
         Api::ListOffsets | Api::DescribeTopicPartitions => &[(Describe, Topic)],
@@ -34,10 +50,15 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::OffsetFetch
         | Api::ConsumerGroupDescribe
         | Api::ShareGroupDescribe
+        | Api::StreamsGroupDescribe
         | Api::DescribeShareGroupOffsets
         | Api::OttlaDescribeQueues => &[(Describe, Group), (Describe, Topic)],
         Api::FindCoordinator => &[(Describe, Group), (Describe, TransactionalId)],
-        Api::JoinGroup | Api::Heartbeat | Api::LeaveGroup | Api::SyncGroup => &[(Read, Group)],
+        Api::JoinGroup
+        | Api::Heartbeat
+        | Api::LeaveGroup
+        | Api::SyncGroup
+        | Api::StreamsGroupTopologyDescriptionUpdate => &[(Read, Group)],
         Api::ConsumerGroupHeartbeat => &[(Read, Group), (Describe, Topic)],
         Api::DescribeGroups => &[(Describe, Group)],
         Api::ListGroups => &[(Describe, Group), (Describe, Cluster)],
@@ -146,7 +167,7 @@ pub(super) const fn operations(kind: ResourceType) -> &'static [Operation] {
             AlterConfigs,
             IdempotentWrite,
         ],
-        TransactionalId | ResourceType::DelegationToken | ResourceType::User => &[],
+        TransactionalId | DelegationToken | User => &[],
     }
 }
 
@@ -155,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_lists_the_acl_checks_and_only_sasl_and_api_versions_have_none() {
+    fn the_manual_lists_the_acl_checks_and_only_the_expected_apis_have_none() {
         let open: Vec<_> = Api::ALL
             .iter()
             .copied()
@@ -163,7 +184,15 @@ mod tests {
             .collect();
         assert_eq!(
             open,
-            [Api::SaslHandshake, Api::ApiVersions, Api::SaslAuthenticate]
+            [
+                Api::SaslHandshake,
+                Api::ApiVersions,
+                Api::SaslAuthenticate,
+                Api::RenewDelegationToken,
+                Api::ExpireDelegationToken,
+                Api::GetTelemetrySubscriptions,
+                Api::PushTelemetry
+            ]
         );
         let mut rows: Vec<(Vec<String>, String)> = Vec::new();
         for api in Api::ALL {

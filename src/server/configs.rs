@@ -6,6 +6,7 @@
 use ottla_config::Config;
 use ottla_protocol::extension::SUPER_USERS;
 use ottla_security::ADMIN;
+use ottla_state::broker_config::{self, CLEANER_RATE, UPLOAD_RATE};
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::topic_config::ConfigType;
 
@@ -87,6 +88,7 @@ const FILE_KEYS: &[(&str, &str)] = &[
         "groups.session_timeout_min_ms",
     ),
     ("listeners", "kafka.listen"),
+    (CLEANER_RATE, "compaction.bytes_per_second"),
     ("log.dirs", "broker.data_dir"),
     ("max.connections", "limits.connections"),
     (
@@ -100,6 +102,7 @@ const FILE_KEYS: &[(&str, &str)] = &[
         "groups.offsets_retention_minutes",
     ),
     ("producer.id.expiration.ms", "limits.producer_idle_seconds"),
+    (UPLOAD_RATE, "storage.upload_bytes_per_second"),
     ("socket.request.max.bytes", "limits.request_bytes"),
     ("super.users", "security.super_users"),
     ("transaction.max.timeout.ms", "transactions.timeout_max_ms"),
@@ -225,12 +228,6 @@ fn fixed_configs(config: &Config, host: &str, port: i32) -> Vec<BrokerConfig> {
             "This broker's id.",
         ),
         default_config(
-            "delete.topic.enable",
-            ConfigType::Boolean,
-            "true",
-            "Topics can be deleted.",
-        ),
-        default_config(
             "inter.broker.protocol.version",
             ConfigType::String,
             "4.4-IV0",
@@ -336,6 +333,18 @@ const FILE_CONFIGS: &[(&str, ConfigType, Value, &str)] = &[
         "The minimum session timeout that a group member may request.",
     ),
     (
+        CLEANER_RATE,
+        ConfigType::Double,
+        |c| rate_or_default(CLEANER_RATE, c.compaction.bytes_per_second),
+        "The maximum combined read and write rate of the cleaner.",
+    ),
+    (
+        UPLOAD_RATE,
+        ConfigType::Long,
+        |c| rate_or_default(UPLOAD_RATE, c.storage.upload_bytes_per_second),
+        "The maximum rate of uploads to the object store.",
+    ),
+    (
         "max.connections",
         ConfigType::Int,
         |c| c.limits.connections.to_string(),
@@ -385,6 +394,14 @@ const FILE_CONFIGS: &[(&str, ConfigType, Value, &str)] = &[
          transactional records.",
     ),
 ];
+
+/// In the configuration file, a rate of 0 means what Kafka's default means: no limit.
+fn rate_or_default(name: &str, rate: u64) -> String {
+    match broker_config::find(name) {
+        Some(definition) if rate == 0 => definition.default.to_owned(),
+        _ => rate.to_string(),
+    }
+}
 
 fn file_configs(config: &Config) -> Vec<BrokerConfig> {
     let default = Config::default();

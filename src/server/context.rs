@@ -18,6 +18,7 @@ use ottla_queue::Queues;
 use ottla_raft::Node;
 use ottla_replica::ReplicaSet;
 use ottla_security::Security;
+use ottla_state::broker_config::{CONNECTIONS, DynamicConfigs};
 use ottla_state::group_config::Bounds;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use ottla_state::topic_config::BrokerValues;
@@ -26,6 +27,7 @@ use rand::rngs::StdRng;
 
 use crate::cluster_health::ClusterHealth;
 use crate::configs::BrokerConfig;
+use crate::connection_counts::ConnectionCounts;
 use crate::formation::ClusterFormation;
 use crate::group_lags::GroupLags;
 use crate::handlers::fetch_session::FetchSessionCache;
@@ -34,6 +36,7 @@ use crate::log_limiter::LogLimiter;
 use crate::memory::RequestMemory;
 use crate::scan_cache::ScanCache;
 use crate::schemas::Schemas;
+use crate::telemetry::TelemetryQueue;
 use crate::throttle::Throttle;
 
 /// Limits on client connections and requests.
@@ -62,6 +65,8 @@ pub struct TopicDefaults {
     pub partitions: i32,
     /// The replication factor. `None` means 3, or the number of brokers if that is lower.
     pub replication_factor: Option<i16>,
+    /// Whether a topic that asks for two replicas gets three.
+    pub rounds_up_replication_factor: bool,
 }
 
 /// The broker's transaction settings.
@@ -167,6 +172,10 @@ pub struct Context {
     pub health: ScanCache<ClusterHealth>,
     /// The recent lag of the groups that this broker coordinates.
     pub group_lags: Arc<GroupLags>,
+    /// The number of connections from each address.
+    pub connections: ConnectionCounts,
+    /// The clients' metrics that wait for the OTLP collector.
+    pub telemetry: TelemetryQueue,
     /// The disk, for reads that have to wait for the device.
     pub disk: Arc<dyn Disk>,
     /// The wall clock.
@@ -193,6 +202,18 @@ impl Context {
     #[must_use]
     pub fn draw_start(&self) -> u32 {
         self.random.lock().random()
+    }
+
+    /// Returns the maximum number of connections, which a dynamic config can lower.
+    pub(crate) fn connections_max(&self) -> usize {
+        let dynamic = self.dynamic(|it| it.number(CONNECTIONS));
+        dynamic.unwrap_or(usize::MAX).min(self.limits.connections)
+    }
+
+    /// Reads this broker's dynamic configs.
+    pub(crate) fn dynamic<T>(&self, read: impl FnOnce(DynamicConfigs<'_>) -> T) -> T {
+        self.controller
+            .read(|it| read(it.dynamic_configs(self.broker)))
     }
 
     /// Returns this broker's defaults for topic configs.

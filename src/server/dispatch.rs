@@ -19,9 +19,20 @@ use crate::context::Context;
 use crate::handlers;
 use crate::handlers::share::{self, offsets};
 use crate::handlers::{
-    admin, alter_user_scram_credentials as alter_users, describe_activity,
-    describe_user_scram_credentials as describe_users, join_group, list_config_resources,
-    schema_registry, sync_group,
+    add_offsets_to_txn, add_partitions_to_txn, admin, alter_client_quotas, alter_configs,
+    alter_partition_reassignments, alter_replica_log_dirs,
+    alter_user_scram_credentials as alter_users, api_versions, balance, consumer_group_describe,
+    create_acls, create_partitions, create_topics, delegation_tokens as tokens, delete_acls,
+    delete_groups, delete_records, delete_topics, describe_acls, describe_activity,
+    describe_client_quotas, describe_cluster, describe_configs, describe_groups, describe_health,
+    describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
+    describe_transactions, describe_user_scram_credentials as describe_users, elect_leaders,
+    find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
+    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
+    list_transactions, metadata, offset_commit, offset_delete, offset_fetch,
+    offset_for_leader_epoch, sasl_authenticate, sasl_handshake, schema_registry, storage, streams,
+    sync_group, telemetry, txn_offset_commit, unregister_broker, update_features,
+    write_txn_markers,
 };
 use crate::memory::MemoryPermit;
 use crate::reply::{ConnectionError, ReplySlot};
@@ -84,6 +95,9 @@ pub(super) async fn dispatch(
             .await
             .map(ReplySlot::Ready);
     }
+    if sign_in.is_revoked(context) {
+        return Err(ConnectionError::SessionOver);
+    }
     if !matches!(call.header.api, ApiKey::Produce | ApiKey::Fetch) {
         context
             .request_memory
@@ -102,109 +116,81 @@ async fn handle(
     match call.header.api {
         ApiKey::Produce => handlers::produce::handle(call, body, memory, &peer.samples).await,
         ApiKey::Fetch => handlers::fetch::handle(call, body, memory, peer.closed.clone()).await,
-        ApiKey::ListOffsets => run_handler(call, body, handlers::list_offsets::handle).await,
-        ApiKey::Metadata => run_handler(call, body, handlers::metadata::handle).await,
-        ApiKey::OffsetCommit => run_handler(call, body, handlers::offset_commit::handle).await,
-        ApiKey::OffsetFetch => run_handler(call, body, handlers::offset_fetch::handle).await,
-        ApiKey::FindCoordinator => {
-            run_handler(call, body, handlers::find_coordinator::handle).await
-        }
+        ApiKey::ListOffsets => run_handler(call, body, list_offsets::handle).await,
+        ApiKey::Metadata => run_handler(call, body, metadata::handle).await,
+        ApiKey::OffsetCommit => run_handler(call, body, offset_commit::handle).await,
+        ApiKey::OffsetFetch => run_handler(call, body, offset_fetch::handle).await,
+        ApiKey::FindCoordinator => run_handler(call, body, find_coordinator::handle).await,
         ApiKey::JoinGroup => {
             run_handler(call, body, async |call: &Call, it| {
                 join_group::handle(call, it, memory).await
             })
             .await
         }
-        ApiKey::Heartbeat => run_handler(call, body, handlers::heartbeat::handle).await,
-        ApiKey::LeaveGroup => run_handler(call, body, handlers::leave_group::handle).await,
+        ApiKey::Heartbeat => run_handler(call, body, heartbeat::handle).await,
+        ApiKey::LeaveGroup => run_handler(call, body, leave_group::handle).await,
         ApiKey::SyncGroup => {
             run_handler(call, body, async |call: &Call, it| {
                 sync_group::handle(call, it, memory).await
             })
             .await
         }
-        ApiKey::DescribeGroups => run_handler(call, body, handlers::describe_groups::handle).await,
-        ApiKey::ListGroups => run_handler(call, body, handlers::list_groups::handle).await,
-        ApiKey::SaslHandshake => run_handler(call, body, handlers::sasl_handshake::handle).await,
-        ApiKey::ApiVersions => run_handler(call, body, handlers::api_versions::handle).await,
-        ApiKey::CreateTopics => run_handler(call, body, handlers::create_topics::handle).await,
-        ApiKey::DeleteTopics => run_handler(call, body, handlers::delete_topics::handle).await,
-        ApiKey::DeleteRecords => run_handler(call, body, handlers::delete_records::handle).await,
-        ApiKey::InitProducerId => run_handler(call, body, handlers::init_producer_id::handle).await,
+        ApiKey::DescribeGroups => run_handler(call, body, describe_groups::handle).await,
+        ApiKey::ListGroups => run_handler(call, body, list_groups::handle).await,
+        ApiKey::SaslHandshake => run_handler(call, body, sasl_handshake::handle).await,
+        ApiKey::ApiVersions => run_handler(call, body, api_versions::handle).await,
+        ApiKey::CreateTopics => run_handler(call, body, create_topics::handle).await,
+        ApiKey::DeleteTopics => run_handler(call, body, delete_topics::handle).await,
+        ApiKey::DeleteRecords => run_handler(call, body, delete_records::handle).await,
+        ApiKey::InitProducerId => run_handler(call, body, init_producer_id::handle).await,
         ApiKey::OffsetForLeaderEpoch => {
-            run_handler(call, body, handlers::offset_for_leader_epoch::handle).await
+            run_handler(call, body, offset_for_leader_epoch::handle).await
         }
         ApiKey::EndTxn => handlers::end_txn::handle(call, body).await,
-        ApiKey::AddPartitionsToTxn => {
-            run_handler(call, body, handlers::add_partitions_to_txn::handle).await
-        }
-        ApiKey::AddOffsetsToTxn => {
-            run_handler(call, body, handlers::add_offsets_to_txn::handle).await
-        }
-        ApiKey::WriteTxnMarkers => {
-            run_handler(call, body, handlers::write_txn_markers::handle).await
-        }
-        ApiKey::TxnOffsetCommit => {
-            run_handler(call, body, handlers::txn_offset_commit::handle).await
-        }
-        ApiKey::DescribeProducers => {
-            run_handler(call, body, handlers::describe_producers::handle).await
-        }
+        ApiKey::AddPartitionsToTxn => run_handler(call, body, add_partitions_to_txn::handle).await,
+        ApiKey::AddOffsetsToTxn => run_handler(call, body, add_offsets_to_txn::handle).await,
+        ApiKey::WriteTxnMarkers => run_handler(call, body, write_txn_markers::handle).await,
+        ApiKey::TxnOffsetCommit => run_handler(call, body, txn_offset_commit::handle).await,
+        ApiKey::DescribeProducers => run_handler(call, body, describe_producers::handle).await,
         ApiKey::DescribeTransactions => {
-            run_handler(call, body, handlers::describe_transactions::handle).await
+            run_handler(call, body, describe_transactions::handle).await
         }
-        ApiKey::ListTransactions => {
-            run_handler(call, body, handlers::list_transactions::handle).await
-        }
-        ApiKey::DescribeAcls => run_handler(call, body, handlers::describe_acls::handle).await,
-        ApiKey::CreateAcls => run_handler(call, body, handlers::create_acls::handle).await,
-        ApiKey::DeleteAcls => run_handler(call, body, handlers::delete_acls::handle).await,
-        ApiKey::DescribeConfigs => {
-            run_handler(call, body, handlers::describe_configs::handle).await
-        }
-        ApiKey::AlterConfigs => run_handler(call, body, handlers::alter_configs::handle).await,
+        ApiKey::ListTransactions => run_handler(call, body, list_transactions::handle).await,
+        ApiKey::DescribeAcls => run_handler(call, body, describe_acls::handle).await,
+        ApiKey::CreateAcls => run_handler(call, body, create_acls::handle).await,
+        ApiKey::DeleteAcls => run_handler(call, body, delete_acls::handle).await,
+        ApiKey::DescribeConfigs => run_handler(call, body, describe_configs::handle).await,
+        ApiKey::AlterConfigs => run_handler(call, body, alter_configs::handle).await,
         ApiKey::AlterReplicaLogDirs => {
-            run_handler(call, body, handlers::alter_replica_log_dirs::handle).await
+            run_handler(call, body, alter_replica_log_dirs::handle).await
         }
-        ApiKey::DescribeLogDirs => {
-            run_handler(call, body, handlers::describe_log_dirs::handle).await
-        }
-        ApiKey::SaslAuthenticate => {
-            run_handler(call, body, handlers::sasl_authenticate::handle).await
-        }
-        ApiKey::CreatePartitions => {
-            run_handler(call, body, handlers::create_partitions::handle).await
-        }
-        ApiKey::DeleteGroups => run_handler(call, body, handlers::delete_groups::handle).await,
-        ApiKey::OffsetDelete => run_handler(call, body, handlers::offset_delete::handle).await,
+        ApiKey::DescribeLogDirs => run_handler(call, body, describe_log_dirs::handle).await,
+        ApiKey::SaslAuthenticate => run_handler(call, body, sasl_authenticate::handle).await,
+        ApiKey::CreatePartitions => run_handler(call, body, create_partitions::handle).await,
+        ApiKey::DeleteGroups => run_handler(call, body, delete_groups::handle).await,
+        ApiKey::OffsetDelete => run_handler(call, body, offset_delete::handle).await,
         ApiKey::IncrementalAlterConfigs => {
-            run_handler(call, body, handlers::incremental_alter_configs::handle).await
+            run_handler(call, body, incremental_alter_configs::handle).await
         }
-        ApiKey::ElectLeaders => run_handler(call, body, handlers::elect_leaders::handle).await,
+        ApiKey::ElectLeaders => run_handler(call, body, elect_leaders::handle).await,
         ApiKey::AlterPartitionReassignments => {
-            run_handler(call, body, handlers::alter_partition_reassignments::handle).await
+            run_handler(call, body, alter_partition_reassignments::handle).await
         }
         ApiKey::ListPartitionReassignments => {
-            run_handler(call, body, handlers::list_partition_reassignments::handle).await
+            run_handler(call, body, list_partition_reassignments::handle).await
         }
-        ApiKey::UnregisterBroker => {
-            run_handler(call, body, handlers::unregister_broker::handle).await
-        }
-        ApiKey::UpdateFeatures => run_handler(call, body, handlers::update_features::handle).await,
-        ApiKey::DescribeCluster => {
-            run_handler(call, body, handlers::describe_cluster::handle).await
-        }
+        ApiKey::UnregisterBroker => run_handler(call, body, unregister_broker::handle).await,
+        ApiKey::UpdateFeatures => run_handler(call, body, update_features::handle).await,
+        ApiKey::DescribeCluster => run_handler(call, body, describe_cluster::handle).await,
         ApiKey::DescribeClientQuotas => {
-            run_handler(call, body, handlers::describe_client_quotas::handle).await
+            run_handler(call, body, describe_client_quotas::handle).await
         }
-        ApiKey::AlterClientQuotas => {
-            run_handler(call, body, handlers::alter_client_quotas::handle).await
-        }
+        ApiKey::AlterClientQuotas => run_handler(call, body, alter_client_quotas::handle).await,
         ApiKey::DescribeUserScramCredentials => {
             run_handler(call, body, describe_users::handle).await
         }
         ApiKey::AlterUserScramCredentials => run_handler(call, body, alter_users::handle).await,
-        ApiKey::DescribeQuorum => run_handler(call, body, handlers::describe_quorum::handle).await,
+        ApiKey::DescribeQuorum => run_handler(call, body, describe_quorum::handle).await,
         ApiKey::ConsumerGroupHeartbeat => {
             let handle = async |call: &Call, request| {
                 handlers::consumer_group_heartbeat::handle(call, request, memory).await
@@ -212,10 +198,10 @@ async fn handle(
             run_handler(call, body, handle).await
         }
         ApiKey::ConsumerGroupDescribe => {
-            run_handler(call, body, handlers::consumer_group_describe::handle).await
+            run_handler(call, body, consumer_group_describe::handle).await
         }
         ApiKey::DescribeTopicPartitions => {
-            run_handler(call, body, handlers::describe_topic_partitions::handle).await
+            run_handler(call, body, describe_topic_partitions::handle).await
         }
         ApiKey::ListConfigResources => run_handler(call, body, list_config_resources::handle).await,
         ApiKey::ShareGroupHeartbeat => run_handler(call, body, share::heartbeat::handle).await,
@@ -225,19 +211,33 @@ async fn handle(
         ApiKey::DescribeShareGroupOffsets => run_handler(call, body, offsets::describe).await,
         ApiKey::AlterShareGroupOffsets => run_handler(call, body, offsets::alter).await,
         ApiKey::DeleteShareGroupOffsets => run_handler(call, body, offsets::delete).await,
+        ApiKey::StreamsGroupHeartbeat => {
+            let handle = async |call: &Call, it| streams::heartbeat(call, it, memory).await;
+            run_handler(call, body, handle).await
+        }
+        ApiKey::StreamsGroupDescribe => run_handler(call, body, streams::describe).await,
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
+            run_handler(call, body, streams::update_description).await
+        }
+        ApiKey::CreateDelegationToken => run_handler(call, body, tokens::create).await,
+        ApiKey::RenewDelegationToken => run_handler(call, body, tokens::renew).await,
+        ApiKey::ExpireDelegationToken => run_handler(call, body, tokens::expire).await,
+        ApiKey::DescribeDelegationToken => run_handler(call, body, tokens::describe).await,
+        ApiKey::GetTelemetrySubscriptions => {
+            run_handler(call, body, telemetry::subscriptions).await
+        }
+        ApiKey::PushTelemetry => run_handler(call, body, telemetry::push).await,
         ApiKey::OttlaDescribeQueues => run_handler(call, body, share::queues::handle).await,
         ApiKey::OttlaAcknowledge => run_handler(call, body, share::acknowledge::for_session).await,
         ApiKey::OttlaSchemaRegistry => run_handler(call, body, schema_registry::handle).await,
-        ApiKey::OttlaStorage => run_handler(call, body, handlers::storage::handle).await,
-        ApiKey::OttlaBalance => run_handler(call, body, handlers::balance::handle).await,
+        ApiKey::OttlaStorage => run_handler(call, body, storage::handle).await,
+        ApiKey::OttlaBalance => run_handler(call, body, balance::handle).await,
         ApiKey::OttlaDescribeBroker => run_handler(call, body, admin::describe_broker).await,
         ApiKey::OttlaDescribeGroupLag => run_handler(call, body, admin::describe_group_lag).await,
         ApiKey::OttlaDescribeCompaction => {
             run_handler(call, body, admin::describe_compaction).await
         }
-        ApiKey::OttlaDescribeHealth => {
-            run_handler(call, body, handlers::describe_health::handle).await
-        }
+        ApiKey::OttlaDescribeHealth => run_handler(call, body, describe_health::handle).await,
         ApiKey::OttlaDescribeActivity => run_handler(call, body, describe_activity::handle).await,
         ApiKey::OttlaCompactTopic => run_handler(call, body, admin::compact_topic).await,
         ApiKey::OttlaDeclareBrokerLost => run_handler(call, body, admin::declare_broker_lost).await,

@@ -12,6 +12,7 @@ pub mod checks;
 pub mod cluster_health;
 pub mod configs;
 pub mod connection;
+pub mod connection_counts;
 mod context;
 mod deprecated;
 pub mod dispatch;
@@ -29,10 +30,12 @@ pub mod scan_cache;
 pub mod schemas;
 pub mod session;
 mod stop;
+pub mod telemetry;
 pub mod throttle;
 
 use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -85,10 +88,11 @@ pub fn serve_all(
                 Some(_) = connections.join_next(), if !connections.is_empty() => continue,
                 accepted = accept(&sockets, last + 1) => accepted,
             };
+            let limit = context.connections_max();
             match accepted {
-                Ok(connection) if connections.len() >= context.limits.connections => {
+                Ok(connection) if connections.len() >= limit => {
                     context.metrics.connections_refused.inc();
-                    let (peer, limit) = (connection.peer, context.limits.connections);
+                    let peer = connection.peer;
                     if context.incompatible.is_due(
                         peer.ip(),
                         "too many".to_owned(),
@@ -146,14 +150,15 @@ async fn admit_and_serve(
     context: &Arc<Context>,
     listener: Arc<OpenListener>,
     connection: Connection,
+    peer: &mut SocketAddr,
     stop: &ShutdownSignal,
 ) -> Result<(), ConnectionError> {
     let admitted = tokio::select! {
         biased;
-        admitted = admission::admit(context, listener, connection) => admitted?,
+        admitted = admission::admit(context, listener, connection, peer) => admitted?,
         () = stop.wait() => None,
     };
-    let Some(admitted) = admitted else {
+    let Some((admitted, _counted)) = admitted else {
         return Ok(());
     };
     let session = Arc::clone(&admitted.session);
@@ -169,9 +174,9 @@ async fn run_connection(
     connection: Connection,
     stop: Arc<ShutdownSignal>,
 ) {
-    let peer = connection.peer;
+    let mut peer = connection.peer;
     context.metrics.connections_open.inc();
-    let outcome = admit_and_serve(&context, listener, connection, &stop).await;
+    let outcome = admit_and_serve(&context, listener, connection, &mut peer, &stop).await;
     context.metrics.connections_open.dec();
     match outcome {
         Err(error) if error.is_incompatible() => {

@@ -1,8 +1,9 @@
 //! The runtime state of a Kafka listener.
 
+use std::net::IpAddr;
 use std::sync::atomic::AtomicUsize;
 
-use ottla_config::{HostPort, Listener};
+use ottla_config::{HostPort, IpNet, Listener};
 
 /// One of this broker's listeners.
 #[derive(Debug)]
@@ -13,4 +14,16 @@ pub struct OpenListener {
     pub advertised: HostPort,
     /// The number of connections on this listener that have not authenticated yet.
     pub strangers: AtomicUsize,
+    /// The networks whose connections start with a PROXY header.
+    pub proxies: Vec<IpNet>,
+}
+
+impl OpenListener {
+    /// Returns whether connections from an address start with a PROXY header.
+    #[must_use]
+    pub fn is_proxy(&self, address: IpAddr) -> bool {
+        self.proxies
+            .iter()
+            .any(|it| it.contains(&address.to_canonical()))
+    }
 }

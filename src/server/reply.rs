@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_protocol::frame::{FrameError, Malformed};
 use ottla_protocol::header::HeaderError;
+use ottla_security::proxy;
 
 use crate::memory::Stopping;
 
@@ -118,8 +119,8 @@ impl ConnectionError {
     }
 }
 
-/// Detects a TLS handshake or an HTTP request that was sent to this port by mistake, and returns
-/// the message to log. These prefixes are never a valid frame size.
+/// Detects a TLS handshake, a PROXY header or an HTTP request that was sent to this port by mistake,
+/// and returns the message to log. These prefixes are never a valid frame size.
 pub(super) fn detect_other_protocol(front: &[u8]) -> Option<&'static str> {
     const METHODS: [&[u8]; 9] = [
         b"GET ", b"HEAD", b"POST", b"PUT ", b"PATC", b"DELE", b"OPTI", b"CONN", b"PRI ",
@@ -129,6 +130,10 @@ pub(super) fn detect_other_protocol(front: &[u8]) -> Option<&'static str> {
         [0x16, 3, ..] => Some(
             "received a TLS handshake on a port without TLS: the client needs \
              security.protocol=PLAINTEXT or SASL_PLAINTEXT",
+        ),
+        front if proxy::is_header(front) => Some(
+            "received a PROXY header from an address that is not among the listener's proxies \
+             (kafka.proxies)",
         ),
         front if METHODS.iter().any(|method| front.starts_with(method)) => Some(
             "received an HTTP request on a Kafka port: metrics and probes are on the admin port \

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::listener::OpenListener;
+use crate::telemetry::ClientTelemetry;
 
 /// The burst window: a client that was idle may use this much unused quota at once. Topics are
 /// created in bursts, so controller mutations use Kafka's longer window.
@@ -59,6 +60,7 @@ pub struct Session {
     pub(super) awaits_acks: AtomicBool,
     /// Created when the connection first produces or fetches records.
     pub(super) traffic: OnceLock<Arc<TrafficMeter>>,
+    pub(super) telemetry: Mutex<ClientTelemetry>,
 }
 
 impl Session {
@@ -76,7 +78,18 @@ impl Session {
             is_librdkafka: false.into(),
             awaits_acks: false.into(),
             traffic: OnceLock::new(),
+            telemetry: Mutex::default(),
         })
+    }
+
+    /// Returns the session that replaces this one once the client has authenticated.
+    pub(super) fn authenticated_as(&self, principal: Principal) -> Arc<Self> {
+        let (session, telemetry) = (
+            Self::new(Arc::clone(&self.listener), principal),
+            self.telemetry.lock().clone(),
+        );
+        *session.telemetry.lock() = telemetry;
+        session
     }
 
     pub(super) fn event(

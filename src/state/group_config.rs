@@ -9,7 +9,7 @@ use ottla_base::printable::shown;
 pub use table::{DEFINITIONS, YEAR_MS};
 
 use crate::metadata::names::check_name;
-use crate::topic_config::{Definition, Values};
+use crate::topic_config::{Definition, Values, parts};
 
 /// The name of the config that selects the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -26,12 +26,28 @@ pub const STRICT_RECORD_LIMIT: &str = "share.record.limit.strict";
 /// The name of the config that declares a share group as one for which retention waits.
 pub const RETENTION_HOLD: &str = "share.retention.hold";
 
+/// The name of the only task assignor of streams groups.
+pub const STICKY_ASSIGNOR: &str = "sticky";
+/// The names of the broker configs that limit what groups can do.
+pub(crate) const MIGRATION_POLICY: &str = "group.consumer.migration.policy";
+pub(crate) const STANDBYS_MAX: &str = "group.streams.max.standby.replicas";
+/// The highest [`STANDBYS_MAX`], with which a target assignment still fits into one record.
+pub(crate) const STANDBYS_LIMIT: i64 = 5;
+
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 const SHARE_SESSION: &str = "share.session.timeout.ms";
 const SHARE_HEARTBEAT: &str = "share.heartbeat.interval.ms";
 const LOCK_DURATION: &str = "share.record.lock.duration.ms";
 const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
 const RECORD_LOCKS: &str = "share.partition.max.record.locks";
+const STREAMS_SESSION: &str = "streams.session.timeout.ms";
+const STREAMS_HEARTBEAT: &str = "streams.heartbeat.interval.ms";
+const STANDBYS: &str = "streams.num.standby.replicas";
+const WARMUPS: &str = "streams.num.warmup.replicas";
+const TASK_OFFSET_INTERVAL: &str = "streams.task.offset.interval.ms";
+const ACCEPTABLE_LAG: &str = "streams.acceptable.recovery.lag";
+const ASSIGNOR: &str = "streams.assignor.name";
+const TAGS: &str = "streams.rack.aware.assignment.tags";
 
 /// The maximum length of a value. Every broker keeps all group configs in memory.
 const VALUE_BYTES_MAX: usize = 255;
@@ -104,6 +120,57 @@ pub struct ReadRules {
     pub ttl_ms: Option<i64>,
 }
 
+/// The directions in which a group with members may change its protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MigrationPolicy {
+    /// Whether a classic group may become a consumer group.
+    pub allows_upgrade: bool,
+    /// Whether a consumer group may become a classic group.
+    pub allows_downgrade: bool,
+}
+
+impl MigrationPolicy {
+    const BIDIRECTIONAL: Self = Self {
+        allows_upgrade: true,
+        allows_downgrade: true,
+    };
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (allows_upgrade, allows_downgrade) = match &*text.trim().to_ascii_lowercase() {
+            "bidirectional" => (true, true),
+            "upgrade" => (true, false),
+            "downgrade" => (false, true),
+            "disabled" => (false, false),
+            _ => return None,
+        };
+        Some(Self {
+            allows_upgrade,
+            allows_downgrade,
+        })
+    }
+}
+
+/// The configs of a streams group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsConfig {
+    /// `streams.session.timeout.ms`.
+    pub session_ms: u64,
+    /// `streams.heartbeat.interval.ms`.
+    pub heartbeat_ms: i32,
+    /// `streams.initial.rebalance.delay.ms`.
+    pub initial_delay_ms: u64,
+    /// `streams.num.standby.replicas`.
+    pub standbys: u8,
+    /// `streams.num.warmup.replicas`.
+    pub warmups: u8,
+    /// `streams.task.offset.interval.ms`.
+    pub task_offset_interval_ms: i32,
+    /// `streams.acceptable.recovery.lag`.
+    pub acceptable_lag: i64,
+    /// `streams.rack.aware.assignment.tags`.
+    pub tags: Vec<String>,
+}
+
 /// The parsed, effective values of a group's configs. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
@@ -141,6 +208,10 @@ pub struct GroupConfig {
     pub has_strict_record_limit: bool,
     /// `share.retention.hold`.
     pub holds_retention: bool,
+    /// The `streams.*` configs.
+    pub streams: StreamsConfig,
+    /// The broker config `group.consumer.migration.policy`.
+    pub migration_policy: MigrationPolicy,
 }
 
 impl GroupConfig {
@@ -155,15 +226,29 @@ impl GroupConfig {
     /// Resolves a group's configs. An invalid value is treated as unset.
     #[must_use]
     pub fn resolve(values: &Values) -> Self {
-        let text = |name: &str| {
-            let definition = find(name).expect("the config is defined");
-            let value = values.get(name).filter(|it| definition.check(it).is_ok());
-            value.map_or(definition.default, |value| value.trim())
+        Self::resolve_with(values, &Values::new())
+    }
+
+    /// Like [`GroupConfig::resolve`], with the cluster-wide broker configs as defaults.
+    #[must_use]
+    pub fn resolve_with(values: &Values, defaults: &Values) -> Self {
+        let definition = |name: &str| find(name).expect("the config is defined");
+        let set = |name: &str| {
+            let definition = definition(name);
+            let default = definition.broker_name.and_then(|name| defaults.get(name));
+            let mut all = values.get(name).into_iter().chain(default);
+            all.find(|it| definition.check(it).is_ok())
+                .map(|it| it.trim())
         };
+        let text = |name: &str| set(name).unwrap_or(definition(name).default);
         let long = |name: &str| text(name).parse::<i64>().expect("checked");
         let int = |name: &str| text(name).parse::<i32>().expect("checked");
         let flag = |name: &str| text(name).eq_ignore_ascii_case("true");
-        let if_set = |name: &str| values.contains_key(name).then(|| int(name));
+        let if_set = |name: &str| set(name).map(|_| int(name));
+        let small = |name: &str| int(name).try_into().unwrap_or(u8::MAX);
+        let policy = defaults
+            .get(MIGRATION_POLICY)
+            .and_then(|it| MigrationPolicy::parse(it));
 
         Self {
             consumer_session_ms: if_set(CONSUMER_SESSION).map(|ms| ms.unsigned_abs().into()),
@@ -188,6 +273,17 @@ impl GroupConfig {
             assigns_all_partitions: text(ASSIGNMENT_MODE) == "all",
             has_strict_record_limit: flag(STRICT_RECORD_LIMIT),
             holds_retention: flag(RETENTION_HOLD),
+            streams: StreamsConfig {
+                session_ms: long(STREAMS_SESSION).unsigned_abs(),
+                heartbeat_ms: int(STREAMS_HEARTBEAT),
+                initial_delay_ms: long("streams.initial.rebalance.delay.ms").unsigned_abs(),
+                standbys: small(STANDBYS),
+                warmups: small(WARMUPS),
+                task_offset_interval_ms: int(TASK_OFFSET_INTERVAL),
+                acceptable_lag: long(ACCEPTABLE_LAG),
+                tags: parts(text(TAGS)).map(str::to_owned).collect(),
+            },
+            migration_policy: policy.unwrap_or(MigrationPolicy::BIDIRECTIONAL),
         }
     }
 
@@ -231,11 +327,11 @@ impl Bounds {
             ),
             DELIVERY_LIMIT => (2..=self.deliveries_max, "queues.delivery_count_max"),
             RECORD_LOCKS => (100..=self.record_locks_max, "queues.record_locks_max"),
-            SHARE_SESSION | CONSUMER_SESSION => (
+            SHARE_SESSION | CONSUMER_SESSION | STREAMS_SESSION => (
                 self.session_ms.clone(),
                 "queues.session_timeout_min_ms and queues.session_timeout_max_ms",
             ),
-            SHARE_HEARTBEAT | CONSUMER_HEARTBEAT => (
+            SHARE_HEARTBEAT | CONSUMER_HEARTBEAT | STREAMS_HEARTBEAT => (
                 self.heartbeat_ms.clone(),
                 "queues.heartbeat_interval_min_ms and queues.heartbeat_interval_max_ms",
             ),
@@ -250,25 +346,101 @@ pub fn find(name: &str) -> Option<&'static Definition> {
     DEFINITIONS.iter().find(|it| it.name == name)
 }
 
+/// Returns whether Kafka lists a config only if it is set.
+#[must_use]
+pub fn is_hidden_by_default(name: &str) -> bool {
+    name.ends_with(".assignor.offload.enable")
+        || [ACCEPTABLE_LAG, TASK_OFFSET_INTERVAL, WARMUPS]
+            .iter()
+            .any(|it| name.ends_with(it))
+}
+
+/// Returns whether a group config needs cluster version 15.
+pub(crate) fn needs_client_apis(name: &str) -> bool {
+    name.starts_with("streams.") || name.ends_with(".assignor.offload.enable")
+}
+
 /// Validates a change of a group's configs from `present` to `values`. Unchanged values are not
 /// checked, so that narrower bounds do not block other changes.
 ///
 /// # Errors
 /// Returns the message for `INVALID_CONFIG`.
 pub fn check_change(present: &Values, values: &Values, bounds: &Bounds) -> Result<(), String> {
+    check_change_with(present, values, &Values::new(), bounds)
+}
+
+/// Like [`check_change`], with the cluster-wide broker configs as defaults.
+///
+/// # Errors
+/// Returns the message for `INVALID_CONFIG`.
+pub fn check_change_with(
+    present: &Values,
+    values: &Values,
+    defaults: &Values,
+    bounds: &Bounds,
+) -> Result<(), String> {
+    let standbys_max = defaults
+        .get(STANDBYS_MAX)
+        .and_then(|it| it.trim().parse().ok());
     for (name, value) in values {
         if present.get(name) != Some(value) {
-            check_value(name, value, bounds)?;
+            check_value(name, value, bounds, standbys_max.unwrap_or(2))?;
         }
     }
+    let is_set = |name: &str| values.contains_key(name);
+    check_timeouts(&GroupConfig::resolve_with(values, defaults), bounds, is_set)
+}
 
-    let config = GroupConfig::resolve(values);
+/// Validates a change of the defaults for group configs among the cluster-wide broker configs.
+/// `groups` are the groups that have configs, whose timeouts must stay consistent.
+///
+/// # Errors
+/// Returns the message for the client.
+pub fn check_defaults<'a>(
+    present: &Values,
+    defaults: &Values,
+    groups: impl Iterator<Item = (&'a str, &'a Values)>,
+    bounds: &Bounds,
+) -> Result<(), String> {
+    let as_group_configs = |broker_configs: &Values| -> Values {
+        let value = |it: &Definition| {
+            Some((
+                it.name.to_owned(),
+                broker_configs.get(it.broker_name?)?.clone(),
+            ))
+        };
+        DEFINITIONS.iter().filter_map(value).collect()
+    };
+    let (before, after) = (as_group_configs(present), as_group_configs(defaults));
+    if before == after {
+        return Ok(());
+    }
+    check_change_with(&before, &after, defaults, bounds)?;
+    for (group, values) in groups {
+        let has_changed = |name: &str| before.get(name) != after.get(name);
+        check_timeouts(
+            &GroupConfig::resolve_with(values, defaults),
+            bounds,
+            has_changed,
+        )
+        .map_err(|why| format!("For group {}, {why}", shown(group)))?;
+    }
+    Ok(())
+}
+
+/// Checks each pair of a session timeout and a heartbeat interval of which one `matters`.
+fn check_timeouts(
+    config: &GroupConfig,
+    bounds: &Bounds,
+    matters: impl Fn(&str) -> bool,
+) -> Result<(), String> {
     let consumer_session = config
         .consumer_session_ms
         .unwrap_or(bounds.consumer_session_ms);
     let consumer_heartbeat = config
         .consumer_heartbeat_ms
         .unwrap_or(bounds.consumer_heartbeat_ms);
+    let streams = &config.streams;
     let pairs = [
         (
             SHARE_SESSION,
@@ -282,17 +454,24 @@ pub fn check_change(present: &Values, values: &Values, bounds: &Bounds) -> Resul
             CONSUMER_HEARTBEAT,
             consumer_heartbeat,
         ),
+        (
+            STREAMS_SESSION,
+            streams.session_ms,
+            STREAMS_HEARTBEAT,
+            streams.heartbeat_ms,
+        ),
     ];
     for (session, session_ms, heartbeat, heartbeat_ms) in pairs {
-        let is_set = values.contains_key(session) || values.contains_key(heartbeat);
-        if is_set && session_ms <= heartbeat_ms.unsigned_abs().into() {
+        if (matters(session) || matters(heartbeat))
+            && session_ms <= heartbeat_ms.unsigned_abs().into()
+        {
             return Err(format!("{session} must be greater than {heartbeat}"));
         }
     }
     Ok(())
 }
 
-fn check_value(name: &str, value: &str, bounds: &Bounds) -> Result<(), String> {
+fn check_value(name: &str, value: &str, bounds: &Bounds, standbys_max: i64) -> Result<(), String> {
     let unknown = || format!("Unknown group config name: {}", shown(name));
     let definition = find(name).ok_or_else(unknown)?;
     if value.len() > VALUE_BYTES_MAX {
@@ -309,15 +488,34 @@ fn check_value(name: &str, value: &str, bounds: &Bounds) -> Result<(), String> {
             "Invalid value {value} for configuration {name}: {must}"
         ))
     };
+    let number = value.parse::<i64>().unwrap_or_default();
     if let Some((range, settings)) = bounds.of(name)
-        && !value.parse().is_ok_and(|number| range.contains(&number))
+        && !range.contains(&number)
     {
         let (least, most) = range.into_inner();
-        return invalid(&format!(
-            "Value must be between {least} and {most} (see the broker's {settings})"
-        ));
+        return match name.starts_with("streams.") {
+            // Kafka's wording, which its tests check.
+            true => Err(format!(
+                "{name} must be in the range {least} to {most} inclusive. See the broker's {settings}."
+            )),
+            false => invalid(&format!(
+                "Value must be between {least} and {most} (see the broker's {settings})"
+            )),
+        };
     }
     match name {
+        STANDBYS if number > standbys_max => Err(format!(
+            "{name} must be less than or equal to {standbys_max}. See the broker config {STANDBYS_MAX}."
+        )),
+        WARMUPS if number > 20 => Err(format!("{name} must be less than or equal to 20")),
+        TASK_OFFSET_INTERVAL if number < 15_000 => {
+            Err(format!("{name} must be greater than or equal to 15000"))
+        }
+        ASSIGNOR if value != STICKY_ASSIGNOR => Err(format!(
+            "{name} '{}' is not a registered task assignor. The only one is {STICKY_ASSIGNOR}.",
+            shown(value)
+        )),
+        TAGS if parts(value).any(str::is_empty) => invalid("A tag must not be empty"),
         OFFSET_RESET if OffsetReset::parse(value).is_none() => {
             invalid("Value must be earliest, latest or by_duration:PnDTnHnMn.nS")
         }

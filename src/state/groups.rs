@@ -34,6 +34,8 @@ pub mod restore;
 pub mod shard;
 pub mod share;
 mod share_requests;
+pub mod streams;
+mod streams_requests;
 
 pub use response::{Effects, GroupResponse};
 pub use setup::{AclIdentity, Limits, Setup, TopicInfo, Topics};

@@ -16,6 +16,8 @@
 
 pub mod access;
 pub mod archive;
+pub mod broker_config;
+pub mod clients;
 pub mod compaction;
 mod deprecated;
 mod extensions;

@@ -1,6 +1,6 @@
 //! Topic config definitions, validation and precedence.
 //!
-//! Names, types, defaults and limits match Kafka 4.3, so that existing tools can set every config
+//! Names, types, defaults and limits match Kafka 4.4, so that existing tools can set every config
 //! that they expect. Configs that have no effect in Ottla are accepted and documented as such.
 //! Values are stored as the strings that were set.
 //!
@@ -38,6 +38,10 @@ pub const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
 pub const WAIT_FOR_QUEUES: &str = "ottla.retention.wait.for.queues";
 /// The name of the topic config that selects the share groups for which retention waits.
 pub const RETENTION_QUEUES: &str = "ottla.retention.queues";
+
+const DECOMPRESSED_BYTES: &str = "max.decompressed.message.bytes";
+/// The default of `max.decompressed.message.bytes`, which means no limit.
+const DECOMPRESSED_BYTES_MAX: i64 = 0x7fff_fff7;
 
 /// The maximum length of a config value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 32_767;
@@ -244,7 +248,7 @@ impl Definition {
         self.kind == ConfigType::List
     }
 
-    fn invalid_value(&self, value: &str, must: impl Into<String>) -> InvalidConfig {
+    pub(crate) fn invalid_value(&self, value: &str, must: impl Into<String>) -> InvalidConfig {
         InvalidConfig::Value {
             name: self.name,
             value: escape_invisible(value),
@@ -361,6 +365,16 @@ pub fn find(name: &str) -> Option<&'static Definition> {
         .binary_search_by(|definition| definition.name.cmp(name))
         .ok()
         .map(|at| &DEFINITIONS[at])
+}
+
+/// Returns whether a topic config needs cluster version 15.
+pub(crate) fn needs_client_apis(name: &str) -> bool {
+    [
+        DECOMPRESSED_BYTES,
+        tiering::COPY_LAG_BYTES,
+        tiering::COPY_LAG_MS,
+    ]
+    .contains(&name)
 }
 
 /// Returns the definition of the topic config whose default is set by the broker config `name`.
@@ -552,6 +566,8 @@ pub struct TopicConfig {
     pub segment_jitter_ms: i64,
     /// `max.message.bytes`.
     pub max_message_bytes: i64,
+    /// `max.decompressed.message.bytes`.
+    pub max_decompressed_bytes: Option<usize>,
     /// `min.insync.replicas`.
     pub min_insync_replicas: i64,
     /// `message.timestamp.type`.
@@ -578,6 +594,8 @@ pub struct TopicConfig {
     pub waits_only_for_declared_queues: bool,
     /// The tiered storage settings.
     pub tiering: Tiering,
+    /// How long a tiered topic delays its uploads, or `None` if it does not.
+    pub copy_lag: Option<tiering::CopyLag>,
     /// `ottla.backup.enable`, which matters only for a compacted topic.
     pub is_backed_up: bool,
     /// The schema validation, or `None` if it is off.
@@ -621,6 +639,9 @@ impl TopicConfig {
             segment_ms: number("segment.ms"),
             segment_jitter_ms: number("segment.jitter.ms"),
             max_message_bytes: number("max.message.bytes").min(i64::from(BATCH_BYTES_MAX)),
+            max_decompressed_bytes: Some(number(DECOMPRESSED_BYTES))
+                .filter(|bytes| *bytes < DECOMPRESSED_BYTES_MAX)
+                .and_then(|bytes| bytes.try_into().ok()),
             min_insync_replicas: number("min.insync.replicas"),
             timestamp_type: match text("message.timestamp.type") {
                 "LogAppendTime" => TimestampType::LogAppendTime,
@@ -649,6 +670,9 @@ impl TopicConfig {
                 local_ms: limit("local.retention.ms"),
                 local_bytes: limit("local.retention.bytes"),
             },
+            copy_lag: is_tiered
+                .then(|| tiering::CopyLag::resolve(number))
+                .flatten(),
             is_backed_up: is_on(tiering::BACKUP_ENABLE),
             schemas: Some(topic)
                 .filter(|topic| topic.keys().any(|name| is_schema_config(name)))

@@ -14,6 +14,7 @@ use futures::stream::FuturesUnordered;
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::sync::Mutex;
 use ottla_log::object::{ChunkBatches, Footer};
+use ottla_net::rate_limit::RateLimit;
 use ottla_protocol::batch::crc32c;
 use ottla_state::archive::{Page, Row};
 use pool::{Load, Pool};
@@ -118,6 +119,7 @@ impl State {
 pub(crate) struct Cache {
     state: Mutex<State>,
     queued: Notify,
+    pub(crate) rate: RateLimit,
     flaws: Flaws,
 }
 
@@ -131,6 +133,7 @@ impl Cache {
         Self {
             state: Mutex::new(state),
             queued: Notify::new(),
+            rate: RateLimit::new(0),
             flaws,
         }
     }
@@ -209,6 +212,11 @@ impl Cache {
             };
             for (part, requested) in started {
                 loads.push(async move {
+                    let waiting = Instant::now();
+                    self.rate
+                        .take(part.bytes.try_into().unwrap_or(usize::MAX))
+                        .await;
+                    let requested = requested + waiting.elapsed();
                     let outcome = self.load(bucket, &part, requested).await;
                     self.finish(&part, outcome);
                 });

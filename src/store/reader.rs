@@ -132,6 +132,11 @@ impl ArchiveReader {
         self.cache.stats()
     }
 
+    /// Limits the rate at which the cache loads, or removes the limit.
+    pub fn limit_downloads(&self, bytes_per_second: Option<u64>) {
+        self.cache.rate.bound(bytes_per_second);
+    }
+
     /// Makes the next reads request the objects again that have just failed.
     pub fn forget_failures(&self) {
         self.cache.forget_failures();

@@ -11,7 +11,9 @@ use ottla_base::sync::Mutex;
 use ottla_config::Mechanism;
 use ottla_security::Principal;
 use ottla_security::audit::Event;
-use ottla_security::sasl::{AuthenticationFailure, Exchange, ExchangeContext, ExchangeStep, Login};
+use ottla_security::sasl::{
+    AuthenticationFailure, Exchange, ExchangeContext, ExchangeStep, Login, Rejection,
+};
 use ottla_server::Context;
 use ottla_state::access::ScramHash;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -247,8 +249,9 @@ async fn exchange(
         now: context.clock.now(),
     };
     match Exchange::new(mechanism)
-        .step(setting, message.as_bytes())
-        .await?
+        .advance(setting, &|_| None, message.as_bytes())
+        .await
+        .map_err(|(Rejection::Final(failure) | Rejection::Temporary(failure))| failure)?
     {
         ExchangeStep::Done(_, login) => Ok(login),
         ExchangeStep::Challenge(_, exchange) => Err(AuthenticationFailure::new(

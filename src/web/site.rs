@@ -70,11 +70,15 @@ impl Site {
             let usable = listeners()
                 .filter(|(it, _)| it.config.client_certificates != ClientCertificates::Required);
             let (it, (_, bound)) = usable
-                .into_iter()
-                .find(|(it, _)| it.config.protocol.has_sasl() == has_sasl)?;
+                .filter(|(it, _)| it.config.protocol.has_sasl() == has_sasl)
+                .min_by_key(|(it, _)| !it.proxies.is_empty())?;
             let shortcut = LocalRoute {
                 advertised: it.advertised.to_string(),
-                bound: reachable(*bound).to_string(),
+                // If this host counts as a proxy, the site must go through the proxy as well.
+                bound: match it.is_proxy(reachable(*bound).ip()) {
+                    true => it.advertised.to_string(),
+                    false => reachable(*bound).to_string(),
+                },
             };
             let is_public = !bound.ip().to_canonical().is_loopback();
             Some(SiteListener {
@@ -91,8 +95,6 @@ impl Site {
             .chain(&config.admin.listen)
             .chain(config.registry.listen.address())
             .chain(config.gateway.listen.address());
-        let is_offered =
-            |it: &&Mechanism| **it != Mechanism::OauthBearer || config.oauth.jwks.is_some();
         Self {
             cluster: config.cluster.name.clone(),
             broker: config.broker.id.0,
@@ -107,13 +109,7 @@ impl Site {
             open: entrance(false),
             closed: entrance(true),
             knows_users: listeners().any(|(it, _)| it.config.authenticates()),
-            mechanisms: config
-                .security
-                .mechanisms
-                .iter()
-                .filter(is_offered)
-                .copied()
-                .collect(),
+            mechanisms: config.offered_mechanisms(),
             config: config.clone(),
             budget: broker.context().schemas.budget().clone(),
         }

@@ -1,6 +1,7 @@
 //! Tests each API against one in-process broker, over a socket and with Ottla's own codec.
 
 mod broker_commands;
+mod broker_configs;
 mod compaction;
 mod configs;
 mod consumer_groups;
@@ -21,6 +22,7 @@ mod queue_workers;
 mod reconcile_cost;
 mod redrive;
 pub mod released;
+mod released_clients;
 mod released_outcomes;
 mod repair;
 mod security_commands;
@@ -33,6 +35,7 @@ mod share_delivery;
 mod share_kit;
 mod share_state;
 mod stop;
+mod telemetry;
 mod topic_metrics;
 mod topics;
 mod transactions;

@@ -24,11 +24,12 @@
 //! OTTLA_RECORD_SECURED=19492 cargo test --test integration beside_kafka::a_secured_broker
 //! ```
 //!
-//! `OTTLA_CASES=<group>` runs (and records) one group of cases only.
+//! `OTTLA_CASES=<group>,<group>` runs (and records) only these groups of cases.
 
 mod answer;
 mod cases;
 mod differences;
+mod findings;
 mod ids;
 mod link;
 mod mapping;
@@ -39,7 +40,8 @@ mod site;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use differences::{DIFFERENCES, Findings, WHEN_SECURED};
+use differences::{DIFFERENCES, WHEN_SECURED};
+use findings::Findings;
 use ottla_protocol::api::ApiKey;
 use ottla_server::checks::checks;
 use recording::{Recording, Step};
@@ -77,7 +79,7 @@ fn responses_match_kafka_except_for_the_listed_differences() {
     }
     // As in the Kafka that was recorded, groups do not wait for more members.
     let server = Server::start_with(|config| config.groups.initial_rebalance_delay_ms = 0);
-    if let Some(only) = cases::only() {
+    for only in cases::only().unwrap_or_default() {
         assert!(
             cases::groups().any(|group| group == only),
             "no group of cases is called {only}"
@@ -130,6 +132,7 @@ fn assert_a_stranger_gets_nothing(steps: &[&Step]) {
             ApiKey::ListTransactions => Some(("transaction_states", "none")),
             ApiKey::DescribeLogDirs => Some(("results", "none")),
             ApiKey::DescribeCluster => Some(("cluster_authorized_operations", "0")),
+            ApiKey::DescribeDelegationToken => Some(("tokens", "none")),
             _ => None,
         };
         let is_nothing = |(path, value): (&String, &String)| match emptied {
@@ -137,7 +140,12 @@ fn assert_a_stranger_gets_nothing(steps: &[&Step]) {
             None => value.ends_with("_AUTHORIZATION_FAILED"),
         };
         let name = format!("{api}: {}", cases::secured::NO_RIGHTS);
-        for version in api.spec().versions.clone() {
+        // Every user may create tokens of their own.
+        let first = match api {
+            ApiKey::CreateDelegationToken => cases::secured::OWNER_FROM,
+            _ => *api.spec().versions.start(),
+        };
+        for version in first..=*api.spec().versions.end() {
             let answer = steps
                 .iter()
                 .find(|step| step.name == name)
@@ -172,7 +180,7 @@ fn every_advertised_version_of_every_api_has_a_case() {
 #[test]
 fn documented_reasons_match_the_reasons_of_the_listed_differences() {
     let documented: BTreeSet<&str> =
-        differences::documented(include_str!("../../docs/reference/compatibility.md"));
+        findings::documented(include_str!("../../docs/reference/compatibility.md"));
     let listed: BTreeSet<&str> = DIFFERENCES
         .iter()
         .chain(WHEN_SECURED)

@@ -18,4 +18,5 @@ pub mod requests;
 mod rights;
 mod secrets;
 pub mod site;
+mod streams;
 mod tokens;

@@ -8,5 +8,7 @@ pub mod port;
 pub mod process;
 pub mod server;
 pub mod share;
+pub mod streams;
+pub mod telemetry;
 pub mod terminal;
 pub mod transactional;

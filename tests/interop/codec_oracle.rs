@@ -41,6 +41,13 @@ const NEWER: [(&str, i16); 20] = [
     ("DescribeShareGroupOffsetsResponse", 1),
 ];
 
+/// The APIs that the crate lacks. `tests/integration/beside_kafka` has exchanged them with Kafka.
+const NEWER_APIS: [ApiKey; 3] = [
+    ApiKey::StreamsGroupHeartbeat,
+    ApiKey::StreamsGroupDescribe,
+    ApiKey::StreamsGroupTopologyDescriptionUpdate,
+];
+
 fn agree<
     M: Message,
     T: kafka_protocol::protocol::Message + Encodable + Decodable + std::fmt::Debug,
@@ -99,6 +106,22 @@ fn acl_and_sasl_messages_match_the_oracle() {
     agree::<ours::SaslAuthenticateResponse, theirs::SaslAuthenticateResponse>();
     agree::<ours::SaslHandshakeRequest, theirs::SaslHandshakeRequest>();
     agree::<ours::SaslHandshakeResponse, theirs::SaslHandshakeResponse>();
+}
+
+#[test]
+fn delegation_token_and_telemetry_messages_match_the_oracle() {
+    agree::<ours::CreateDelegationTokenRequest, theirs::CreateDelegationTokenRequest>();
+    agree::<ours::CreateDelegationTokenResponse, theirs::CreateDelegationTokenResponse>();
+    agree::<ours::RenewDelegationTokenRequest, theirs::RenewDelegationTokenRequest>();
+    agree::<ours::RenewDelegationTokenResponse, theirs::RenewDelegationTokenResponse>();
+    agree::<ours::ExpireDelegationTokenRequest, theirs::ExpireDelegationTokenRequest>();
+    agree::<ours::ExpireDelegationTokenResponse, theirs::ExpireDelegationTokenResponse>();
+    agree::<ours::DescribeDelegationTokenRequest, theirs::DescribeDelegationTokenRequest>();
+    agree::<ours::DescribeDelegationTokenResponse, theirs::DescribeDelegationTokenResponse>();
+    agree::<ours::GetTelemetrySubscriptionsRequest, theirs::GetTelemetrySubscriptionsRequest>();
+    agree::<ours::GetTelemetrySubscriptionsResponse, theirs::GetTelemetrySubscriptionsResponse>();
+    agree::<ours::PushTelemetryRequest, theirs::PushTelemetryRequest>();
+    agree::<ours::PushTelemetryResponse, theirs::PushTelemetryResponse>();
 }
 
 #[test]
@@ -303,7 +326,8 @@ fn unknown_tags_are_skipped_at_every_nesting_level() {
 
 #[test]
 fn request_headers_match_the_oracle() {
-    for api in ApiKey::ALL.iter().filter(|api| !api.is_extension()) {
+    let is_known = |api: &&ApiKey| !api.is_extension() && !NEWER_APIS.contains(api);
+    for api in ApiKey::ALL.iter().filter(is_known) {
         for version in api.spec().versions.clone() {
             for client_id in [None, Some("me")] {
                 let header = RequestHeader {

@@ -20,6 +20,7 @@ const READ_THROUGH: &[(&str, &str)] = &[
     ("kafka.cert", "kafka.certificate_of"),
     ("kafka.key", "kafka.certificate_of"),
     ("kafka.ca", "kafka.certificate_of"),
+    ("kafka.proxies", "kafka.proxies_of"),
     ("cluster.cert", "cluster.certificate"),
     ("cluster.key", "cluster.certificate"),
     ("cluster.ca", "cluster.certificate"),

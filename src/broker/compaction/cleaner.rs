@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_base::ids::BrokerId;
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::Mutex;
 use ottla_config::Config;
@@ -16,6 +17,7 @@ use ottla_log::LogError;
 use ottla_log::cleaned::{CleanError, CleanOptions, CleanerPass};
 use ottla_log::disk::{BulkLane, Lane};
 use ottla_replica::{Replica, log_config};
+use ottla_state::broker_config::CLEANER_RATE;
 use rand::Rng;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Duration, Instant, sleep_until};
@@ -40,6 +42,8 @@ const RETENTION_PARTS: i64 = 8;
 pub(crate) struct Cleaner {
     pub(super) partitions: Arc<Partitions>,
     memory_bytes: usize,
+    /// The limit from the configuration file, and the broker whose dynamic limit overrides it.
+    limit: (u64, BrokerId),
     pub(crate) threads: u16,
     turns: Semaphore,
     pacer: Mutex<Pacer>,
@@ -96,6 +100,7 @@ impl Cleaner {
         Arc::new(Self {
             partitions: Arc::clone(partitions),
             memory_bytes: usize::try_from(config.compaction.memory_bytes).unwrap_or(usize::MAX),
+            limit: (config.compaction.bytes_per_second, config.broker.id),
             threads: config.compaction.threads,
             turns: Semaphore::new(config.compaction.threads.into()),
             pacer: Mutex::new(Pacer::new(
@@ -265,6 +270,7 @@ impl Cleaner {
             }
             let bytes = step.read_bytes + step.written_bytes;
             let traffic = self.traffic();
+            self.refresh_limit();
             let next = self
                 .pacer
                 .lock()
@@ -274,13 +280,36 @@ impl Cleaner {
                 // Wait behind the deletion of the replaced files, because the next step may need their space.
                 let _ = on_disk(&log.disk(), Lane::Background, || ()).await;
             }
-            if next > Instant::now() {
-                sleep_until(next).await;
-            }
+            self.pause_until(next).await;
             if step.is_last {
                 metrics.passed();
                 return Ok(());
             }
+        }
+    }
+
+    /// Returns the current limit, after passing it on to the pacer.
+    fn refresh_limit(&self) -> u64 {
+        let (configured, broker) = self.limit;
+        let dynamic = self
+            .partitions
+            .controller
+            .read(|it| it.dynamic_configs(broker).number::<f64>(CLEANER_RATE));
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "the cast saturates"
+        )]
+        let limit = dynamic.map_or(configured, |rate| rate as u64);
+        self.pacer.lock().set_limit(limit, Instant::now());
+        limit
+    }
+
+    /// Sleeps until `next`, or until the limit changes.
+    async fn pause_until(&self, next: Instant) {
+        let limit = self.refresh_limit();
+        while next > Instant::now() && self.refresh_limit() == limit {
+            sleep_until(next.min(Instant::now() + Duration::from_secs(1))).await;
         }
     }
 

@@ -55,6 +55,13 @@ impl Pacer {
         }
     }
 
+    /// Sets the limit. A new limit does not inherit the wait that the old one imposed.
+    pub(super) fn set_limit(&mut self, bytes_per_second: u64, now: Instant) {
+        if std::mem::replace(&mut self.bytes_per_second, bytes_per_second) != bytes_per_second {
+            self.next = now;
+        }
+    }
+
     /// Returns whether a load reading is due.
     pub(super) fn needs_load(&self, now: Instant) -> bool {
         self.load.is_none_or(|(at, _)| now - at >= LOAD_INTERVAL)

@@ -52,7 +52,8 @@ impl BrokerComponents {
         ));
         tasks.spawn(partitions::producer_expiry::run(
             Arc::clone(replicas),
-            idle,
+            Arc::clone(controller),
+            (config.broker.id, idle),
             stopping.clone(),
         ));
         tasks.spawn(partitions::hibernation::run(

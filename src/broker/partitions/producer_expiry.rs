@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_base::ids::{Offset, PartitionId, ProducerId, Term};
+use ottla_base::ids::{BrokerId, Offset, PartitionId, ProducerId, Term};
+use ottla_controller::handle::ControllerHandle;
 use ottla_replica::ReplicaSet;
+use ottla_state::broker_config::PRODUCER_EXPIRATION;
 use ottla_state::partition::EXPIRED_MAX;
 use ottla_state::producer_state::{ExpiredProducer, IdleProducerTracker};
 use tokio::sync::watch;
@@ -24,20 +26,36 @@ const CHECKS_PER_TIMEOUT: u32 = 10;
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(600);
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// Expires producers after `idle` without a write, until `stop` becomes true. This has its own
-/// task, because it may have to wake thousands of partitions, one after the other.
+/// Expires idle producers until `stop` becomes true. `configured` is the idle time unless the
+/// broker has a dynamic one. This has its own task, because it may have to wake thousands of
+/// partitions, one after the other.
 pub(crate) async fn run(
     replicas: Arc<ReplicaSet>,
-    idle: Duration,
+    controller: Arc<ControllerHandle>,
+    (broker, configured): (BrokerId, Duration),
     mut stop: watch::Receiver<bool>,
 ) {
-    let interval = (idle / CHECKS_PER_TIMEOUT).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
-    let (began, mut producers) = (Instant::now(), IdleProducers::new(idle));
+    let idle = || {
+        let dynamic = controller.read(|it| it.dynamic_configs(broker).number(PRODUCER_EXPIRATION));
+        dynamic.map_or(configured, Duration::from_millis)
+    };
+    let (began, mut producers) = (Instant::now(), IdleProducers::new(configured));
     let checks = async {
+        let mut decided = controller.decided();
         tokio::time::sleep(CHECK_INTERVAL_MIN).await;
         loop {
+            producers.idle = idle();
             producers.expire(&replicas, began.elapsed()).await;
-            tokio::time::sleep(interval).await;
+            let interval =
+                (producers.idle / CHECKS_PER_TIMEOUT).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
+            let has_changed = async {
+                while idle() == producers.idle {
+                    if decided.changed().await.is_err() {
+                        std::future::pending::<()>().await;
+                    }
+                }
+            };
+            drop(tokio::time::timeout(interval, has_changed).await);
         }
     };
     tokio::select! {

@@ -15,6 +15,7 @@ use ottla_command::suggest::closest;
 use ottla_command::{notice, value};
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
+use ottla_state::group_config;
 use ottla_state::metadata::configs::{DRAIN, THROTTLE_RATES};
 use ottla_state::topic_config::{self, Source};
 use serde_json::json;
@@ -256,6 +257,10 @@ async fn alter(changes: &[Change], consent: Consent, target: &Target) -> Result<
             return Err(Failure::Usage(format!(
                 "change {name} with `ottla {command}`"
             )));
+        }
+        // Brokers list these only once they are set.
+        if group_config::is_hidden_by_default(name) {
+            continue;
         }
         let config = find(&configs, name)?;
         if config.is_read_only {

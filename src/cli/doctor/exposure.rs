@@ -16,7 +16,9 @@ pub(super) fn evaluate(
         .map_err(String::clone)
         .and_then(|cluster| cluster.enforces_acls.clone());
     let mut public = config.kafka.all_listeners();
-    public.retain(|listener| network.is_public(&listener.listen));
+    public.retain(|listener| {
+        network.is_public(&listener.listen) || !config.kafka.proxies_of(listener).is_empty()
+    });
     let mut found = vec![
         open_ports(config, network, &public, &enforces),
         acls(config, &enforces),

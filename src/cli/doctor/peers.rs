@@ -221,7 +221,7 @@ fn factor(config: &Config, brokers: Option<usize>) -> Option<Finding> {
     let factor = usize::try_from(config.topics.replication_factor?).ok()?;
     let harm = match brokers {
         Some(brokers) if factor > brokers => format!("more than the number of brokers ({brokers})"),
-        _ if factor == 2 => {
+        _ if factor == 2 && !config.topics.round_up_replication_factor => {
             "new topics are unavailable while either of their brokers is offline".to_owned()
         }
         Some(3..) if factor == 1 => "a single disk failure loses the data of new topics".to_owned(),
@@ -243,8 +243,13 @@ fn replicas(cluster: &Cluster) -> Vec<Finding> {
             .filter(|(_, it)| **it == replicas)
             .map(|(name, _)| name)
             .collect();
-        let fix =
-            "increase their replication factor to three: kafka-reassign-partitions.sh --execute";
+        let fix = match replicas {
+            2 => {
+                "run `ottla partition reassign TOPIC --replication-factor 3`; for new topics, in \
+                  [topics]: round_up_replication_factor = true"
+            }
+            _ => "run `ottla partition reassign TOPIC --replication-factor 3`",
+        };
         (!topics.is_empty())
             .then(|| Check::Replicas.warning(format!("{harm}: {}", abbreviated_list(&topics)), fix))
     };

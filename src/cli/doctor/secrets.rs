@@ -71,11 +71,13 @@ pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
     );
 
     let (mut paths, mut unset) = (Vec::from_iter(key), Vec::new());
+    paths.extend(config.kerberos.keytab.clone());
     let secrets = [
         ("security.admin_password", &config.security.admin_password),
         ("admin.token", &config.admin.token),
         ("admin.otlp_authorization", &config.admin.otlp_authorization),
         ("storage.secret_key", &config.storage.secret_key),
+        ("delegation_tokens.secret", &config.delegation_tokens.secret),
     ];
     for (key, secret) in secrets {
         match secret {
@@ -133,6 +135,7 @@ fn load_security_files(config: &Config, user: &User) -> Observation<Result<(), S
         &mut config.security.admin_password,
         &mut config.admin.token,
         &mut config.admin.otlp_authorization,
+        &mut config.delegation_tokens.secret,
     ] {
         secret.take_if(|secret| matches!(secret, Secret::Env(_)));
     }

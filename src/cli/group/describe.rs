@@ -70,7 +70,7 @@ pub(crate) fn json(name: &str, group: &Group, standings: &GroupProgress) -> Valu
            "protocol": group.protocol, "assignor": group.assignor(), "coordinator": group.coordinator,
            "epoch": group.epochs.map(|(epoch, _)| epoch), "assignment_epoch": group.epochs.map(|(_, assigned)| assigned),
            "lag": lag(standings), "members": group.members.iter().map(members::json).collect::<Vec<_>>(),
-           "offsets": offsets.collect::<Vec<_>>()})
+           "missing_topics": group.missing_topics, "offsets": offsets.collect::<Vec<_>>()})
 }
 
 fn print(name: &str, group: &Group, standings: &GroupProgress) -> Result<(), Failure> {
@@ -101,6 +101,9 @@ fn print(name: &str, group: &Group, standings: &GroupProgress) -> Result<(), Fai
                 false => ("Epoch", format!("{epoch} (assignment: {assigned})")),
             }),
     );
+    if !group.missing_topics.is_empty() {
+        lines.push(("Missing", group.missing_topics.join(", ")));
+    }
     lines.push(("Coordinator", group.coordinator.to_string()));
     lines.push(("Members", group.members.len().to_string()));
     lines.push(("Lag", lag(standings).to_string()));

@@ -32,7 +32,7 @@ pub struct Args {
     /// Reconciling, Stable.
     #[arg(short, long, value_delimiter = ',', value_name = "STATE,...", value_parser = value::one_of(&STATES))]
     state: Vec<String>,
-    /// List only groups of these types: classic, consumer, share.
+    /// List only groups of these types: classic, consumer, share, streams.
     #[arg(short = 'T', long = "type", value_delimiter = ',', value_name = "TYPE,...", value_parser = value::one_of(&TYPES))]
     types: Vec<String>,
     /// The output format.

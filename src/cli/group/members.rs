@@ -2,7 +2,7 @@
 
 use ottla_admin::group_description::{Assignment, Kind, Member, describe_group};
 use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table};
+use ottla_command::output::{print_json, print_table, print_text};
 use ottla_command::value;
 use serde_json::{Value, json};
 
@@ -56,6 +56,40 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 }
 
 pub(super) fn print(members: &[Member]) -> Result<(), Failure> {
+    print_partitions(members)?;
+    let list = |tasks: &[String]| {
+        if tasks.is_empty() {
+            "-".to_owned()
+        } else {
+            tasks.join(",")
+        }
+    };
+    let tasks = |member: &Member| {
+        let it = member.streams.as_ref()?;
+        let endpoint = it.endpoint.as_deref().unwrap_or("-").to_owned();
+        Some([
+            member.id.clone(),
+            it.process.clone(),
+            endpoint,
+            list(&it.active),
+            list(&it.standby),
+            list(&it.warmup),
+        ])
+    };
+    let rows: Vec<_> = members.iter().filter_map(tasks).collect();
+    if rows.is_empty() {
+        return Ok(());
+    }
+    print_text("\n")?;
+    print_table(
+        [
+            "MEMBER", "PROCESS", "ENDPOINT", "ACTIVE", "STANDBY", "WARM-UP",
+        ],
+        &rows,
+    )
+}
+
+fn print_partitions(members: &[Member]) -> Result<(), Failure> {
     if members
         .iter()
         .all(|member| member.pending_target().is_none())
@@ -105,9 +139,14 @@ fn format_assignment(share: &Assignment) -> String {
 }
 
 pub(super) fn json(member: &Member) -> Value {
-    json!({"member": member.id, "instance": member.instance, "client": member.client, "host": member.host,
+    let mut value = json!({"member": member.id, "instance": member.instance, "client": member.client, "host": member.host,
            "type": member.kind.map(Kind::name), "epoch": member.epoch,
-           "assignment": assignment_json(&member.share), "target_assignment": assignment_json(&member.target)})
+           "assignment": assignment_json(&member.share), "target_assignment": assignment_json(&member.target)});
+    if let Some(it) = &member.streams {
+        value["streams"] = json!({"process": it.process, "endpoint": it.endpoint, "active_tasks": it.active,
+                                  "standby_tasks": it.standby, "warmup_tasks": it.warmup});
+    }
+    value
 }
 
 /// Returns an assignment as JSON, or null if it is not in the consumer protocol format.

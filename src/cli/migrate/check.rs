@@ -36,7 +36,7 @@ use crate::http_registry::{self, RegistryLogin};
 #[command(
     after_help = "Examples:\n  ottla migrate check --source kafka-1:9092\n  ottla migrate check \
                   --source-profile kafka.properties --source-registry http://registry:8081\n  \
-                  ottla migrate check --source kafka-1 --accept delegation-tokens --format \
+                  ottla migrate check --source kafka-1 --accept plugins --format \
                   json\n\nExit codes: 0 no blockers, 1 blockers or rejected credentials, 2 invalid \
                   arguments, 3 no broker responded, 5 no blockers but something is unchecked."
 )]

@@ -21,7 +21,7 @@ use serde_json::{Map, json};
                   share.retry.backoff.ms=1000 --set share.ordering=key"
 )]
 pub struct Args {
-    /// The share group.
+    /// The group, of any type.
     #[arg(value_parser = value::group)]
     group: String,
     /// Set a config; may be repeated.

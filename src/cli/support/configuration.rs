@@ -110,6 +110,7 @@ impl Configuration {
                 &config.admin.token,
                 &config.admin.otlp_authorization,
                 &config.storage.secret_key,
+                &config.delegation_tokens.secret,
             ];
             found.extend(places.into_iter().flatten().filter_map(read));
         }

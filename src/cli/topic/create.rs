@@ -15,7 +15,8 @@ use serde_json::json;
 /// The warning for a replication factor of two, which tolerates no failure because a partition
 /// needs a majority of its replicas.
 const TWO_REPLICAS: &str = "with two replicas, writes are rejected while either broker is \
-                            offline; --replication-factor 3 tolerates one failure";
+                            offline; --replication-factor 3 tolerates one failure (see also \
+                            topics.round_up_replication_factor)";
 
 /// Create topics.
 #[derive(Debug, clap::Args)]

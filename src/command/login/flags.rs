@@ -44,7 +44,7 @@ pub struct Login {
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     token_file: Option<PathBuf>,
     /// SCRAM-SHA-256 (the default), SCRAM-SHA-512, PLAIN or OAUTHBEARER.
-    #[arg(long, value_parser = value::word(Mechanism::WORDS), help_heading = HEADING)]
+    #[arg(long, value_parser = value::word(Mechanism::CLIENT_WORDS), help_heading = HEADING)]
     mechanism: Option<Mechanism>,
     /// PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. If omitted, it is inferred from the other flags
     /// and the profile.

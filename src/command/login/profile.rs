@@ -96,8 +96,8 @@ impl Profile {
             source: Source::Default,
             protocol: keys.word("security.protocol", Protocol::WORDS)?,
             mechanism: keys
-                .word("sasl.mechanism", Mechanism::WORDS)?
-                .or(keys.word("sasl.mechanisms", Mechanism::WORDS)?),
+                .word("sasl.mechanism", Mechanism::CLIENT_WORDS)?
+                .or(keys.word("sasl.mechanisms", Mechanism::CLIENT_WORDS)?),
             user: keys
                 .plain("sasl.username")
                 .or_else(|| jaas.remove("username")),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
-use ottla_admin::group_description::{Assignment, Member, describe_group};
+use ottla_admin::group_description::{Assignment, Member, StreamsMember, describe_group};
 use ottla_admin::group_offsets::{Partition, committed};
 use ottla_admin::impact;
 use ottla_client::{Client, ClientError};
@@ -76,6 +76,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
                 (stat("Protocol", protocol))
                 (stat("Coordinator", format!("Broker {}", group.coordinator)))
             }
+            @if !group.missing_topics.is_empty() { p { "Missing topics: " bdi { (group.missing_topics.join(", ")) } } }
             div.charts { (chart::line("Lag", &[("Lag", points)], rounded)) }
             @if is_partial { p.quiet { "Earlier samples are omitted because they cover only some of these partitions." } }
             h2 { "Offsets" }
@@ -206,7 +207,10 @@ fn members(all: &[Member]) -> Markup {
             }
         }
     };
-    let columns = vec![
+    let tasks = |member: &Member| {
+        html! { @for (role, tasks) in member.streams.iter().flat_map(StreamsMember::roles) { div { (role) ": " bdi { (tasks) } } } }
+    };
+    let mut columns = vec![
         Column::text("member", "Member", member_name),
         Column::text("client", "Client", |it: &Member| &it.client).with_class("double"),
         Column::text("host", "Host", |it: &Member| {
@@ -214,6 +218,9 @@ fn members(all: &[Member]) -> Markup {
         }),
         Column::plain("Partitions", assignment).with_class("whole"),
     ];
+    if all.iter().any(|it| it.streams.is_some()) {
+        columns.push(Column::plain("Tasks", tasks).with_class("whole"));
+    }
     html! {
         (Table::fixed("Members", columns).render(&all[..all.len().min(MEMBERS_MAX)], "No members."))
         @if all.len() > MEMBERS_MAX { p.quiet { "And " (count(all.len() - MEMBERS_MAX)) " more: " code { "ottla group members" } " shows all." } }

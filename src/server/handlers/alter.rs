@@ -7,8 +7,11 @@ use ottla_controller::handle::ChangeError;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
+use ottla_state::broker_config::{CONNECTIONS, DynamicConfigs};
+use ottla_state::group_config;
 use ottla_state::metadata::configs::DRAIN;
 use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Resource};
+use ottla_state::topic_config::Values;
 
 use crate::call::Call;
 use crate::error;
@@ -16,7 +19,10 @@ use crate::error;
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 pub(super) const BROKER_LOGGER: i8 = 8;
+pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
+/// An admin client connects to a broker once to bootstrap, and once for its request.
+const ADMIN_CONNECTIONS: usize = 2;
 
 /// An error code and a human-readable error message.
 pub(super) type ApiError = (ErrorCode, String);
@@ -212,6 +218,10 @@ pub(super) async fn change(
             .find_resource(resource_type, name)
             .map_err(controller_error)?;
         let records = decide(controller, resource).map_err(controller_error)?;
+        if resource == Resource::AllBrokers {
+            check_group_defaults(call, controller, &records)?;
+        }
+        check_caller_can_return(call, controller, resource, &records)?;
         let records = if validate_only { Vec::new() } else { records };
         Ok((records.clone(), records))
     });
@@ -235,6 +245,65 @@ pub(super) async fn change(
         }
     }
     Ok(())
+}
+
+fn applied(present: &Values, records: &[Record]) -> Values {
+    let mut values = present.clone();
+    for record in records {
+        match record {
+            Record::ConfigSet { name, value, .. } => values.insert(name.clone(), value.clone()),
+            Record::ConfigRemoved { name, .. } => values.remove(name),
+            _ => None,
+        };
+    }
+    values
+}
+
+/// Rejects connection limits under which the caller could not connect again to undo them. They
+/// outlast a restart.
+fn check_caller_can_return(
+    call: &Call,
+    controller: &ClusterMetadata,
+    resource: Resource,
+    records: &[Record],
+) -> Outcome {
+    let (present, address) = (
+        controller.dynamic_configs(call.context.broker),
+        call.peer.ip().to_canonical(),
+    );
+    let (own, defaults) = match resource {
+        Resource::Broker(broker) if broker == call.context.broker => {
+            (&applied(present.own, records), present.defaults)
+        }
+        Resource::AllBrokers => (present.own, &applied(present.defaults, records)),
+        _ => return Ok(()),
+    };
+    let allowed = |it: DynamicConfigs<'_>| {
+        let limits = it
+            .connections_from(address)
+            .into_iter()
+            .chain(it.number(CONNECTIONS));
+        limits.fold(ADMIN_CONNECTIONS, usize::min)
+    };
+    if allowed(DynamicConfigs { own, defaults }) >= allowed(present) {
+        return Ok(());
+    }
+    let why = format!(
+        "These limits would lock you out. Allow at least {ADMIN_CONNECTIONS} connections from your \
+         address, {address}."
+    );
+    Err((ErrorCode::INVALID_REQUEST, why))
+}
+
+/// Checks the defaults for group configs against this broker's bounds, once `records` are applied.
+fn check_group_defaults(call: &Call, controller: &ClusterMetadata, records: &[Record]) -> Outcome {
+    let (present, queues) = (controller.default_broker_configs(), controller.queues());
+    let defaults = applied(present, records);
+    let groups = queues
+        .configured_groups()
+        .filter_map(|id| Some((id.as_str(), &queues.settings(id)?.values)));
+    group_config::check_defaults(present, &defaults, groups, &call.context.group_bounds)
+        .map_err(|why| (ErrorCode::INVALID_REQUEST, why))
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@ use ottla_protocol::value::Text;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::configs::ConfigOp;
 
-use super::alter::{self, GROUP, Outcome};
-use super::group_configs;
+use super::alter::{self, CLIENT_METRICS, GROUP, Outcome};
+use super::{group_configs, subscription_configs};
 use crate::call::Call;
 
 /// Handles one AlterConfigs request.
@@ -43,7 +43,7 @@ async fn replace(call: &Call, resource: AlterConfigsResource, validate_only: boo
         .filter(|config| config.value.is_none())
         .map(|config| &*config.name);
     alter::check_names(&names, nulls)?;
-    if resource.resource_type == GROUP {
+    if matches!(resource.resource_type, CLIENT_METRICS | GROUP) {
         let configs = resource.configs.iter();
         let changes = configs.map(|it| {
             (
@@ -52,8 +52,11 @@ async fn replace(call: &Call, resource: AlterConfigsResource, validate_only: boo
             )
         });
         let changes: Vec<_> = changes.collect();
-        return group_configs::alter(call, &resource.resource_name, &changes, true, validate_only)
-            .await;
+        let name = &resource.resource_name;
+        return match resource.resource_type {
+            GROUP => group_configs::alter(call, name, &changes, true, validate_only).await,
+            _ => subscription_configs::alter(call, name, &changes, true, validate_only).await,
+        };
     }
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
     alter::check_resource(call, resource_type, name, &names)?;

@@ -12,6 +12,7 @@ use ottla_protocol::messages::api_versions::{
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 
+use super::{group, telemetry};
 use crate::call::Call;
 
 /// The first version in which the client sends its software name and version (KIP-511).
@@ -32,9 +33,8 @@ pub(super) struct Feature {
     pub(super) now: i16,
 }
 
-/// Returns the supported Kafka 4.4 features and the cluster version feature. Ottla does not
-/// implement streams groups.
-pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feature; 5] {
+/// Returns the supported Kafka 4.4 features and the cluster version feature.
+pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feature; 6] {
     let number = |level: ClusterVersion| i16::try_from(level.0).unwrap_or(i16::MAX);
     [
         // Enables the consumer group protocol (KIP-848).
@@ -67,6 +67,13 @@ pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feat
             } else {
                 0
             },
+        },
+        // Enables streams groups (KIP-1071).
+        Feature {
+            name: "streams.version",
+            lowest: 0,
+            highest: 1,
+            now: (level >= ClusterVersion::CLIENT_APIS).into(),
         },
         Feature {
             name: TRANSACTION_FEATURE,
@@ -114,7 +121,16 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     let extensions = ApiKey::ALL
         .iter()
         .filter(|api| is_admin_client && api.is_extension());
+    call.session.telemetry.lock().software = names.map(|it| group::truncate_name(it).into());
+    let has_telemetry = telemetry::is_advertised(&call.context);
     let api_keys = ApiKey::advertised()
+        .filter(|(api, _)| {
+            has_telemetry
+                || !matches!(
+                    api,
+                    ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry
+                )
+        })
         .chain(extensions.map(|api| (*api, &api.spec().versions)))
         .map(|(api, versions)| row(api, *versions.start(), *versions.end()));
     let level = call

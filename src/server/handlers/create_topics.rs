@@ -98,7 +98,7 @@ fn authorize_and_charge(call: &Call, topic: &CreatableTopic, validate_only: bool
 
 /// Creates the topics, except those that would get too few replicas because the seed brokers are
 /// still joining.
-async fn create(
+pub(super) async fn create(
     call: &Call,
     topics: &[CreatableTopic],
     validate_only: bool,
@@ -148,6 +148,15 @@ async fn commit(
         let replication_factor = configured
             .replication_factor
             .unwrap_or_else(|| default_replication_factor(controller));
+        let rounded;
+        let topics = if configured.rounds_up_replication_factor
+            && default_replication_factor(controller) == 3
+        {
+            rounded = round_up(topics, replication_factor);
+            &rounded
+        } else {
+            topics
+        };
         let defaults = TopicDefaults {
             partitions: configured.partitions,
             replication_factor,
@@ -204,6 +213,17 @@ async fn commit(
     }
 }
 
+/// Gives three replicas to the topics that would get two, unless they are assigned manually.
+fn round_up(topics: &[NewTopic], default: i16) -> Vec<NewTopic> {
+    let mut topics = topics.to_vec();
+    for topic in topics.iter_mut().filter(|it| it.assignments.is_empty()) {
+        if matches!((topic.replication_factor, default), (2, _) | (-1, 2)) {
+            topic.replication_factor = 3;
+        }
+    }
+    topics
+}
+
 /// Returns whether the topic's placement depends on the seed brokers having joined. Internal topics
 /// do not, because they gain replicas automatically.
 fn needs_seeds(topic: &NewTopic) -> bool {
@@ -237,7 +257,7 @@ fn warn_of_two_replicas(created: &CreatedTopic) {
         tracing::warn!(
             topic = topic.name,
             "partitions with two replicas reject writes while either broker is offline; three \
-             replicas tolerate one failure"
+             replicas tolerate one failure (see topics.round_up_replication_factor)"
         );
     }
 }

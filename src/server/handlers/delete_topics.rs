@@ -9,6 +9,7 @@ use ottla_protocol::messages::delete_topics::DeletableTopicResult;
 use ottla_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
+use ottla_state::broker_config::DELETE_TOPICS;
 use ottla_state::metadata::{ClusterMetadata, Record, Topic};
 
 use super::alter::{self, ApiError, Outcome, change_failed, controller_error, denied};
@@ -16,6 +17,8 @@ use crate::call::Call;
 
 /// The first version that supports `THROTTLING_QUOTA_EXCEEDED`.
 const QUOTA_FROM: i16 = 5;
+/// The first version that supports `TOPIC_DELETION_DISABLED`.
+const DISABLED_FROM: i16 = 3;
 
 /// The way a request identifies a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -48,8 +51,19 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
         }
     }
 
+    let is_disabled = call.context.dynamic(|it| it.flag(DELETE_TOPICS)) == Some(false);
     let (order, refusals) = alter::partition_by_check(&order, |named| {
-        if counts[named] > 1 {
+        if is_disabled {
+            let code = if call.version() >= DISABLED_FROM {
+                ErrorCode::TOPIC_DELETION_DISABLED
+            } else {
+                ErrorCode::INVALID_REQUEST
+            };
+            Err((
+                code,
+                format!("Topic deletion is disabled by {DELETE_TOPICS}."),
+            ))
+        } else if counts[named] > 1 {
             Ok(())
         } else {
             authorize_and_charge(call, named)

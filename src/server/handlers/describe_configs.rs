@@ -13,27 +13,24 @@ use ottla_protocol::messages::describe_configs::{
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
+use ottla_state::broker_config::{self, DynamicConfigs};
 use ottla_state::metadata::configs::DRAIN;
 use ottla_state::metadata::names::check_name;
-use ottla_state::topic_config;
 use ottla_state::topic_config::{
     BrokerValues, ConfigType, ConfigValue, DEFINITIONS, Definition, Source, Values,
 };
+use ottla_state::{group_config, topic_config};
 
-use super::alter::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_configs, controller_error};
+use super::alter::{
+    BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, check_configs, controller_error,
+};
+use super::config_entry::{IncludeOptions, default_synonym, entry_of, synonym};
 use super::derived_configs::{self, DerivedConfig};
-use super::{broker_loggers, compaction, group_configs, report};
+use super::{broker_loggers, compaction, group_configs, report, subscription_configs};
 use crate::call::Call;
 use crate::configs::{BrokerConfig, DEFAULT_REPLICATION, default_replication_factor};
 use crate::context::Context;
 use crate::throttle;
-
-/// The optional details that the client requested for each config entry.
-#[derive(Clone, Copy)]
-struct IncludeOptions {
-    synonyms: bool,
-    documentation: bool,
-}
 
 /// Handles one DescribeConfigs request.
 pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
@@ -63,13 +60,10 @@ pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeCon
             BROKER => allowed().and_then(|()| broker(call, &resource, detail)),
             BROKER_LOGGER => broker_loggers::describe(call, &resource.resource_name)
                 .map_err(|(code, message)| (code, Some(message))),
-            GROUP => group_configs::describe(
-                call,
-                &resource.resource_name,
-                detail.synonyms,
-                detail.documentation,
-            )
-            .map_err(|(code, message)| (code, Some(message))),
+            CLIENT_METRICS => subscription_configs::describe(call, &resource.resource_name, detail)
+                .map_err(|(code, message)| (code, Some(message))),
+            GROUP => group_configs::describe(call, &resource.resource_name, detail)
+                .map_err(|(code, message)| (code, Some(message))),
             other => Err((
                 ErrorCode::INVALID_REQUEST,
                 Some(format!("Unsupported resource type: {other}")),
@@ -216,7 +210,12 @@ fn broker(
             let set = values.iter().filter_map(|(name, value)| {
                 let kind = match throttle::rate(name) {
                     Some(_) => ConfigType::Long,
-                    None => topic_config::find_by_broker_name(name)?.kind,
+                    None => {
+                        topic_config::find_by_broker_name(name)
+                            .copied()
+                            .or_else(|| broker_config::find(name))?
+                            .kind
+                    }
                 };
                 let found = ConfigValue {
                     name,
@@ -257,6 +256,7 @@ fn broker(
     let mut entries: Vec<_> = context
         .broker_configs
         .iter()
+        .filter(|config| broker_config::find(config.name).is_none())
         .map(|config| fixed_entry(config, detail))
         .collect();
     let rates = context.throttle.values();
@@ -279,6 +279,11 @@ fn broker(
         for name in throttle::RATES {
             entries.extend(throttle_entry(name, &rates, values.dynamic_default, detail));
         }
+        let dynamic = controller.dynamic_configs(context.broker);
+        entries.extend(
+            broker_config::definitions()
+                .filter_map(|it| dynamic_entry(context, &it, dynamic, detail)),
+        );
         let derived = derived_configs::all(context, controller);
         entries.extend(derived.iter().map(|config| derived_entry(config, detail)));
     });
@@ -289,6 +294,35 @@ fn broker(
 
 fn is_unset_replication_factor(entry: &DescribeConfigsResourceResult) -> bool {
     *entry.name == *DEFAULT_REPLICATION && entry.value.as_deref() == Some("")
+}
+
+/// Returns the entry for a dynamic config, which may override a key of the configuration file.
+fn dynamic_entry(
+    context: &Context,
+    definition: &Definition,
+    configs: DynamicConfigs<'_>,
+    detail: IncludeOptions,
+) -> Option<DescribeConfigsResourceResult> {
+    let name = definition.name;
+    let sources = [
+        (configs.own, Source::DynamicBroker),
+        (configs.defaults, Source::DynamicDefaultBroker),
+    ];
+    let set = sources
+        .into_iter()
+        .filter_map(|(values, source)| Some(synonym(name, values.get(name)?, source.code())));
+    let mut synonyms: Vec<_> = set.collect();
+    if synonyms.is_empty() && group_config::is_hidden_by_default(name) {
+        return None;
+    }
+    synonyms.push(
+        match context.broker_configs.iter().find(|it| it.name == name) {
+            Some(file) if file.is_set => synonym(name, &file.value, Source::StaticBroker.code()),
+            Some(file) => default_synonym(name, &file.value),
+            None => default_synonym(name, definition.default),
+        },
+    );
+    Some(entry_of(definition, synonyms, detail))
 }
 
 /// Returns the entry for a throttle rate, if it is set on this broker or as a cluster-wide default.
@@ -318,8 +352,8 @@ fn throttle_entry(
         &synonyms,
         detail,
     );
-    let doc = "The maximum rate at which a broker sends data to new replicas, in bytes per second. \
-               The lower of the leader rate and the follower rate applies.";
+    let doc = "The maximum rate at which a broker sends (leader) or receives (follower) the data of \
+               new replicas, in bytes per second.";
     entry.documentation = detail.documentation.then(|| doc.into());
     Some(entry)
 }

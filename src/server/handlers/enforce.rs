@@ -1,5 +1,6 @@
 //! Turns ACL enforcement on or off. Clients see the setting as a cluster-wide broker config.
 
+use ottla_config::Mechanism;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::extension::ENFORCE;
 use ottla_security::ADMIN;
@@ -57,7 +58,7 @@ fn has_administrator(call: &Call, access: &Access) -> bool {
         && security
             .mechanisms
             .iter()
-            .any(|mechanism| *mechanism != ottla_config::Mechanism::OauthBearer);
+            .any(|mechanism| !matches!(mechanism, Mechanism::OauthBearer | Mechanism::Gssapi));
     let has_user = || {
         security.has_password_of(ADMIN)
             || access

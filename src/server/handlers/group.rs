@@ -50,6 +50,26 @@ pub(super) async fn call_coordinator(
     alone: bool,
     work: impl FnOnce(&mut GroupRound<'_>, Ticket) + Send + 'static,
 ) -> Result<GroupResponse, ErrorCode> {
+    call_partition_coordinator(call, use_partition_of(call, group)?, alone, work).await
+}
+
+/// Runs `work` on the group's coordinator, and returns its result once it is committed.
+///
+/// # Errors
+/// Fails as [`call_coordinator`] does.
+pub(super) async fn inspect<T: Send + 'static>(
+    call: &Call,
+    group: &str,
+    work: impl FnOnce(&mut GroupRound<'_>) -> T + Send + 'static,
+) -> Result<T, ErrorCode> {
+    Ok(call
+        .context
+        .coordinators
+        .inspect(use_partition_of(call, group)?, work)
+        .await?)
+}
+
+fn use_partition_of(call: &Call, group: &str) -> Result<PartitionId, ErrorCode> {
     let id = call
         .context
         .controller
@@ -58,7 +78,7 @@ pub(super) async fn call_coordinator(
     if let Some(replica) = call.context.replicas.get(id) {
         replica.mark_in_use(tokio::time::Instant::now());
     }
-    call_partition_coordinator(call, id, alone, work).await
+    Ok(id)
 }
 
 /// Runs [`call_coordinator`] for a request that only group members send. Requires `Read` permission

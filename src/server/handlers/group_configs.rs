@@ -1,21 +1,20 @@
 //! Describes and alters the configs of a group (resource type GROUP).
 
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::describe_configs::{
-    DescribeConfigsResourceResult, DescribeConfigsSynonym,
-};
+use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
 use ottla_state::group_config::{
     self, Bounds, CONSUMER_HEARTBEAT, CONSUMER_SESSION, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC,
     DEFINITIONS, GroupConfig,
 };
-use ottla_state::metadata::configs::ConfigOp;
+use ottla_state::metadata::configs::{self, ConfigOp};
 use ottla_state::metadata::queues::GROUP_ID_BYTES_MAX;
 use ottla_state::metadata::{ClusterMetadata, DeadLetterOwner, GroupSettings};
 use ottla_state::topic_config::{Definition, Source, Values};
 
 use super::alter::{ApiError, Outcome, change_failed, controller_error, denied};
+use super::config_entry::{IncludeOptions, default_synonym, entry_of, synonym};
 use crate::call::Call;
 
 /// Kafka's code for the source `DYNAMIC_GROUP_CONFIG`.
@@ -43,45 +42,35 @@ fn settings(controller: &ClusterMetadata, group: &Text) -> GroupSettings {
 pub(super) fn describe(
     call: &Call,
     group: &Text,
-    include_synonyms: bool,
-    include_documentation: bool,
+    detail: IncludeOptions,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     check_group(call, Operation::DescribeConfigs, group)?;
-    let values = call
-        .context
-        .controller
-        .read(|it| settings(it, group))
-        .values;
+    let (values, defaults) = call.context.controller.read(|it| {
+        (
+            settings(it, group).values,
+            it.default_broker_configs().clone(),
+        )
+    });
 
     let describe = |definition: &Definition| {
-        let synonym = |value: &str, source| DescribeConfigsSynonym {
-            name: definition.name.into(),
-            value: Some(value.into()),
-            source,
-        };
         let own = values
             .get(definition.name)
-            .map(|value| synonym(value, GROUP_SOURCE));
-        let default = default_value(definition, &call.context.group_bounds);
-        let synonyms: Vec<_> = own
-            .into_iter()
-            .chain([synonym(&default, Source::Default.code())])
-            .collect();
-        DescribeConfigsResourceResult {
-            name: definition.name.into(),
-            value: synonyms[0].value.clone(),
-            config_source: synonyms[0].source,
-            synonyms: if include_synonyms {
-                synonyms
-            } else {
-                Vec::new()
-            },
-            config_type: definition.kind.code(),
-            documentation: include_documentation.then(|| definition.doc.into()),
-            ..Default::default()
+            .map(|value| synonym(definition.name, value, GROUP_SOURCE));
+        let name = definition.broker_name.unwrap_or(definition.name);
+        let dynamic = defaults
+            .get(name)
+            .map(|value| synonym(name, value, Source::DynamicDefaultBroker.code()));
+        let mut synonyms: Vec<_> = own.into_iter().chain(dynamic).collect();
+        if synonyms.is_empty() && group_config::is_hidden_by_default(definition.name) {
+            return None;
         }
+        synonyms.push(default_synonym(
+            name,
+            &default_value(definition, &call.context.group_bounds),
+        ));
+        Some(entry_of(definition, synonyms, detail))
     };
-    Ok(DEFINITIONS.iter().map(describe).collect())
+    Ok(DEFINITIONS.iter().filter_map(describe).collect())
 }
 
 fn default_value(definition: &Definition, bounds: &Bounds) -> String {
@@ -136,8 +125,13 @@ pub(super) async fn alter(
     let decide = |metadata: &ClusterMetadata| {
         let present = settings(metadata, group);
         let values = apply(&present.values)?;
-        group_config::check_change(&present.values, &values, &call.context.group_bounds)
-            .map_err(|why| (ErrorCode::INVALID_CONFIG, why))?;
+        group_config::check_change_with(
+            &present.values,
+            &values,
+            metadata.default_broker_configs(),
+            &call.context.group_bounds,
+        )
+        .map_err(|why| (ErrorCode::INVALID_CONFIG, why))?;
         let owner = match dead_letter_topic(&values) {
             None => None,
             Some(_) if !sets_dead_letters => present.owner,
@@ -179,18 +173,12 @@ pub(super) async fn alter(
     Ok(())
 }
 
-fn apply_changes(mut values: Values, changes: &[(String, ConfigOp)]) -> Result<Values, ApiError> {
-    for (name, change) in changes {
-        match change {
-            ConfigOp::Set(Some(value)) => values.insert(name.clone(), value.trim().to_owned()),
-            ConfigOp::Set(None) | ConfigOp::Delete => values.remove(name),
-            ConfigOp::Append(_) | ConfigOp::Subtract(_) => {
-                let why = format!(
-                    "Can't APPEND to or SUBTRACT from key {name:?} because its type is not LIST."
-                );
-                return Err((ErrorCode::INVALID_CONFIG, why));
-            }
-        };
-    }
+fn apply_changes(values: Values, changes: &[(String, ConfigOp)]) -> Result<Values, ApiError> {
+    let mut values =
+        configs::apply_changes(values, changes, |name| group_config::find(name).copied())
+            .map_err(controller_error)?;
+    values
+        .values_mut()
+        .for_each(|value| *value = value.trim().to_owned());
     Ok(values)
 }

@@ -12,9 +12,9 @@ use ottla_state::access::Operation;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::configs::{ConfigOp, DECLARE_LOST, parse_throttle_rate};
 
-use super::alter::{self, BROKER, BROKER_LOGGER, GROUP, Outcome};
+use super::alter::{self, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, Outcome};
 use super::compaction::{COMPACT, request_compaction};
-use super::{broker_loggers, enforce, group_configs};
+use super::{broker_loggers, enforce, group_configs, subscription_configs};
 use crate::call::Call;
 use crate::throttle::rate;
 
@@ -59,25 +59,25 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     alter::check_names(&names, nulls.map(|config| &*config.name))?;
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
 
-    if resource_type == BROKER_LOGGER {
+    if matches!(resource_type, BROKER_LOGGER | CLIENT_METRICS | GROUP) {
         let changes = resource.configs.iter().map(operation);
         let changes = changes.collect::<Result<Vec<_>, _>>()?;
-        return broker_loggers::alter(call, name, &changes, validate_only);
-    }
-    if resource_type == GROUP {
-        let changes: Vec<_> = resource
-            .configs
-            .iter()
-            .map(operation)
-            .collect::<Result<_, _>>()?;
-        return group_configs::alter(
-            call,
-            &resource.resource_name,
-            &changes,
-            false,
-            validate_only,
-        )
-        .await;
+        return match resource_type {
+            BROKER_LOGGER => broker_loggers::alter(call, name, &changes, validate_only),
+            CLIENT_METRICS => {
+                subscription_configs::alter(call, name, &changes, false, validate_only).await
+            }
+            _ => {
+                group_configs::alter(
+                    call,
+                    &resource.resource_name,
+                    &changes,
+                    false,
+                    validate_only,
+                )
+                .await
+            }
+        };
     }
     if resource_type == BROKER && names.contains(&DECLARE_LOST) {
         alter::check_configs(call, Operation::AlterConfigs, resource_type, name)?;

@@ -9,11 +9,8 @@ use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
 use ottla_state::metadata::ClusterMetadata;
 
-use super::alter::{BROKER, BROKER_LOGGER, GROUP, TOPIC};
+use super::alter::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::call::Call;
-
-/// A resource type that Kafka has, and of which Ottla has no resources.
-const CLIENT_METRICS: i8 = 16;
 
 /// Handles one ListConfigResources request.
 pub async fn handle(
@@ -39,7 +36,9 @@ fn list(
     call.check_cluster(Operation::DescribeConfigs)?;
     let types: BTreeSet<i8> = match call.version() {
         0 => [CLIENT_METRICS].into(),
-        _ if request.resource_types.is_empty() => [GROUP, BROKER_LOGGER, BROKER, TOPIC].into(),
+        _ if request.resource_types.is_empty() => {
+            [GROUP, CLIENT_METRICS, BROKER_LOGGER, BROKER, TOPIC].into()
+        }
         _ => request.resource_types.into_iter().collect(),
     };
 
@@ -66,7 +65,12 @@ fn names(controller: &ClusterMetadata, resource_type: i8) -> Option<Vec<Text>> {
             .topics()
             .map(|topic| topic.name.as_str().into())
             .collect(),
-        CLIENT_METRICS => Vec::new(),
+        CLIENT_METRICS => controller
+            .clients()
+            .subscriptions
+            .keys()
+            .map(|name| name.as_str().into())
+            .collect(),
         _ => return None,
     })
 }

@@ -12,7 +12,7 @@ use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 use ottla_protocol::record::{Framing, renumbered};
-use ottla_protocol::record_check::check_records;
+use ottla_protocol::record_check::check_sized_records;
 use ottla_protocol::value::Text;
 use ottla_state::topic_config::{TimestampType, TopicConfig};
 
@@ -164,8 +164,10 @@ pub(super) fn check(
             unpacked_bytes: 0,
         });
     }
-    let looked_bytes = check_records(&sent, &bytes, max_unpacked, |record| {
-        looked.observe_record(record)
+    let mut largest = 0;
+    let looked_bytes = check_sized_records(&sent, &bytes, max_unpacked, |record, size| {
+        largest = largest.max(size);
+        looked.observe_record(record);
     });
     if !looked_bytes
         .as_ref()
@@ -177,6 +179,7 @@ pub(super) fn check(
     let unpacked_bytes = if codec == Compression::None {
         0
     } else {
+        check_decompressed_size(config, largest)?;
         looked_bytes
     };
     let bytes = if looked.is_numbered {
@@ -255,6 +258,17 @@ fn check_size(config: &TopicConfig, size: usize) -> Result<(), BatchRejection> {
     Ok(())
 }
 
+fn check_decompressed_size(config: &TopicConfig, size: usize) -> Result<(), BatchRejection> {
+    let Some(max) = config.max_decompressed_bytes.filter(|max| size > *max) else {
+        return Ok(());
+    };
+    let message = format!(
+        "Invalid record size {size} exceeds the configured maximum record size of {max} \
+         (max.decompressed.message.bytes)."
+    );
+    Err(BatchRejection::new(ErrorCode::INVALID_RECORD, message))
+}
+
 fn assemble(header: &BatchHeader, records: &[u8]) -> Result<Bytes, BatchRejection> {
     let too_large = || {
         BatchRejection::new(
@@ -319,6 +333,7 @@ impl RecordChecks {
     /// record.
     fn is_needed(&self, config: &TopicConfig, header: &BatchHeader) -> bool {
         let asks_of_each = self.needs_keys
+            || config.max_decompressed_bytes.is_some()
             || config.timestamp_type == TimestampType::LogAppendTime
             || config.timestamp_before_max_ms != i64::MAX
             || config

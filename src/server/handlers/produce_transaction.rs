@@ -16,6 +16,7 @@ use super::coordinator_topics::has_transactions;
 use super::produce_check::failed;
 use crate::call::Call;
 use crate::error;
+use ottla_state::broker_config::VERIFY_PARTITIONS;
 
 /// The first version that supports `TRANSACTION_ABORTABLE`.
 const ABORTABLE_FROM: i16 = 11;
@@ -64,7 +65,10 @@ impl TransactionVerification {
 
         let (context, is_v2) = (&call.context, call.version() >= V2_FROM);
         let verifies = is_v2
-            || (context.transaction_rules.verifies && !context.node.flaws().has(Flaw::NotVerified));
+            || (context
+                .dynamic(|it| it.flag(VERIFY_PARTITIONS))
+                .unwrap_or(context.transaction_rules.verifies)
+                && !context.node.flaws().has(Flaw::NotVerified));
         let (mut partitions, mut asked) = (Partitions::default(), Vec::new());
         for (id, _) in batches {
             let Some(replica) = context

@@ -13,8 +13,8 @@ use ottla_coordinator::GroupRound;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_queue::QueueError;
 use ottla_state::groups::consumer::GroupError;
+use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::queues::GROUP_ID_BYTES_MAX;
-use ottla_state::metadata::{ClusterMetadata, CoordinatorKind};
 
 use super::alter;
 use crate::call::Call;
@@ -47,18 +47,6 @@ async fn on_coordinator<T: Send + 'static>(
     group: &str,
     work: impl FnOnce(&mut GroupRound<'_>) -> Result<T, GroupError> + Send + 'static,
 ) -> Result<T, QueueError> {
-    let context = &call.context;
-    let id = context
-        .controller
-        .read(|it| it.coordinator_for(CoordinatorKind::Group, group));
-    let id = id.ok_or(ErrorCode::NOT_COORDINATOR)?;
-    if let Some(replica) = context.replicas.get(id) {
-        replica.mark_in_use(tokio::time::Instant::now());
-    }
-    let outcome = context
-        .coordinators
-        .inspect(id, work)
-        .await
-        .map_err(ErrorCode::from)?;
+    let outcome = super::group::inspect(call, group, work).await?;
     outcome.map_err(|error| QueueError::new(error.code, error.message))
 }

@@ -1,11 +1,11 @@
-//! A common wrapper for classic groups, consumer protocol groups and share groups.
+//! A common wrapper for classic, consumer protocol, share and streams groups.
 
 use ottla_base::ids::Timestamp;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use ottla_protocol::messages::list_groups::ListedGroup;
 use ottla_protocol::value::Text;
 
-use super::{Moment, classic, consumer, share};
+use super::{Moment, classic, consumer, share, streams};
 
 /// The group type names that are reported to clients.
 const CLASSIC_TYPE: &str = "classic";
@@ -20,6 +20,8 @@ pub(super) enum Group {
     Consumer(consumer::Group),
     /// A share group (KIP-932).
     Share(share::Group),
+    /// A streams group (KIP-1071).
+    Streams(streams::Group),
 }
 
 impl Group {
@@ -28,6 +30,7 @@ impl Group {
             Self::Classic(group) => group.next_deadline(),
             Self::Consumer(group) => group.next_deadline(),
             Self::Share(group) => group.next_deadline(),
+            Self::Streams(group) => group.next_deadline(),
         }
     }
 
@@ -36,6 +39,7 @@ impl Group {
             Self::Classic(group) => group.state() == classic::State::Empty,
             Self::Consumer(group) => group.state() == consumer::State::Empty,
             Self::Share(group) => group.size() == 0,
+            Self::Streams(group) => group.size() == 0,
         }
     }
 
@@ -45,6 +49,7 @@ impl Group {
             Self::Classic(group) => group.since(),
             Self::Consumer(group) => group.since(),
             Self::Share(group) => group.since(),
+            Self::Streams(group) => group.since(),
         }
     }
 
@@ -52,7 +57,7 @@ impl Group {
     pub(super) fn is_simple(&self) -> bool {
         match self {
             Self::Classic(group) => group.protocol_type().is_none(),
-            Self::Consumer(_) | Self::Share(_) => false,
+            Self::Consumer(_) | Self::Share(_) | Self::Streams(_) => false,
         }
     }
 
@@ -61,6 +66,7 @@ impl Group {
             Self::Classic(group) => group.state().name(),
             Self::Consumer(group) => group.state().name(),
             Self::Share(group) => group.state_name(),
+            Self::Streams(group) => group.state_name(),
         }
     }
 
@@ -69,6 +75,7 @@ impl Group {
             Self::Classic(group) => group.members().count(),
             Self::Consumer(group) => group.size(),
             Self::Share(group) => group.size(),
+            Self::Streams(group) => group.size(),
         }
     }
 
@@ -80,6 +87,7 @@ impl Group {
             ),
             Self::Consumer(_) => (Text::from_static(CONSUMER), CONSUMER_TYPE),
             Self::Share(_) => (Text::from_static(share::SHARE), share::SHARE),
+            Self::Streams(_) => (Text::from_static(streams::STREAMS), streams::STREAMS),
         };
         ListedGroup {
             group_id: id.clone(),

@@ -11,7 +11,8 @@ use super::pending::{PENDING_KEY, PendingOffsets};
 use super::record::{GroupValue, Key, decode_key, offsets_of};
 use super::setup::Setup;
 use super::share::SHARE_KEY;
-use super::{Now, classic, consumer, share};
+use super::streams::record::{self as streams_record, STREAMS_KEY};
+use super::{Now, classic, consumer, share, streams};
 use crate::last_values::LastValues;
 use crate::shard::Loading;
 
@@ -24,6 +25,7 @@ pub struct GroupLoader {
     now: Now,
     groups: BTreeMap<Text, Group>,
     consumers: BTreeMap<Text, consumer::Group>,
+    streams: BTreeMap<Text, streams::Group>,
     pub(super) pending: PendingOffsets,
     unreadable: Vec<String>,
     /// The key at which the next step starts.
@@ -45,6 +47,7 @@ impl Loading for GroupLoader {
             now,
             groups,
             consumers,
+            streams: BTreeMap::new(),
             pending: PendingOffsets::default(),
             unreadable: Vec::new(),
             next: Vec::new(),
@@ -117,9 +120,26 @@ impl GroupLoader {
                 Ok((id, group)) => drop(self.groups.insert(id, Group::Share(group))),
                 Err(error) => self.unreadable.push(format!("a share group: {error}")),
             },
+            Ok(Key::Other(STREAMS_KEY)) => {
+                if let Err(error) = self.read_streams_part(key, value) {
+                    self.unreadable
+                        .push(format!("a record of a streams group: {error}"));
+                }
+            }
             Ok(Key::Other(_)) => {}
         }
         None
+    }
+
+    fn read_streams_part(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        let key = streams_record::decode_key(key)?;
+        let new = || streams::Group::new(key.group.detached(), self.now);
+        let group = self.streams.entry(key.group.detached()).or_insert_with(new);
+        group.restore_part(&key, value)
     }
 
     fn ensure_group(&mut self, group: &Text) {
@@ -136,6 +156,7 @@ impl GroupLoader {
             now,
             mut groups,
             consumers,
+            streams,
             unreadable,
             ..
         } = self;
@@ -148,6 +169,13 @@ impl GroupLoader {
                 let limits = setup.limits.with_config(&setup.topics.group_config(&id));
                 group.finish_restore(now, limits.consumer_session_ms);
                 groups.insert(id, Group::Consumer(group));
+            }
+        }
+        for (id, mut group) in streams {
+            // As above, a change of the group's type may have been committed only in part.
+            if groups.get(&id).is_none_or(Group::is_empty) {
+                group.finish_restore(now, &*setup.topics);
+                groups.insert(id, Group::Streams(group));
             }
         }
         for (id, group) in &mut groups {

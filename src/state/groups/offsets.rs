@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_base::ids::{PartitionIndex, TopicId};
+use ottla_protocol::consumer_protocol::CONSUMER;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 
@@ -54,6 +55,12 @@ impl OffsetCommit {
             .filter_map(|(_, partition, committed)| Some((committed.topic?, partition.0)))
     }
 
+    pub(super) fn named_partitions(&self) -> impl Iterator<Item = (&Text, PartitionIndex)> {
+        self.offsets
+            .iter()
+            .map(|(topic, partition, _)| (topic, *partition))
+    }
+
     pub(super) fn check_size(&self, group: &Text) -> Result<(), ErrorCode> {
         let sizes = self.offsets.iter().map(|(topic, _, committed)| {
             OFFSET_BYTES + group.len() + topic.len() + committed.metadata.len()
@@ -87,6 +94,9 @@ impl GroupShard {
         let checked = self.with_group(id, |group, _| match group {
             Group::Classic(group) => group.check_commit(now, member),
             Group::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            Group::Streams(group) => {
+                group.check_commit(member, knows_member_epochs, commit.named_partitions())
+            }
             Group::Consumer(group) => {
                 group.check_commit(member, knows_member_epochs, commit.partitions())
             }
@@ -127,8 +137,11 @@ impl GroupShard {
         wanted: Option<&[(Text, Vec<i32>)]>,
         values: &LastValues,
     ) -> Result<Vec<(Text, PartitionIndex, Option<CommittedOffset>)>, ErrorCode> {
-        if let Some(Group::Consumer(group)) = self.groups.get(id) {
-            group.check_fetch(reader.member_id.as_ref(), reader.epoch)?;
+        let member = reader.member_id.as_ref();
+        match self.groups.get(id) {
+            Some(Group::Consumer(group)) => group.check_fetch(member, reader.epoch)?,
+            Some(Group::Streams(group)) => group.check_fetch(member, reader.epoch)?,
+            Some(Group::Classic(_) | Group::Share(_)) | None => {}
         }
 
         // An offset that cannot be decoded was written in an unknown format, and is treated as not
@@ -193,6 +206,7 @@ impl GroupShard {
             };
             let mut is_read = |group: &Group| match group {
                 Group::Consumer(group) => group.is_subscribed(&offset.topic),
+                Group::Streams(group) => group.is_subscribed(&offset.topic),
                 Group::Share(_) => false,
                 Group::Classic(group) => {
                     let topics = subscribed
@@ -295,7 +309,7 @@ impl GroupShard {
 
         let is_settled = match group {
             Group::Classic(group) => group.state() == classic::State::Stable,
-            Group::Consumer(_) | Group::Share(_) => true,
+            Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => true,
         };
         let since = if group.is_empty() {
             // For a group that never had members, retention is measured from the commit.
@@ -330,6 +344,10 @@ impl GroupShard {
                 );
             }
             Some(Group::Classic(group)) => match group.subscribed() {
+                // Consumers whose subscriptions are not known may be reading any topic.
+                None if group.protocol_type().is_some_and(|it| *it == CONSUMER) => {
+                    Box::new(|_| true)
+                }
                 None => {
                     return out.respond(
                         ticket,
@@ -339,6 +357,7 @@ impl GroupShard {
                 Some(topics) => Box::new(move |topic| topics.contains(topic)),
             },
             Some(Group::Consumer(group)) => Box::new(|topic| group.is_subscribed(topic)),
+            Some(Group::Streams(group)) => Box::new(|topic| group.is_subscribed(topic)),
         };
 
         let mut codes = Vec::with_capacity(topics.len());

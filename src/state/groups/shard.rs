@@ -8,11 +8,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::ConsumerGroupHeartbeatResponse;
 use ottla_protocol::messages::consumer_group_describe::DescribedGroup as DescribedConsumers;
 use ottla_protocol::messages::describe_groups::DescribedGroup;
 use ottla_protocol::messages::list_groups::ListedGroup;
 use ottla_protocol::messages::sync_group::SyncGroupResponse;
+use ottla_protocol::messages::{ConsumerGroupHeartbeatResponse, JoinGroupResponse};
 use ottla_protocol::value::Text;
 
 use super::classic::{self, JoinRequest, MemberIdentity, SyncRequest};
@@ -41,7 +41,7 @@ pub struct GroupShard {
     refusing: BTreeSet<Text>,
     pub(super) pending: PendingOffsets,
     pub(super) limits: Limits,
-    topics: Arc<dyn Topics + Send + Sync>,
+    pub(super) topics: Arc<dyn Topics + Send + Sync>,
 }
 
 impl fmt::Debug for GroupShard {
@@ -95,6 +95,7 @@ impl Shard for GroupShard {
                     Group::Classic(group) => group.expire(now, heard_until, &limits, out),
                     Group::Consumer(group) => group.expire(now, heard_until, topics, out),
                     Group::Share(group) => group.expire(heard_until, out),
+                    Group::Streams(group) => group.expire(now, heard_until, out),
                 }
                 group.next_deadline()
             });
@@ -118,7 +119,7 @@ impl Shard for GroupShard {
             match self.groups.get_mut(&id) {
                 Some(Group::Classic(group)) => out.records.push(group.store()),
                 Some(Group::Share(group)) => out.records.push(group.store()),
-                Some(Group::Consumer(_)) | None => {}
+                Some(Group::Consumer(_) | Group::Streams(_)) | None => {}
             }
         }
         // Most rounds have at most one record, which is not worth a hash set.
@@ -181,7 +182,13 @@ impl GroupShard {
     fn downgrade_if_due(&mut self, now: Now, id: &Text, out: &mut Effects) {
         let is_due =
             |group: &Group| matches!(group, Group::Consumer(group) if group.is_all_classic());
-        if !self.groups.get(id).is_some_and(is_due) {
+        if !self.groups.get(id).is_some_and(is_due)
+            || !self
+                .topics
+                .group_config(id)
+                .migration_policy
+                .allows_downgrade
+        {
             return;
         }
         let Some(Group::Consumer(group)) = self.remove_group(id) else {
@@ -217,16 +224,22 @@ impl GroupShard {
         let limits = self.limits;
         self.with_group(id, |group, topics| match group {
             Group::Classic(group) => group.join(now, &limits, join, out),
-            Group::Share(_) => out.respond(
+            Group::Share(_) | Group::Streams(_) => out.respond(
                 join.ticket,
                 join.error_response(ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
             ),
             Group::Consumer(group) => {
-                let joined = group.join(now, &limits, &join, topics, out);
-                out.respond(
-                    join.ticket,
-                    joined.unwrap_or_else(|code| join.error_response(code)),
-                );
+                let policy = topics.group_config(id).migration_policy;
+                let joined = match policy.allows_upgrade || policy.allows_downgrade {
+                    true => group.join(now, &limits, &join, topics, out),
+                    false => Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
+                };
+                // As in Kafka, a rejection by a consumer group carries no member ID.
+                let rejected = |error_code| JoinGroupResponse {
+                    error_code,
+                    ..Default::default()
+                };
+                out.respond(join.ticket, joined.unwrap_or_else(rejected));
             }
         });
 
@@ -237,8 +250,8 @@ impl GroupShard {
         }
     }
 
-    /// Converts an empty consumer protocol group into a classic group, provided that the JoinGroup
-    /// request is valid for it.
+    /// Converts an empty consumer protocol or streams group into a classic group, provided that the
+    /// JoinGroup request is valid for it.
     fn convert_empty_to_classic(
         &mut self,
         now: Now,
@@ -246,7 +259,8 @@ impl GroupShard {
         join: &JoinRequest,
         out: &mut Effects,
     ) -> Result<(), ErrorCode> {
-        let Some(Group::Consumer(group)) = self.groups.get(id).filter(|group| group.is_empty())
+        let Some(group @ (Group::Consumer(_) | Group::Streams(_))) =
+            self.groups.get(id).filter(|group| group.is_empty())
         else {
             return Ok(());
         };
@@ -258,9 +272,12 @@ impl GroupShard {
         }
 
         let since = group.since();
-        if let Some(Group::Consumer(group)) = self.remove_group(id) {
-            let group =
-                group.into_classic(Now { wall: since, ..now }, &self.limits, &*self.topics, out);
+        let now = Now { wall: since, ..now };
+        if matches!(group, Group::Streams(_)) {
+            self.retire(id, out);
+            self.put(id, Group::Classic(classic::Group::new(id.clone(), now)));
+        } else if let Some(Group::Consumer(group)) = self.remove_group(id) {
+            let group = group.into_classic(now, &self.limits, &*self.topics, out);
             self.put(id, Group::Classic(group));
         }
         Ok(())
@@ -275,7 +292,9 @@ impl GroupShard {
         };
         let found = self.with_group(id, |group, topics| match group {
             Group::Classic(group) => group.sync(now, sync, out),
-            Group::Share(_) => out.respond(ticket, refused(ErrorCode::UNKNOWN_MEMBER_ID)),
+            Group::Share(_) | Group::Streams(_) => {
+                out.respond(ticket, refused(ErrorCode::UNKNOWN_MEMBER_ID))
+            }
             Group::Consumer(group) => out.respond(
                 ticket,
                 group.sync(now, &sync, topics).unwrap_or_else(refused),
@@ -298,7 +317,7 @@ impl GroupShard {
         let code = self.with_group(id, |group, _| match group {
             Group::Classic(group) => group.heartbeat(now, member),
             Group::Consumer(group) => group.classic_heartbeat(now, member),
-            Group::Share(_) => ErrorCode::UNKNOWN_MEMBER_ID,
+            Group::Share(_) | Group::Streams(_) => ErrorCode::UNKNOWN_MEMBER_ID,
         });
         out.respond(ticket, code.unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID));
     }
@@ -323,7 +342,9 @@ impl GroupShard {
                 codes
             }
             Group::Consumer(group) => group.classic_leave(now, members, topics, out),
-            Group::Share(_) => vec![ErrorCode::UNKNOWN_MEMBER_ID; members.len()],
+            Group::Share(_) | Group::Streams(_) => {
+                vec![ErrorCode::UNKNOWN_MEMBER_ID; members.len()]
+            }
         });
         self.downgrade_if_due(now, id, out);
         out.respond(ticket, GroupResponse::Left(left));
@@ -363,7 +384,7 @@ impl GroupShard {
             self.consumers(id)?;
             let left = self.with_group(id, |group, topics| match group {
                 Group::Consumer(group) => group.leave(now, &heartbeat, topics, out),
-                Group::Classic(_) | Group::Share(_) => Err(not_consumers(id)),
+                Group::Classic(_) | Group::Share(_) | Group::Streams(_) => Err(not_consumers(id)),
             });
             return left.unwrap_or_else(|| Err(no_group(id)));
         }
@@ -379,7 +400,7 @@ impl GroupShard {
 
         let told = self.with_group(id, |group, topics| match group {
             Group::Consumer(group) => Ok(group.heartbeat(now, &limits, &heartbeat, topics, out)),
-            Group::Classic(_) | Group::Share(_) => Err(not_consumers(id)),
+            Group::Classic(_) | Group::Share(_) | Group::Streams(_) => Err(not_consumers(id)),
         });
         told.unwrap_or_else(|| Err(no_group(id)))
     }
@@ -387,7 +408,7 @@ impl GroupShard {
     fn consumers(&self, id: &Text) -> Result<&consumer::Group, GroupError> {
         match self.groups.get(id) {
             Some(Group::Consumer(group)) => Ok(group),
-            Some(Group::Classic(_) | Group::Share(_)) => Err(not_consumers(id)),
+            Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => Err(not_consumers(id)),
             None => Err(no_group(id)),
         }
     }
@@ -404,6 +425,15 @@ impl GroupShard {
         let limits = self.limits;
         let group = match self.groups.get_mut(id) {
             Some(Group::Classic(classic)) if classic.state() != classic::State::Empty => {
+                if !self.topics.group_config(id).migration_policy.allows_upgrade {
+                    return Err(GroupError {
+                        code: ErrorCode::GROUP_ID_NOT_FOUND,
+                        message: format!(
+                            "Cannot upgrade classic group {id} to consumer group because online \
+                             upgrade is disabled."
+                        ),
+                    });
+                }
                 let group = consumer::Group::from_classic(id, classic, &limits, now, &*self.topics);
                 let refused = |consumer::MigrationError(message)| GroupError {
                     code: ErrorCode::GROUP_ID_NOT_FOUND,
@@ -416,15 +446,11 @@ impl GroupShard {
                 group
             }
             Some(Group::Share(_)) => return Err(not_consumers(id)),
-            found => {
+            Some(Group::Streams(group)) if group.size() > 0 => return Err(not_consumers(id)),
+            _ => {
                 let group = consumer::Group::new(id.clone(), now);
                 group.check_heartbeat(heartbeat, &limits)?;
-                if found.is_some_and(|group| !group.is_simple()) {
-                    out.records.push(Record {
-                        key: group_key(id),
-                        value: None,
-                    });
-                }
+                self.retire(id, out);
                 group
             }
         };
@@ -437,7 +463,7 @@ impl GroupShard {
     pub fn describe(&self, id: &Text) -> Option<DescribedGroup> {
         match self.groups.get(id)? {
             Group::Classic(group) => Some(group.describe()),
-            Group::Consumer(_) | Group::Share(_) => None,
+            Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => None,
         }
     }
 
@@ -516,18 +542,24 @@ impl GroupShard {
         values: &LastValues,
         out: &mut Effects,
     ) {
-        match self.remove_group(id) {
-            Some(Group::Consumer(group)) => group.delete_all_records(out),
-            Some(Group::Share(_)) => out.records.push(Record {
-                key: share::key(id),
-                value: None,
-            }),
-            Some(Group::Classic(_)) | None => {}
-        }
+        self.retire(id, out);
+        // A group that was loaded as empty, or that has another type by now, may have this record.
         let key = group_key(id);
-        if values.get(&key).is_some() {
+        if values.get(&key).is_some() && out.records.last().is_none_or(|last| last.key != key) {
             out.records.push(Record { key, value: None });
         }
+    }
+
+    /// Removes an empty group and its records, but not its offsets.
+    pub(super) fn retire(&mut self, id: &Text, out: &mut Effects) {
+        let key = match self.remove_group(id) {
+            Some(Group::Consumer(group)) => return group.delete_all_records(out),
+            Some(Group::Streams(group)) => return group.delete_all_records(out),
+            Some(Group::Share(_)) => share::key(id),
+            Some(group) if !group.is_simple() => group_key(id),
+            _ => return,
+        };
+        out.records.push(Record { key, value: None });
     }
 
     fn remove_group(&mut self, id: &Text) -> Option<Group> {

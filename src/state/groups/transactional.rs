@@ -87,6 +87,7 @@ impl GroupShard {
             _ if names_no_member || (member.generation < 0 && group.is_empty()) => Ok(()),
             Group::Classic(group) => group.check_generation(member),
             Group::Consumer(group) => group.check_commit(member, true, commit.partitions()),
+            Group::Streams(group) => group.check_commit(member, true, commit.named_partitions()),
         });
         match checked.unwrap_or(if member.generation < 0 {
             Ok(())

@@ -85,6 +85,7 @@ impl ClusterMetadata {
             Record::ClusterFounded { .. }
             | Record::ProducerIdsReserved { .. }
             | Record::Access(_)
+            | Record::Client(_)
             | Record::Queue(_)
             | Record::Schema(_)
             | Record::Storage(_)

@@ -41,10 +41,13 @@ impl ClusterVersion {
     /// Adds `validateNewSchemas`, and the schemas and validation configs that earlier versions
     /// cannot parse.
     pub const SCHEMA_EXTENSIONS: Self = Self(14);
+    /// Adds streams groups, delegation tokens, client metrics subscriptions, and the topic, group
+    /// and broker configs that earlier versions do not know.
+    pub const CLIENT_APIS: Self = Self(15);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =
-        Self(Self::SCHEMA_EXTENSIONS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+        Self(Self::CLIENT_APIS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     /// Checks that a cluster of this version has the version that `feature` needs.
     ///

@@ -9,8 +9,9 @@ use super::cluster_version::ClusterVersion;
 use super::error::{ControllerError, ErrorKind};
 use super::record::{Record, Resource};
 use super::state::ClusterMetadata;
-use crate::topic_config;
+use crate::broker_config::DynamicConfigs;
 use crate::topic_config::{Definition, InvalidConfig, VALUE_BYTES_MAX, Values};
+use crate::{broker_config, topic_config};
 
 const TYPE_TOPIC: i8 = 2;
 const TYPE_BROKER: i8 = 4;
@@ -144,35 +145,9 @@ impl ClusterMetadata {
         let present = self
             .values(resource)
             .ok_or_else(ControllerError::unknown_topic)?;
-        let mut values = present.clone();
-        for (name, change) in changes {
-            let value = match change {
-                ConfigOp::Set(value) => value.clone(),
-                ConfigOp::Delete => None,
-                ConfigOp::Append(parts) => Some(change_list(
-                    resource,
-                    &values,
-                    name,
-                    parts,
-                    ListChange::Append,
-                )?),
-                ConfigOp::Subtract(parts) => Some(change_list(
-                    resource,
-                    &values,
-                    name,
-                    parts,
-                    ListChange::Subtract,
-                )?),
-            };
-            match value {
-                Some(value) if value.len() > VALUE_BYTES_MAX => {
-                    return Err(InvalidConfig::TooLong.into());
-                }
-                Some(value) => values.insert(name.clone(), value),
-                None => values.remove(name),
-            };
-        }
-
+        let values = apply_changes(present.clone(), changes, |name| {
+            find_definition(resource, name)
+        })?;
         self.check_values(resource, present, &values)?;
         Ok(difference(resource, present, &values))
     }
@@ -211,6 +186,7 @@ impl ClusterMetadata {
     ) -> Result<(), ControllerError> {
         self.check_queue_topic_configs(values)?;
         self.check_schema_topic_configs(values)?;
+        self.check_version_of_configs(resource, values)?;
         let mut others = values.clone();
         if let Resource::Broker(broker) = resource
             && let Some(drain) = others.remove(DRAIN)
@@ -235,11 +211,71 @@ impl ClusterMetadata {
                 }
             }
         }
+        if !matches!(resource, Resource::Topic(_)) {
+            others.retain(|name, _| broker_config::find(name).is_none());
+            self.check_broker_configs(resource, values)
+                .map_err(|why| ControllerError::new(ErrorKind::InvalidRequest, why))?;
+        }
         check_values(resource, present, &others)?;
         match resource {
             Resource::Topic(id) => self.check_tiering(&self.topics[&id].name, present, values),
             Resource::Broker(_) | Resource::AllBrokers => {
                 self.check_default_policy(present, values)
+            }
+        }
+    }
+
+    /// Rejects the configs of cluster version 15 below it. An older release would ignore them, and
+    /// reject every later change to the resource.
+    pub(super) fn check_version_of_configs(
+        &self,
+        resource: Resource,
+        values: &Values,
+    ) -> Result<(), ControllerError> {
+        let (kind, is_new): (_, fn(&str) -> bool) = match resource {
+            Resource::Topic(_) => (ErrorKind::InvalidConfig, topic_config::needs_client_apis),
+            _ => (ErrorKind::InvalidRequest, |name| {
+                let of_topics = topic_config::find_by_broker_name(name);
+                broker_config::find(name).is_some()
+                    || of_topics.is_some_and(|it| topic_config::needs_client_apis(it.name))
+            }),
+        };
+        let mut new = values.keys().filter(|name| is_new(name));
+        new.try_for_each(|name| self.level.require(ClusterVersion::CLIENT_APIS, name))
+            .map_err(|why| ControllerError::new(kind, why))
+    }
+
+    /// Validates the configs of [`broker_config`] among `values`.
+    fn check_broker_configs(&self, resource: Resource, values: &Values) -> Result<(), String> {
+        for (name, value) in values {
+            let Some(definition) = broker_config::find(name) else {
+                continue;
+            };
+            if resource != Resource::AllBrokers && broker_config::is_cluster_wide(name) {
+                return Err(format!(
+                    "{name} can be set only for all brokers (--entity-default)."
+                ));
+            }
+            broker_config::check(&definition, value)?;
+        }
+        match resource {
+            Resource::AllBrokers => {
+                let mut all = self.broker_configs.values().chain([values]);
+                all.try_for_each(|own| {
+                    DynamicConfigs {
+                        own,
+                        defaults: values,
+                    }
+                    .check_reachable()
+                })
+            }
+            _ => {
+                let defaults = self.default_broker_configs();
+                DynamicConfigs {
+                    own: values,
+                    defaults,
+                }
+                .check_reachable()
             }
         }
     }
@@ -257,6 +293,34 @@ impl ClusterMetadata {
         }
         parse_throttle_rate(name, rate).map(drop)
     }
+}
+
+/// Applies changes to the configs of any resource, whose definitions `find` returns.
+///
+/// # Errors
+/// Returns [`ErrorKind::InvalidConfig`] for a list operation on another type, or an oversized value.
+pub fn apply_changes(
+    mut values: Values,
+    changes: &[(String, ConfigOp)],
+    find: impl Fn(&str) -> Option<Definition>,
+) -> Result<Values, ControllerError> {
+    for (name, change) in changes {
+        let list = |parts, how| change_list(find(name), &values, name, parts, how).map(Some);
+        let value = match change {
+            ConfigOp::Set(value) => value.clone(),
+            ConfigOp::Delete => None,
+            ConfigOp::Append(parts) => list(parts, ListChange::Append)?,
+            ConfigOp::Subtract(parts) => list(parts, ListChange::Subtract)?,
+        };
+        match value {
+            Some(value) if value.len() > VALUE_BYTES_MAX => {
+                return Err(InvalidConfig::TooLong.into());
+            }
+            Some(value) => values.insert(name.clone(), value),
+            None => values.remove(name),
+        };
+    }
+    Ok(values)
 }
 
 /// Rejects null values and duplicate keys, which Kafka checks before it validates the values.
@@ -293,7 +357,9 @@ fn find_definition(resource: Resource, name: &str) -> Option<Definition> {
     match resource {
         Resource::Topic(_) => topic_config::find(name).copied(),
         Resource::Broker(_) | Resource::AllBrokers => {
-            let definition = topic_config::find_by_broker_name(name)?;
+            let Some(definition) = topic_config::find_by_broker_name(name) else {
+                return broker_config::find(name);
+            };
             Some(Definition {
                 name: definition.broker_name?,
                 ..*definition
@@ -347,23 +413,21 @@ enum ListChange {
 /// Appends items to a list config or removes items from it, starting from the default if the config
 /// is not set.
 fn change_list(
-    resource: Resource,
+    definition: Option<Definition>,
     values: &Values,
     name: &str,
     parts: &Option<String>,
     how: ListChange,
 ) -> Result<String, ControllerError> {
-    let definition = find_definition(resource, name)
-        .filter(Definition::is_list)
-        .ok_or_else(|| {
-            let verb = if how == ListChange::Append {
-                "APPEND"
-            } else {
-                "SUBTRACT"
-            };
-            let message = format!("Can't {verb} to key {name} because its type is not LIST.");
-            ControllerError::new(ErrorKind::InvalidConfig, message)
-        })?;
+    let definition = definition.filter(Definition::is_list).ok_or_else(|| {
+        let verb = if how == ListChange::Append {
+            "APPEND"
+        } else {
+            "SUBTRACT"
+        };
+        let message = format!("Can't {verb} to key {name} because its type is not LIST.");
+        ControllerError::new(ErrorKind::InvalidConfig, message)
+    })?;
 
     let present = values.get(name).map_or(definition.default, String::as_str);
     let mut list: Vec<_> = topic_config::parts(present).collect();

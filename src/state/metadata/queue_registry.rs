@@ -135,6 +135,9 @@ pub struct QueueRegistry {
     by_topic: BTreeMap<TopicId, BTreeMap<Text, Subscription>>,
     by_group: BTreeSet<(Text, TopicId)>,
     last_epoch: u64,
+    /// The cluster-wide `group.*` broker configs, and the configs of a group that sets none.
+    defaults: Values,
+    default_config: Option<Arc<GroupConfig>>,
 }
 
 impl QueueRegistry {
@@ -145,6 +148,7 @@ impl QueueRegistry {
             .configs
             .get(group)
             .map(|(_, config)| Arc::clone(config));
+        let config = config.or_else(|| self.default_config.clone());
         config.unwrap_or_else(GroupConfig::shared_default)
     }
 
@@ -201,7 +205,7 @@ impl QueueRegistry {
                 self.configs.remove(&group);
             }
             QueueChange::Configured(group, settings) => {
-                let config = Arc::new(GroupConfig::resolve(&settings.values));
+                let config = Arc::new(GroupConfig::resolve_with(&settings.values, &self.defaults));
                 self.configs.insert(group, (settings, config));
             }
             QueueChange::Subscribed(group, topic, subscription) => {
@@ -218,6 +222,24 @@ impl QueueRegistry {
                 }
                 self.by_group.remove(&(group, topic));
             }
+        }
+    }
+
+    /// Resolves all configs again if the defaults among `broker_configs` have changed.
+    pub(super) fn set_defaults(&mut self, broker_configs: &Values) {
+        let defaults = broker_configs
+            .iter()
+            .filter(|(name, _)| name.starts_with("group."));
+        if defaults.clone().eq(&self.defaults) {
+            return;
+        }
+        self.defaults = defaults
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect();
+        let resolve = |values: &Values| Arc::new(GroupConfig::resolve_with(values, &self.defaults));
+        self.default_config = (!self.defaults.is_empty()).then(|| resolve(&Values::new()));
+        for (settings, config) in self.configs.values_mut() {
+            *config = resolve(&settings.values);
         }
     }
 

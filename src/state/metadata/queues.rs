@@ -10,7 +10,7 @@ use super::error::{ControllerError, ErrorKind};
 use super::queue_registry::{GroupSettings, QueueChange, QueueRegistry, Subscription};
 use super::record::Record;
 use super::state::ClusterMetadata;
-use crate::group_config::{ASSIGNMENT_MODE, RETENTION_HOLD, STRICT_RECORD_LIMIT};
+use crate::group_config::{self, ASSIGNMENT_MODE, RETENTION_HOLD, STRICT_RECORD_LIMIT};
 use crate::topic_config::{DEAD_LETTER_ENABLE, RETENTION_QUEUES, Values, WAIT_FOR_QUEUES};
 
 /// The maximum length of the ID of a share group, or of any group that has configs. The ID is part
@@ -79,6 +79,11 @@ impl ClusterMetadata {
     ) -> Result<Vec<Record>, ControllerError> {
         let newer = [ASSIGNMENT_MODE, RETENTION_HOLD, STRICT_RECORD_LIMIT];
         self.check_newer_configs(&settings.values, &newer)?;
+        let mut names = settings.values.keys();
+        if let Some(name) = names.find(|name| group_config::needs_client_apis(name)) {
+            let enabled = self.level.require(ClusterVersion::CLIENT_APIS, name);
+            enabled.map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))?;
+        }
         let present = self.queues.settings(group);
         if present.map_or(settings.values.is_empty(), |it| *it == settings) {
             return Ok(Vec::new());

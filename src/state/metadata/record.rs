@@ -13,6 +13,7 @@ use super::cluster_version::ClusterVersion;
 use super::queue_registry::QueueChange;
 use super::storage::StorageChange;
 use crate::access;
+use crate::clients::ClientChange;
 use crate::schemas::SchemaUpdate;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::topic_config::Values;
@@ -50,6 +51,8 @@ const SCHEMA: u8 = 20;
 const STORAGE: u8 = 21;
 /// Requires cluster version 12.
 const BALANCER: u8 = 22;
+/// Requires cluster version 15.
+const CLIENT: u8 = 23;
 
 // Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
@@ -238,6 +241,8 @@ pub enum Record {
     Storage(StorageChange),
     /// The balancer's settings have changed.
     Balancer(BalancerChange),
+    /// A delegation token or a client metrics subscription has changed.
+    Client(ClientChange),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -358,6 +363,10 @@ impl Record {
                 out.u8(BALANCER);
                 change.write(out);
             }
+            Self::Client(change) => {
+                out.u8(CLIENT);
+                change.write(out);
+            }
             Self::Storage(change) => {
                 out.u8(STORAGE);
                 change.write(out);
@@ -441,6 +450,7 @@ impl Record {
             QUEUE => Self::Queue(QueueChange::read(from)?),
             SCHEMA => Self::Schema(SchemaUpdate::read(from)?),
             BALANCER => Self::Balancer(BalancerChange::read(from)?),
+            CLIENT => Self::Client(ClientChange::read(from)?),
             STORAGE => Self::Storage(StorageChange::read(from)?),
             BROKER_LOST => Self::BrokerLost {
                 broker: BrokerId(from.i32("broker id")?),

@@ -102,6 +102,8 @@ impl ClusterMetadata {
         let schemas = in_parts(self.schemas.items(), |item| item.size_bytes());
         let schemas = schemas.into_iter().map(StorageChange::SchemasStaged);
         records.extend(schemas.map(Record::Storage));
+        // Tokens are left out, because a restore would revive revoked ones.
+        records.extend(self.clients.subscription_changes().map(Record::Client));
         records.extend(self.access_changes().into_iter().map(Record::Access));
         in_parts(records.into_iter(), encoded_size)
     }

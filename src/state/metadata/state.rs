@@ -21,6 +21,8 @@ use super::replica_counts::ReplicaCounts;
 use super::scope::PartitionScope;
 use super::storage::StorageState;
 use crate::access::Access;
+use crate::broker_config::DynamicConfigs;
+use crate::clients::ClientRegistry;
 use crate::schemas::SchemaStore;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::topic_config::Values;
@@ -38,6 +40,8 @@ pub(super) const QUEUES_SNAPSHOT_VERSION: u8 = 7;
 pub(super) const SCHEMAS_SNAPSHOT_VERSION: u8 = 8;
 /// The snapshot format that adds the storage state.
 pub(super) const STORAGE_SNAPSHOT_VERSION: u8 = 9;
+/// The approximate encoded size of a delegation token.
+const TOKEN_BYTES: usize = 320;
 /// From this size on, a checkpoint is deferred until the log has grown by as much.
 const LARGE_SNAPSHOT_BYTES: u64 = 256 << 10;
 
@@ -93,6 +97,7 @@ pub struct ClusterMetadata {
     pub(super) without_majority: BTreeMap<PartitionId, Vec<ReplicaId>>,
     pub(super) level: ClusterVersion,
     pub(super) access: Access,
+    pub(super) clients: ClientRegistry,
     pub(super) queues: QueueRegistry,
     pub(super) schemas: Arc<SchemaStore>,
     pub(super) storage: StorageState,
@@ -235,6 +240,21 @@ impl ClusterMetadata {
         &self.default_broker_configs
     }
 
+    /// Returns the dynamic configs that apply to a broker.
+    #[must_use]
+    pub fn dynamic_configs(&self, broker: BrokerId) -> DynamicConfigs<'_> {
+        DynamicConfigs {
+            own: self.broker_configs(broker),
+            defaults: &self.default_broker_configs,
+        }
+    }
+
+    /// Returns the delegation tokens and the client metrics subscriptions.
+    #[must_use]
+    pub const fn clients(&self) -> &ClientRegistry {
+        &self.clients
+    }
+
     /// Returns the security state: users, ACLs, quotas and listeners.
     #[must_use]
     pub const fn access(&self) -> &Access {
@@ -349,6 +369,11 @@ impl ClusterMetadata {
             Record::Schema(update) => {
                 self.level >= ClusterVersion::SCHEMAS
                     && Arc::make_mut(&mut self.schemas).apply(update)
+            }
+            Record::Client(_) if self.level < ClusterVersion::CLIENT_APIS => false,
+            Record::Client(change) => {
+                self.clients.apply(change);
+                true
             }
             Record::Balancer(change) => self.apply_balancer(change),
             Record::Storage(change) => self.apply_storage(change, at),
@@ -663,6 +688,10 @@ impl ClusterMetadata {
             }
             self.staged_schemas = SchemaStore::read(from)?.into();
         }
+        if self.level >= ClusterVersion::CLIENT_APIS {
+            self.clients = ClientRegistry::read(from)?;
+        }
+        self.queues.set_defaults(&self.default_broker_configs);
         Ok(())
     }
 }
@@ -687,6 +716,7 @@ impl StateMachine for ClusterMetadata {
                         self.storage.history.changed = entry.id.index.0;
                     }
                 }
+                self.queues.set_defaults(&self.default_broker_configs);
                 if self.changes.brokers_changed == entry.id.index {
                     self.index_racks();
                 }
@@ -701,6 +731,7 @@ impl StateMachine for ClusterMetadata {
             + self.partitions * size_of::<u32>()
             + self.counts.total() * record::REPLICA_BYTES
             + self.queues.snapshot_bytes()
+            + self.clients.tokens.iter().len() * TOKEN_BYTES
             + self.storage.snapshot_bytes()
             + self.staged_schemas.size_bytes()
             + self.schemas.size_bytes();
@@ -798,6 +829,10 @@ impl StateMachine for ClusterMetadata {
         if self.has_balancer_settings() {
             self.balancer.write(&mut storage);
         }
+        let mut clients = Writer::default();
+        if self.level >= ClusterVersion::CLIENT_APIS {
+            self.clients.write(&mut clients);
+        }
         Box::new(move || {
             if version >= SCHEMAS_SNAPSHOT_VERSION {
                 schemas.write(&mut out);
@@ -806,6 +841,7 @@ impl StateMachine for ClusterMetadata {
                 out.raw(&storage.finish());
                 staged.write(&mut out);
             }
+            out.raw(&clients.finish());
             out.finish()
         })
     }

@@ -8,7 +8,7 @@ use super::copysets::{Copysets, Fitness};
 use super::error::{ControllerError, ErrorKind};
 use super::limits::{Growth, request_too_large};
 use super::names::{check_name, collision_key};
-use super::record::{Record, Topic};
+use super::record::{Record, Resource, Topic};
 use super::state::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX};
 use crate::topic_config;
 use crate::topic_config::Values;
@@ -152,6 +152,7 @@ impl ClusterMetadata {
         let configs = check_new_configs(&new.configs)?;
         self.check_queue_topic_configs(&configs)?;
         self.check_schema_topic_configs(&configs)?;
+        self.check_version_of_configs(Resource::Topic(new.id), &configs)?;
         self.check_tiering(&new.name, &Values::new(), &configs)?;
         let brokers = if new.assignments.is_empty() {
             self.place(new, defaults, is_alive, taken)?

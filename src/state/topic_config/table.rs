@@ -1,4 +1,4 @@
-//! The definitions of all topic configs: those of Kafka 4.3 and those specific to Ottla.
+//! The definitions of all topic configs: those of Kafka 4.4 and those specific to Ottla.
 
 use super::tiering::DEFAULT_RETENTION_MS;
 use super::{ConfigType, Definition, Validator};
@@ -217,6 +217,16 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "The maximum time that a record may wait for compaction.",
     },
     Definition {
+        name: "max.decompressed.message.bytes",
+        broker_name: Some("max.decompressed.message.bytes"),
+        broker_default: true,
+        kind: ConfigType::Int,
+        default: "2147483639",
+        valid: Validator::Between(1, super::DECOMPRESSED_BYTES_MAX),
+        doc: "The maximum size of one record in a compressed batch, after decompression. With a \
+              value below the default, the broker decompresses every batch.",
+    },
+    Definition {
         name: "max.message.bytes",
         broker_name: Some("message.max.bytes"),
         broker_default: true,
@@ -366,6 +376,26 @@ pub static DEFINITIONS: &[Definition] = &[
         "redpanda.value.subject.name.strategy",
         "Another name for confluent.value.subject.name.strategy.",
     ),
+    Definition {
+        name: "remote.copy.lag.bytes",
+        broker_name: Some("log.remote.copy.lag.bytes"),
+        broker_default: true,
+        kind: ConfigType::Long,
+        default: "-1",
+        valid: Validator::AtLeast(-1),
+        doc: "A tiered topic uploads a segment once this many bytes follow it, even before \
+              remote.copy.lag.ms has passed. -1 means the local retention size.",
+    },
+    Definition {
+        name: "remote.copy.lag.ms",
+        broker_name: Some("log.remote.copy.lag.ms"),
+        broker_default: true,
+        kind: ConfigType::Long,
+        default: "0",
+        valid: Validator::AtLeast(-1),
+        doc: "How old a segment of a tiered topic must be before it is uploaded. Until then, no \
+              backup has its records. -1 means the local retention time.",
+    },
     Definition {
         name: "remote.log.copy.disable",
         broker_name: None,

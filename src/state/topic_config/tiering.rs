@@ -13,6 +13,9 @@ pub const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The name of the topic config that includes a compacted topic in backups.
 pub const BACKUP_ENABLE: &str = "ottla.backup.enable";
 
+pub(super) const COPY_LAG_BYTES: &str = "remote.copy.lag.bytes";
+pub(super) const COPY_LAG_MS: &str = "remote.copy.lag.ms";
+
 /// The default of `retention.ms`.
 pub(super) const DEFAULT_RETENTION_MS: &str = "604800000";
 /// The local retention that means the same as the total retention.
@@ -29,6 +32,32 @@ pub struct Tiering {
     pub local_ms: Option<i64>,
     /// `local.retention.bytes`, or `None` if only the total retention applies.
     pub local_bytes: Option<i64>,
+}
+
+/// The age or the amount of newer data at which a segment is uploaded, whichever comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopyLag {
+    /// `remote.copy.lag.ms`, unless it is unlimited.
+    pub ms: Option<i64>,
+    /// `remote.copy.lag.bytes`, unless it is unlimited.
+    pub bytes: Option<i64>,
+}
+
+impl CopyLag {
+    /// Returns `None` if uploads do not wait. `number` returns a config's effective value.
+    pub(super) fn resolve(number: impl Fn(&str) -> i64) -> Option<Self> {
+        let lag = |unit: &str| {
+            let local = match number(&format!("local.retention.{unit}")) {
+                SAME_AS_TOTAL => number(&format!("retention.{unit}")),
+                local => local,
+            };
+            let lag = number(&format!("remote.copy.lag.{unit}"));
+            Some(if lag < 0 { local } else { lag }).filter(|lag| *lag >= 0)
+        };
+        // With the default of 0 ms, a size alone has no effect, as in Kafka.
+        let (ms, bytes) = (lag("ms"), lag("bytes"));
+        (ms != Some(0) && bytes != Some(0) && ms.or(bytes).is_some()).then_some(Self { ms, bytes })
+    }
 }
 
 fn is_set(topic: &Values, name: &str) -> bool {
@@ -83,6 +112,18 @@ pub(crate) fn check(present: &Values, topic: &Values, defaults: &Values) -> Resu
         };
         check_retention(name, total, local, is_set(topic, COPY_DISABLE))
             .map_err(|why| format!("{why}{hint}"))?;
+
+        let lag_name = name.replace("retention", "remote.copy.lag");
+        let (lag, kept) = (
+            number(&lag_name, "").unwrap_or(0),
+            if local == SAME_AS_TOTAL { total } else { local },
+        );
+        if (0..lag).contains(&kept) {
+            return Err(format!(
+                "Invalid value {lag} for configuration {lag_name}: Value must not be more than the \
+                 local retention, {kept}.{hint}"
+            ));
+        }
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs.
 
+use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -8,6 +9,7 @@ use ottla_protocol::messages::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs,
     incremental_alter_configs as incremental,
 };
+use ottla_protocol::record::{BatchBuilder, NewRecord};
 
 use crate::apis::kit::{Client, Server};
 use crate::security::requests::set_config;
@@ -323,4 +325,33 @@ fn a_changed_topic_config_applies_to_the_next_produce() {
             expected
         );
     }
+}
+
+#[test]
+fn max_decompressed_message_bytes_limits_each_record_of_a_compressed_batch() {
+    const LIMIT: &str = "max.decompressed.message.bytes";
+    let server = Server::start();
+    let mut client = server.connect();
+    client.create_topic("t", 1);
+    let send = |client: &mut Client, codec, sizes: &[usize]| {
+        let mut builder = BatchBuilder::new(codec);
+        for size in sizes {
+            builder.push(&NewRecord {
+                timestamp: 1000,
+                value: Some(&vec![b'v'; *size]),
+                ..Default::default()
+            });
+        }
+        let response = client.ask(&produce("t", 0, -1, builder.build()));
+        response.responses[0].partition_responses[0].error_code
+    };
+    let (ok, invalid) = (ErrorCode::NONE, ErrorCode::INVALID_RECORD);
+    assert_eq!(send(&mut client, Compression::Zstd, &[2000]), ok);
+    assert_eq!(set_config(&mut client, TOPIC, "t", LIMIT, "1000"), ok);
+    for codec in [Compression::Gzip, Compression::Zstd] {
+        assert_eq!(send(&mut client, codec, &[900; 5]), ok);
+        assert_eq!(send(&mut client, codec, &[1, 1001, 1]), invalid);
+        assert_eq!(send(&mut client, codec, &[4 << 20]), invalid);
+    }
+    assert_eq!(send(&mut client, Compression::None, &[2000]), ok);
 }

@@ -2,14 +2,24 @@
 //! lowered.
 
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::create_topics::CreatableTopicConfig;
 use ottla_protocol::messages::update_features::FeatureUpdateKey;
-use ottla_protocol::messages::{FindCoordinatorRequest, UpdateFeaturesRequest};
+use ottla_protocol::messages::{
+    CreateDelegationTokenRequest, CreateTopicsRequest, FindCoordinatorRequest,
+    UpdateFeaturesRequest,
+};
+use ottla_protocol::value::Text;
 use ottla_state::metadata::ClusterVersion;
 
-use crate::apis::configs::{SET, alter};
-use crate::apis::kit::{Client, api_versions};
-use crate::apis::released::first_release;
-use crate::support::share;
+use crate::apis::configs::{SET, TOPIC, alter, alter_response};
+use crate::apis::kit::{Client, api_versions, topic};
+use crate::apis::released::{first_release, golden};
+use crate::security::kit::admin;
+use crate::security::requests::BROKER;
+use crate::security::site::{SASL, Site};
+use crate::support::process::Process;
+use crate::support::telemetry::CLIENT_METRICS;
+use crate::support::{share, streams};
 
 pub const LEVEL: &str = "ottla.version";
 
@@ -123,4 +133,86 @@ fn share_groups_and_group_configs_need_cluster_version_7() {
         alter(&mut client, share::GROUP, "workers", &change),
         ErrorCode::NONE
     );
+}
+
+#[test]
+fn streams_groups_subscriptions_and_newer_configs_need_cluster_version_15() {
+    let server = first_release();
+    let mut client = server.connect();
+    assert_eq!(update(&mut client, LEVEL, 14, false), ErrorCode::NONE);
+    client.create_topic("input", 1);
+    let join = streams::join("app", "m", &[streams::subtopology(&["input"], &[])]);
+    let changes = [
+        (CLIENT_METRICS, "all", "metrics", "*"),
+        (TOPIC, "input", "max.decompressed.message.bytes", "1000"),
+        (TOPIC, "input", "remote.copy.lag.ms", "1000"),
+        (share::GROUP, "app", "streams.num.standby.replicas", "1"),
+        (BROKER, "1", "max.connections", "100"),
+        (BROKER, "", "max.decompressed.message.bytes", "1000"),
+        (BROKER, "", "group.share.delivery.count.limit", "3"),
+    ];
+    let change = |client: &mut Client, (kind, resource, name, value): (i8, &str, &str, &str)| {
+        alter_response(client, kind, resource, &[(name, SET, Some(value))])
+    };
+    let has_streams = |client: &mut Client| {
+        let features = client.ask(&api_versions("test", "1")).finalized_features;
+        features.iter().any(|it| it.name == "streams.version")
+    };
+
+    let mut new_topic = topic("new", 1);
+    new_topic.configs.push(CreatableTopicConfig {
+        name: "max.decompressed.message.bytes".into(),
+        value: Some("1000".into()),
+    });
+    let create = CreateTopicsRequest {
+        topics: vec![new_topic],
+        ..Default::default()
+    };
+    let mut messages = vec![
+        client.ask(&join).error_message,
+        (client.ask(&streams::describe(&["app"])).groups.remove(0)).error_message,
+        (client.ask(&streams::update_description("app", "m"))).error_message,
+        client.ask(&create).topics.remove(0).error_message,
+    ];
+    messages.extend(changes.map(|it| change(&mut client, it).error_message));
+    let names_the_command = |message: &Option<Text>| {
+        (message.as_deref()).is_some_and(|it| it.contains("ottla cluster upgrade"))
+    };
+    assert!(messages.iter().all(names_the_command), "{messages:#?}");
+    assert!(!has_streams(&mut client));
+
+    assert_eq!(update(&mut client, LEVEL, 15, false), ErrorCode::NONE);
+    assert!(has_streams(&mut client));
+    streams::accepted(&mut client, &join);
+    assert_eq!(client.ask(&create).topics[0].error_code, ErrorCode::NONE);
+    for it in changes {
+        assert_eq!(
+            change(&mut client, it).error_code,
+            ErrorCode::NONE,
+            "{it:?}"
+        );
+    }
+}
+
+#[test]
+fn delegation_tokens_need_cluster_version_15() {
+    let site = Site::new();
+    // The password is also long enough for the tokens' secret.
+    let file = format!("file:{}", site.path("admin.password").display());
+    let settings = [
+        SASL,
+        ("SECURITY_ADMIN_PASSWORD", &file),
+        ("DELEGATION_TOKENS_SECRET", &file),
+    ];
+    let broker = Process::start_on_copy(&golden("data-level-14"), &settings);
+    let mut client = admin(broker.address());
+    let create = CreateDelegationTokenRequest::default();
+    assert_eq!(
+        client.ask(&create).error_code,
+        ErrorCode::UNSUPPORTED_VERSION
+    );
+    // The response has no room for a message.
+    broker.wait_for_line(&["delegation token", "ottla cluster upgrade"]);
+    assert_eq!(update(&mut client, LEVEL, 15, false), ErrorCode::NONE);
+    assert_eq!(client.ask(&create).error_code, ErrorCode::NONE);
 }

@@ -8,6 +8,8 @@ use ottla_protocol::messages::InitProducerIdRequest;
 use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};
 
 use crate::apis::kit::{Client, Server};
+use crate::security::kit::until;
+use crate::security::requests::set_broker_config;
 use crate::support::client::produce;
 
 /// The timeout for conditions that a test waits for.
@@ -90,4 +92,23 @@ fn an_idle_producer_expires_and_may_resume_at_any_sequence_number() {
         send(&mut client, idle, 0),
         Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
     );
+}
+
+#[test]
+fn the_dynamic_expiration_overrides_the_configured_idle_time() {
+    let server = Server::start();
+    let mut client = server.connect();
+    client.create_topic("t", 1);
+    let id = new_producer(&mut client);
+    assert_eq!(send(&mut client, id, 0), Ok(0));
+    assert_eq!(
+        send(&mut client, id, 7),
+        Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+    );
+    assert_eq!(
+        set_broker_config(&mut client, "", "producer.id.expiration.ms", "1"),
+        ErrorCode::NONE
+    );
+    let offset = until("the producer expires", || send(&mut client, id, 7).ok());
+    assert_eq!(offset, 1);
 }

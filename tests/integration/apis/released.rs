@@ -21,7 +21,7 @@ use crate::support::client::produce;
 use crate::support::server::copy;
 use crate::support::share;
 
-const RELEASED: [&str; 11] = [
+const RELEASED: [&str; 12] = [
     "data-5cbd310",
     "data-level-5",
     "data-level-6",
@@ -33,9 +33,10 @@ const RELEASED: [&str; 11] = [
     "data-level-12",
     "data-level-13",
     "data-level-14",
+    "data-level-15",
 ];
 /// The directories that were written with `--queue`.
-const WITH_QUEUES: [&str; 8] = [
+const WITH_QUEUES: [&str; 9] = [
     "data-level-7",
     "data-level-8",
     "data-level-9",
@@ -44,9 +45,10 @@ const WITH_QUEUES: [&str; 8] = [
     "data-level-12",
     "data-level-13",
     "data-level-14",
+    "data-level-15",
 ];
 /// The directories that were written with `--schemas`, whose brokers were killed.
-const KILLED: [&str; 7] = [
+const KILLED: [&str; 8] = [
     "data-level-8",
     "data-level-9",
     "data-level-10",
@@ -54,6 +56,7 @@ const KILLED: [&str; 7] = [
     "data-level-12",
     "data-level-13",
     "data-level-14",
+    "data-level-15",
 ];
 /// The directories that were written with `--storage`. Their other topics need no store.
 const WITH_STORAGE: [&str; 3] = ["data-level-9", "data-level-10", "data-level-11"];
@@ -63,6 +66,8 @@ const WITH_DELETIONS: [&str; 1] = ["data-level-11"];
 const WITH_BALANCER: [&str; 2] = ["data-level-12", "data-level-13"];
 /// The directories that were written with `--outcomes`.
 pub const WITH_OUTCOMES: [&str; 1] = ["data-level-13"];
+/// The directories that were written with `--clients`.
+pub const WITH_CLIENTS: [&str; 1] = ["data-level-15"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
@@ -164,6 +169,10 @@ fn check(client: &mut Client, released: &str) {
     }
     if WITH_OUTCOMES.contains(&released) {
         wanted.extend(["checkpoint-tasks", "log-tasks", "receipts"]);
+    }
+    if WITH_CLIENTS.contains(&released) {
+        wanted.extend(["checkpoint-app-changelog", "checkpoint-input"]);
+        wanted.extend(["log-app-changelog", "log-input"]);
     }
     if WITH_BALANCER.contains(&released) {
         wanted.extend([

@@ -11,12 +11,18 @@ use ottla_protocol::messages::*;
 use ottla_protocol::wire::Request;
 
 use crate::apis::kit::{Client, Server, api_versions, topic, versions};
+use crate::security::requests::set_config;
 use crate::support::connection::Reply;
+use crate::support::telemetry::CLIENT_METRICS;
 
 #[test]
 fn api_versions_lists_the_version_ranges_from_the_api_table() {
     let server = Server::start();
-    let response = server.connect().ask(&api_versions("test", "1.0"));
+    let mut client = server.connect();
+    // The telemetry APIs are listed only while they have a use.
+    let subscribed = set_config(&mut client, CLIENT_METRICS, "all", "metrics", "*");
+    assert_eq!(subscribed, ErrorCode::NONE);
+    let response = client.ask(&api_versions("test", "1.0"));
     let listed: Vec<_> = response
         .api_keys
         .iter()
@@ -53,20 +59,21 @@ fn reported_features_depend_on_the_api_versions_request_version() {
     let (group, metadata) = ("group.version".to_owned(), "metadata.version".to_owned());
     assert_eq!(told(2), (vec![], vec![], -1), "there is no place for them");
     let (level, transaction) = ("ottla.version".to_owned(), "transaction.version".to_owned());
-    let share = "share.version".to_owned();
+    let (share, streams) = ("share.version".to_owned(), "streams.version".to_owned());
     let turned_on = vec![
         (group.clone(), 1..=1),
         (metadata.clone(), 33..=33),
-        (level.clone(), 14..=14),
+        (level.clone(), 15..=15),
         (share.clone(), 2..=2),
+        (streams.clone(), 1..=1),
         (transaction.clone(), 2..=2),
     ];
     assert_eq!(
         told(3),
         (
-            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=14)],
+            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=15)],
             turned_on.clone(),
-            15
+            16
         ),
         "old clients fail on a level of 0"
     );
@@ -76,12 +83,13 @@ fn reported_features_depend_on_the_api_versions_request_version() {
             vec![
                 (group, 0..=1),
                 (metadata, 7..=33),
-                (level, 1..=14),
+                (level, 1..=15),
                 (share, 0..=2),
+                (streams, 0..=1),
                 (transaction, 0..=2)
             ],
             turned_on,
-            15
+            16
         )
     );
 }
@@ -173,6 +181,23 @@ fn every_version_of_the_share_group_apis_gets_a_response() {
     every(&mut client, |_| DeleteShareGroupOffsetsRequest::default());
     every(&mut client, |_| OttlaDescribeQueuesRequest::default());
     every(&mut client, |_| OttlaAcknowledgeRequest::default());
+}
+
+#[test]
+fn every_version_of_the_token_telemetry_and_streams_apis_gets_a_response() {
+    let server = Server::start();
+    let mut client = server.connect();
+    every(&mut client, |_| CreateDelegationTokenRequest::default());
+    every(&mut client, |_| RenewDelegationTokenRequest::default());
+    every(&mut client, |_| ExpireDelegationTokenRequest::default());
+    every(&mut client, |_| DescribeDelegationTokenRequest::default());
+    every(&mut client, |_| GetTelemetrySubscriptionsRequest::default());
+    every(&mut client, |_| PushTelemetryRequest::default());
+    every(&mut client, |_| StreamsGroupHeartbeatRequest::default());
+    every(&mut client, |_| StreamsGroupDescribeRequest::default());
+    every(&mut client, |_| {
+        StreamsGroupTopologyDescriptionUpdateRequest::default()
+    });
 }
 
 #[test]

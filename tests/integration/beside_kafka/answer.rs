@@ -41,6 +41,8 @@ const NAMES: &[&str] = &[
     "transactional_id",
     "user",
     "entity_type",
+    "subtopology_id",
+    "status_code",
 ];
 /// Lists whose elements are one line each.
 const IN_ONE_LINE: &[&str] = &[
@@ -187,6 +189,10 @@ impl Flat<'_> {
                 if field == "current_leader"
                     && has(value, "leader_id", "0")
                     && has(value, "leader_epoch", "0") => {}
+            Value::List(bytes) if field == "client_instance_id" => {
+                let is_zero = bytes.iter().all(|it| *it == Value::Atom("0".to_owned()));
+                self.add(path, if is_zero { "none" } else { "an id" }.to_owned());
+            }
             // `shared_records` adds these.
             Value::List(_) if field == "acquired_records" => {}
             Value::Struct(fields) => {
@@ -292,8 +298,14 @@ impl Flat<'_> {
                 .name()
                 .to_owned();
         }
-        // Kafka's share group epochs depend on the timing of its background work.
-        if self.message.starts_with("ShareGroup")
+        let is_of_streams = self.message.starts_with("StreamsGroup");
+        // The version of a topology is not a leader epoch.
+        if is_of_streams && field == "epoch" {
+            return value.clone();
+        }
+        // Kafka's share and streams group epochs depend on the timing of its background work.
+        if (self.message.starts_with("ShareGroup") || is_of_streams)
+            && field != "endpoint_information_epoch"
             && field.ends_with("_epoch")
             && value.parse().is_ok_and(|epoch: i32| epoch > 0)
         {

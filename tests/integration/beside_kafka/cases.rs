@@ -22,6 +22,8 @@ mod security;
 mod sessions;
 mod share_groups;
 mod share_records;
+mod streams_groups;
+mod telemetry;
 mod topics;
 mod transaction_kit;
 mod transaction_offsets;
@@ -65,6 +67,8 @@ const GROUPS: &[Group] = &[
     ("transaction_offsets", transaction_offsets::cases),
     ("share_groups", share_groups::cases),
     ("share_records", share_records::cases),
+    ("streams_groups", streams_groups::cases),
+    ("telemetry", telemetry::cases),
 ];
 
 pub fn groups() -> impl Iterator<Item = &'static str> {
@@ -74,14 +78,15 @@ pub fn groups() -> impl Iterator<Item = &'static str> {
         .chain(secured::groups())
 }
 
-/// The only group to run, if one is named.
-pub fn only() -> Option<String> {
-    std::env::var("OTTLA_CASES").ok()
+/// The only groups to run, if some are named.
+pub fn only() -> Option<Vec<String>> {
+    let names = std::env::var("OTTLA_CASES").ok()?;
+    Some(names.split(',').map(str::to_owned).collect())
 }
 
 /// Whether this group is to run.
 fn is_wanted(group: &str) -> bool {
-    only().is_none_or(|only| only == group)
+    only().is_none_or(|only| only.iter().any(|name| name == group))
 }
 
 /// Runs all cases against an empty, unsecured broker and passes each group's recording to `take`.

@@ -3,14 +3,6 @@
 //! Each entry has a reason, which is a row of `docs/reference/compatibility.md`. An entry that
 //! explains no difference fails the test.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-
-use crate::beside_kafka::recording::{Fields, Recording, Step, api_name};
-
-/// The placeholder for a field that is missing from a response.
-const ABSENT: &str = "absent";
-
 /// An intended difference. In its patterns `*` is any text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Difference {
@@ -84,7 +76,7 @@ pub const DIFFERENCES: &[Difference] = &[
         "share-start",
         "share_records/*: by_duration:PT1H, * | *.error_code",
         "OFFSET_NOT_AVAILABLE",
-        "absent",
+        "NONE",
     ),
     differs(
         "first-epoch",
@@ -98,18 +90,6 @@ pub const DIFFERENCES: &[Difference] = &[
         "share_records/*: a group that never subscribed | *.error_code",
         "UNKNOWN_SERVER_ERROR",
         "UNKNOWN_TOPIC_OR_PARTITION",
-    ),
-    differs(
-        "empty-partitions",
-        "share_records/*, without records | responses",
-        "absent",
-        "none",
-    ),
-    differs(
-        "empty-partitions",
-        "share_records/*, without records | responses[*",
-        "*",
-        "absent",
     ),
     differs(
         "unacquired-records",
@@ -171,16 +151,68 @@ pub const DIFFERENCES: &[Difference] = &[
         "*",
         "*",
     ),
-    // Group configs.
+    // Streams groups.
     differs(
-        "group-configs",
-        "configs/DescribeConfigs, errors: the type of groups | *[streams.*",
-        "*",
-        "absent",
+        "soon-again",
+        "streams_groups/internal topics: are missing | heartbeat_interval_ms",
+        "5000",
+        "100",
     ),
     differs(
+        "repeated-assignment",
+        "streams_groups/standby tasks: the first goes on | *_tasks*",
+        "*",
+        "*",
+    ),
+    differs(
+        "endpoint-epoch",
+        "streams_groups/one member: * | endpoint_information_epoch",
+        "0",
+        "some",
+    ),
+    differs(
+        "topology-changes",
+        "streams_groups/statuses: another topology | *",
+        "*",
+        "*",
+    ),
+    differs("wording", "streams_groups/*.status_detail", "\"*", "\"*"),
+    // Client metrics.
+    differs(
+        "cumulative-metrics",
+        "telemetry/* | delta_temporality",
+        "true",
+        "false",
+    ),
+    differs(
+        "telemetry-requests",
+        "telemetry/GetTelemetrySubscriptions: again at once | *",
+        "*",
+        "*",
+    ),
+    differs(
+        "telemetry-requests",
+        "telemetry/*: a client that matches | requested_metrics",
+        "[\"a.\"]",
+        "none",
+    ),
+    differs(
+        "subscription-lists",
+        "telemetry/IncrementalAlterConfigs: append | *.error_*",
+        "*",
+        "*",
+    ),
+    differs(
+        "subscription-lists",
+        "telemetry/IncrementalAlterConfigs: in the end | *[metrics].value",
+        "\"a.\"",
+        "\"a.,b.\"",
+    ),
+    // Group configs.
+    // Kafka was recorded with other values for the two `consumer.*` configs.
+    differs(
         "group-configs",
-        "configs/DescribeConfigs, errors: the type of groups | *.assignor.offload.enable]*",
+        "configs/DescribeConfigs, errors: the type of groups | *[consumer.assignor.offload.enable]*",
         "*",
         "absent",
     ),
@@ -204,27 +236,9 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     differs(
         "group-configs",
-        "group_configs/values: streams.* | *.error_code",
-        "NONE",
-        "INVALID_CONFIG",
-    ),
-    differs(
-        "group-configs",
         "group_configs/values: share.ordering * | *",
         "*",
         "*",
-    ),
-    differs(
-        "group-configs",
-        "group_configs/*[share.record.lock.duration.ms].synonyms[*",
-        "*",
-        "absent",
-    ),
-    differs(
-        "group-configs",
-        "group_configs/*[share.record.lock.duration.ms].synonyms[*",
-        "absent",
-        "source: 5, value: \"30000\"",
     ),
     differs(
         "dead-letter-configs",
@@ -349,10 +363,52 @@ pub const DIFFERENCES: &[Difference] = &[
         "absent",
     ),
     differs("order", "transactions/*.order", "*", "*"),
-    // Features that Ottla does not support yet.
+    // APIs and features for Kafka's own replication.
     differs(
         "apis",
-        "api_versions/ApiVersions: a client* | api_keys[*",
+        "api_versions/ApiVersions: a client* | api_keys[80]",
+        "*",
+        "absent",
+    ),
+    differs(
+        "apis",
+        "api_versions/ApiVersions: a client* | api_keys[81]",
+        "*",
+        "absent",
+    ),
+    differs(
+        "apis",
+        "api_versions/ApiVersions: a client* | api_keys[83]",
+        "*",
+        "absent",
+    ),
+    differs(
+        "apis",
+        "api_versions/ApiVersions: a client* | api_keys[84]",
+        "*",
+        "absent",
+    ),
+    differs(
+        "apis",
+        "api_versions/ApiVersions: a client* | api_keys[85]",
+        "*",
+        "absent",
+    ),
+    differs(
+        "apis",
+        "api_versions/ApiVersions: a client* | api_keys[86]",
+        "*",
+        "absent",
+    ),
+    differs(
+        "apis",
+        "api_versions/ApiVersions: a client* | api_keys[87]",
+        "*",
+        "absent",
+    ),
+    differs(
+        "apis",
+        "api_versions/ApiVersions: a client* | api_keys[94]",
         "*",
         "absent",
     ),
@@ -363,15 +419,14 @@ pub const DIFFERENCES: &[Difference] = &[
         "*",
     ),
     differs(
-        "newer-configs",
-        "*[max.decompressed.message.bytes]*",
+        "features",
+        "api_versions/ApiVersions: a client* | *ed_features[eligible.leader.replicas.version]",
         "*",
         "absent",
     ),
-    differs("newer-configs", "*[remote.copy.lag.*", "*", "absent"),
     differs(
         "features",
-        "api_versions/ApiVersions: a client* | *ed_features[*",
+        "api_versions/ApiVersions: a client* | supported_features[kraft.version]",
         "*",
         "absent",
     ),
@@ -392,12 +447,6 @@ pub const DIFFERENCES: &[Difference] = &[
         "coordinators/FindCoordinator: of a share group | *error_code",
         "*",
         "INVALID_REQUEST",
-    ),
-    differs(
-        "resource-types",
-        "configs/DescribeConfigs, errors: the type of client metrics | *",
-        "*",
-        "*",
     ),
     differs("elr", "*[min.insync.replicas]*", "*", "*"),
     differs(
@@ -634,21 +683,27 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     differs(
         "broker-configs",
-        "configs/DescribeConfigs of a broker: * | results[1].configs[*",
+        "configs/DescribeConfigs of a broker: * | *[inter.broker.protocol.version].*",
         "absent",
         "*",
     ),
     differs(
         "broker-configs",
-        "configs/DescribeConfigs of a broker: * | results[1].configs[*",
+        "configs/DescribeConfigs of a broker: * | *[broker.id].synonyms[broker.id']",
         "*",
         "absent",
     ),
     differs(
         "broker-configs",
-        "configs/DescribeConfigs of a broker: *[max.connections]*",
-        "*",
-        "*",
+        "configs/DescribeConfigs of a broker: * | *[delete.topic.enable].read_only",
+        "true",
+        "false",
+    ),
+    differs(
+        "broker-configs",
+        "configs/DescribeConfigs of a broker: * | *[max.connections]*",
+        "*\"2147483647\"",
+        "*\"10000\"",
     ),
     differs(
         "broker-configs",
@@ -747,6 +802,31 @@ pub const WHEN_SECURED: &[Difference] = &[
         "*",
         "*",
     ),
+    // Delegation tokens.
+    differs(
+        "token-expiry",
+        "secured_delegation_tokens/*: expires after a renewal is due | expiry_timestamp_ms",
+        "in 30 h",
+        "in 24 h",
+    ),
+    differs(
+        "token-renewers",
+        "secured_delegation_tokens/*: is renewed by the * | error_code",
+        "DELEGATION_TOKEN_OWNER_MISMATCH",
+        "NONE",
+    ),
+    differs(
+        "token-renewers",
+        "secured_delegation_tokens/*: is renewed by the * | expiry_timestamp_ms",
+        "*",
+        "in 24 h",
+    ),
+    differs(
+        "token-errors",
+        "secured_delegation_tokens/* | expiry_timestamp_ms",
+        "0",
+        "-1",
+    ),
     // ACLs, users and quotas.
     differs(
         "acl-hosts",
@@ -840,6 +920,18 @@ pub const WHEN_SECURED: &[Difference] = &[
         "*",
         "absent",
     ),
+    differs(
+        "cumulative-metrics",
+        "secured_telemetry/* | delta_temporality",
+        "true",
+        "false",
+    ),
+    differs(
+        "wording",
+        "secured_streams_groups/*.status_detail",
+        "\"*",
+        "\"*",
+    ),
     differs("order", "*.order", "*", "*"),
     differs(
         "request-dumps",
@@ -861,194 +953,3 @@ pub const WHEN_SECURED: &[Difference] = &[
     differs("wording", "secured_acls/*error_message", "*", "\"*"),
     differs("wording", "secured_quotas/*error_message", "*", "\"*"),
 ];
-
-/// The result of the comparison.
-#[derive(Default)]
-pub struct Findings {
-    listed: &'static [Difference],
-    /// Differences that no entry explains.
-    unexplained: Vec<String>,
-    /// The entries that matched at least one difference.
-    used: BTreeSet<Difference>,
-    cases: BTreeSet<String>,
-    answers: usize,
-    equal: usize,
-    fields: usize,
-    by_reason: BTreeMap<&'static str, usize>,
-}
-
-impl Findings {
-    /// Begins a comparison in which these differences are intended.
-    pub fn new(listed: &'static [Difference]) -> Self {
-        Self {
-            listed,
-            ..Self::default()
-        }
-    }
-
-    /// Asserts that every difference is listed and, if all cases have run, that every listed one
-    /// was found.
-    pub fn assert_explained(&self, has_run_all: bool) {
-        println!("{self}");
-        let told = self.unexplained.join("\n");
-        assert!(
-            self.unexplained.is_empty(),
-            "{} differences without a reason:\n{told}",
-            self.unexplained.len()
-        );
-        let unused: Vec<_> = self
-            .listed
-            .iter()
-            .filter(|listed| has_run_all && !self.used.contains(*listed))
-            .collect();
-        assert!(
-            unused.is_empty(),
-            "listed, but there is no such difference: {unused:#?}"
-        );
-    }
-
-    /// Compares the responses for one group of cases.
-    pub fn compare(&mut self, group: &str, kafka: &Recording, ottla: &Recording) {
-        let heads = |recording: &Recording| -> Vec<(String, i16, Vec<i16>)> {
-            let head = |step: &Step| {
-                (
-                    step.name.clone(),
-                    step.api,
-                    step.answers.keys().copied().collect(),
-                )
-            };
-            recording.steps.iter().map(head).collect()
-        };
-        assert_eq!(
-            heads(kafka),
-            heads(ottla),
-            "the cases of {group} have changed: record Kafka's answers again"
-        );
-        for (kafka, ottla) in kafka.steps.iter().zip(&ottla.steps) {
-            self.cases.insert(format!(
-                "{group}/{}",
-                kafka.name.split(": ").next().unwrap_or_default()
-            ));
-            let mut unexplained: BTreeMap<(String, String, String), Vec<i16>> = BTreeMap::new();
-            for (version, answer) in &kafka.answers {
-                let differences = self.answer(group, &kafka.name, answer, &ottla.answers[version]);
-                for difference in differences {
-                    unexplained.entry(difference).or_default().push(*version);
-                }
-            }
-            for ((path, kafka_said, ottla_said), versions) in unexplained {
-                let (name, api) = (&kafka.name, api_name(kafka.api));
-                self.unexplained.push(format!(
-                    "{group}/{name} | {path}\n    {api} {versions:?}\n    Kafka: \
-                         {kafka_said}\n    Ottla: {ottla_said}"
-                ));
-            }
-        }
-    }
-
-    /// Compares two responses and returns the unexplained differences.
-    fn answer(
-        &mut self,
-        group: &str,
-        step: &str,
-        kafka: &Fields,
-        ottla: &Fields,
-    ) -> Vec<(String, String, String)> {
-        let mut unexplained = Vec::new();
-        let mut is_equal = true;
-        let paths: BTreeSet<&String> = kafka.keys().chain(ottla.keys()).collect();
-        for path in paths {
-            self.fields += 1;
-            let said = |fields: &Fields| {
-                fields
-                    .get(path)
-                    .cloned()
-                    .unwrap_or_else(|| ABSENT.to_owned())
-            };
-            let (kafka, ottla) = (said(kafka), said(ottla));
-            if kafka == ottla {
-                continue;
-            }
-            is_equal = false;
-            let place = format!("{group}/{step} | {path}");
-            let explains = |listed: &&Difference| {
-                matches(listed.place, &place)
-                    && matches(listed.kafka, &kafka)
-                    && matches(listed.ottla, &ottla)
-            };
-            match self.listed.iter().find(explains) {
-                Some(listed) => {
-                    *self.by_reason.entry(listed.reason).or_default() += 1;
-                    self.used.insert(*listed);
-                }
-                None => unexplained.push((path.clone(), kafka, ottla)),
-            }
-        }
-        self.answers += 1;
-        self.equal += usize::from(is_equal);
-        unexplained
-    }
-}
-
-impl fmt::Display for Findings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (cases, answers, equal, fields) =
-            (self.cases.len(), self.answers, self.equal, self.fields);
-        writeln!(
-            f,
-            "{cases} cases, {answers} answers, {equal} of them equal in all of {fields} fields; \
-             else:"
-        )?;
-        self.by_reason
-            .iter()
-            .try_for_each(|(reason, fields)| writeln!(f, "{fields:>7} fields: {reason}"))
-    }
-}
-
-/// The reasons that the document has rows for: table rows that begin with a name in backticks.
-pub fn documented(text: &str) -> BTreeSet<&str> {
-    let name = |line: &'_ str| -> Option<usize> { line.strip_prefix("| `")?.find("` |") };
-    text.lines()
-        .filter_map(|line| Some(&line[3..3 + name(line)?]))
-        .collect()
-}
-
-/// Whether the pattern, in which `*` is any text, fits the whole text.
-fn matches(pattern: &str, text: &str) -> bool {
-    let Some((first, mut rest)) = pattern.split_once('*') else {
-        return pattern == text;
-    };
-    let Some(mut text) = text.strip_prefix(first) else {
-        return false;
-    };
-    while let Some((part, more)) = rest.split_once('*') {
-        let Some(at) = text.find(part) else {
-            return false;
-        };
-        (text, rest) = (&text[at + part.len()..], more);
-    }
-    text.len() >= rest.len() && text.ends_with(rest)
-}
-
-#[test]
-fn wildcard_patterns_must_match_the_whole_text() {
-    for (pattern, text) in [
-        ("a", "a"),
-        ("*", ""),
-        ("a*", "a"),
-        ("a*c", "abc"),
-        ("*b*", "abc"),
-        ("a*b*c", "axbbxc"),
-    ] {
-        assert!(matches(pattern, text), "{pattern} {text}");
-    }
-    for (pattern, text) in [("a", "ab"), ("a*c", "abd"), ("ab*b", "ab"), ("*x*", "abc")] {
-        assert!(!matches(pattern, text), "{pattern} {text}");
-    }
-}
-
-#[test]
-fn documented_reasons_are_parsed_from_markdown_table_rows() {
-    let text = "| reason | what |\n|---|---|\n| `a-b` | words `c` |\n- `d` | no row |";
-    assert_eq!(documented(text), BTreeSet::from(["a-b"]));
-}

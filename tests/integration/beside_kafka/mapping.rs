@@ -3,8 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::clock::{Clock as _, SystemClock};
+
 /// Timestamps below this value come from the test cases, whose records are dated 1970.
 const NOW_FROM: i64 = 1_500_000_000_000;
+const HOUR_MS: i64 = 3_600_000;
 
 /// The ids learned from one broker.
 pub struct Mapping {
@@ -90,6 +93,24 @@ impl Mapping {
                 format!("first{:+}", epoch - first)
             }
             ("timestamp" | "log_append_time_ms", Some(NOW_FROM..)) => "now".to_owned(),
+            (
+                "issue_timestamp"
+                | "issue_timestamp_ms"
+                | "expiry_timestamp"
+                | "expiry_timestamp_ms"
+                | "max_timestamp"
+                | "max_timestamp_ms",
+                Some(time @ NOW_FROM..),
+            ) => {
+                let hours = (time - SystemClock.now().0 + HOUR_MS / 2).div_euclid(HOUR_MS);
+                format!("in {hours} h")
+            }
+            ("token_id", _) if value != "\"\"" => "an id".to_owned(),
+            ("hmac", _) if value != "b\"\"" => "an HMAC".to_owned(),
+            // Clients only send these back. Zero is what a client starts with.
+            ("subscription_id" | "endpoint_information_epoch", Some(id)) if id != 0 => {
+                "some".to_owned()
+            }
             (
                 "partition_size" | "total_bytes" | "usable_bytes" | "finalized_features_epoch",
                 Some(1..),

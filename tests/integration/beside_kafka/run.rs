@@ -33,6 +33,9 @@ const CHANGES: &[ApiKey] = &[
     ApiKey::DeleteAcls,
     ApiKey::AlterClientQuotas,
     ApiKey::AlterUserScramCredentials,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
 ];
 
 /// How long a broker takes to park a request that it cannot answer yet.

@@ -25,6 +25,7 @@ pub const USERS: [&str; 4] = ["ann", "stranger", "viewer", "operator"];
 /// The clients with a certificate: one issued by the broker's CA, and one by another CA.
 pub const CERTIFIED: &str = "carl";
 pub const FOREIGN: &str = "fred";
+const TOKEN_SECRET: &str = "the-secret-of-delegation-tokens";
 const HOST: [u8; 4] = [127, 0, 0, 1];
 /// From 2020 to 2049.
 const VALID: std::ops::Range<i64> = 1_600_000_000..2_500_000_000;
@@ -60,6 +61,7 @@ impl Site {
             config.tls.dir = Some(files.path().to_owned());
             config.security.admin_password =
                 Some(Secret::File(files.path().join("admin.password")));
+            config.delegation_tokens.secret = Some(Secret::File(files.path().join("token.secret")));
             config.security.session_seconds = 3600;
             config.oauth.jwks = Some(files.path().join("jwks.json").to_str().unwrap().to_owned());
             (config.oauth.issuer, config.oauth.audience) =
@@ -115,6 +117,7 @@ impl Site {
                 "{validator}",
                 &format!("{modules}.oauthbearer.OAuthBearerValidatorCallbackHandler"),
             )
+            .replace("{token_secret}", TOKEN_SECRET)
             .replace("{jwks}", &jwks)
             .replace("{dir}", files.path().to_str().unwrap());
         let settings = settings
@@ -240,6 +243,7 @@ fn files() -> (TempDir, EcdsaKeyPair) {
         write(&format!("{name}.key"), &issued.key);
     }
     write("admin.password", &password(ADMIN));
+    write("token.secret", TOKEN_SECRET);
     let random = SystemRandom::new();
     let key = EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap();
     let issuer = EcdsaKeyPair::from_pkcs8(&ES256, key.as_ref(), &random).unwrap();

@@ -96,6 +96,19 @@ pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
         }
         ApiKey::AlterShareGroupOffsets => both::<AlterShareGroupOffsetsRequest>(visit, version),
         ApiKey::DeleteShareGroupOffsets => both::<DeleteShareGroupOffsetsRequest>(visit, version),
+        ApiKey::CreateDelegationToken => both::<CreateDelegationTokenRequest>(visit, version),
+        ApiKey::RenewDelegationToken => both::<RenewDelegationTokenRequest>(visit, version),
+        ApiKey::ExpireDelegationToken => both::<ExpireDelegationTokenRequest>(visit, version),
+        ApiKey::DescribeDelegationToken => both::<DescribeDelegationTokenRequest>(visit, version),
+        ApiKey::GetTelemetrySubscriptions => {
+            both::<GetTelemetrySubscriptionsRequest>(visit, version)
+        }
+        ApiKey::PushTelemetry => both::<PushTelemetryRequest>(visit, version),
+        ApiKey::StreamsGroupHeartbeat => both::<StreamsGroupHeartbeatRequest>(visit, version),
+        ApiKey::StreamsGroupDescribe => both::<StreamsGroupDescribeRequest>(visit, version),
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
+            both::<StreamsGroupTopologyDescriptionUpdateRequest>(visit, version)
+        }
         ApiKey::OttlaDescribeBroker => both::<OttlaDescribeBrokerRequest>(visit, version),
         ApiKey::OttlaDescribeGroupLag => both::<OttlaDescribeGroupLagRequest>(visit, version),
         ApiKey::OttlaDescribeCompaction => both::<OttlaDescribeCompactionRequest>(visit, version),

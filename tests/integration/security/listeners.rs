@@ -140,6 +140,14 @@ fn a_new_cluster_refuses_an_unauthenticated_public_listener_and_explains_the_fix
 }
 
 #[test]
+fn a_loopback_listener_behind_a_proxy_counts_as_public() {
+    let site = Site::new();
+    let builder = site.builder(&[NO_ADMIN, ("KAFKA_PROXIES", "127.0.0.5")]);
+    let why = builder.try_start().err().unwrap().to_string();
+    assert!(why.contains("unauthenticated remote clients"), "{why}");
+}
+
+#[test]
 fn a_public_listener_starts_if_it_is_secured_or_explicitly_open() {
     let site = Site::new();
     let is_open = |builder: Builder| {

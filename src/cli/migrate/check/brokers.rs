@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use ottla_config::ConfigEntry;
-use ottla_state::{group_config, topic_config};
+use ottla_state::{broker_config, topic_config};
 
 use super::findings::{Check, Findings};
 use crate::migrate::compatibility::why_ignored;
@@ -307,13 +307,11 @@ fn check_other(name: &str, value: Option<&str>, findings: &mut Findings) {
     }
 
     let item = value.map_or(name.to_owned(), |value| format!("{name}={value}"));
-    let group_config = name.strip_prefix("group.").and_then(group_config::find);
-    match group_config.filter(|it| why_ignored(it).is_none()) {
+    match broker_config::find(name).filter(|it| why_ignored(it).is_none()) {
         Some(definition) if value == Some(definition.default) => {}
         Some(_) => {
-            let message = "Ottla has no broker-wide defaults for these group configs.";
-            let fix = "Set them on each group with `ottla queue config GROUP --set NAME=VALUE`, \
-                       without the prefix `group.`.";
+            let message = "These broker configs are dynamic configs in Ottla.";
+            let fix = "Set them with `ottla broker config set NAME=VALUE`.";
             findings
                 .difference(Check::BrokerConfigs, message, fix)
                 .insert(item);

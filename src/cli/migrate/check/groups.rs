@@ -10,9 +10,11 @@ pub(super) fn check(inventory: &Inventory, findings: &mut Findings) {
     for group in &inventory.groups {
         let items = match group.group_type.to_lowercase().as_str() {
             "streams" => {
-                let message = "Ottla does not support streams groups (KIP-1071).";
-                let fix = "Stop these applications, and restart them with group.protocol=classic.";
-                findings.blocker(Check::StreamsGroups, message, fix)
+                let message = "Ottla supports streams groups. Their committed offsets are \
+                               translated like those of consumer groups.";
+                let fix = "Stop these applications before the last copy, and copy their internal \
+                           topics too.";
+                findings.note(Check::StreamsGroups, message, fix)
             }
             "share" => {
                 let message = "Ottla supports share groups, but their start offsets and delivery \
@@ -47,8 +49,8 @@ pub(super) fn check(inventory: &Inventory, findings: &mut Findings) {
             .insert(id.clone());
     }
     for name in &inventory.client_metrics {
-        let message = "Ottla does not support client metrics subscriptions (KIP-714).";
-        let fix = "Collect these metrics from the clients.";
+        let message = "These client metrics subscriptions (KIP-714) are not copied.";
+        let fix = "Set admin.otlp, and create them with kafka-client-metrics.sh.";
         findings
             .difference(Check::ClientMetrics, message, fix)
             .insert(name.clone());

@@ -20,10 +20,10 @@ pub(super) fn check(broker: &BrokerConfigs, findings: &mut Findings) {
 
     let is_set = |name: &str| broker.explicit.contains(name);
     if is_set("delegation.token.secret.key") || is_set("delegation.token.master.key") {
-        let message = "Delegation tokens are enabled, and Ottla does not support them.";
-        let fix = "List the tokens with `kafka-delegation-tokens.sh --describe`, and give their \
-                   clients SCRAM users or OAuth tokens.";
-        findings.blocker(Check::DelegationTokens, message, fix);
+        let message = "Delegation tokens are enabled. Ottla supports them, but Kafka's tokens cannot \
+                       be copied.";
+        let fix = "Set delegation_tokens.secret, and let each job get a new token from Ottla.";
+        findings.difference(Check::DelegationTokens, message, fix);
     }
     if broker
         .get("authorizer.class.name")
@@ -93,12 +93,15 @@ fn check_mechanism(listener: &str, mechanism: &str, findings: &mut Findings) {
     let known = Mechanism::WORDS
         .iter()
         .find(|(word, _)| word.eq_ignore_ascii_case(mechanism));
-    let other = "Move the clients to SCRAM, OAUTHBEARER or TLS client certificates. If they keep \
-                 their principal names, their ACLs still apply.";
+    let other = "Move the clients to SCRAM, OAUTHBEARER, Kerberos or TLS client certificates. If \
+                 they keep their principal names, their ACLs still apply.";
     let items = match known.map(|(_, known)| known) {
-        None if mechanism.eq_ignore_ascii_case("GSSAPI") => {
-            let message = "These listeners offer Kerberos (GSSAPI), which Ottla does not support.";
-            findings.blocker(Check::Kerberos, message, other)
+        Some(Mechanism::Gssapi) => {
+            let message = "These listeners offer Kerberos (GSSAPI). Ottla needs a keytab with AES \
+                           keys for the host names of its own brokers.";
+            let fix = "Set kerberos.keytab, and copy sasl.kerberos.service.name and \
+                       sasl.kerberos.principal.to.local.rules to [kerberos].";
+            findings.difference(Check::Kerberos, message, fix)
         }
         None => {
             let message =

@@ -113,7 +113,7 @@ fn thousands_of_topics_fit_on_a_screen_and_names_are_escaped() {
 }
 
 #[test]
-fn kerberos_blocks_only_on_a_sasl_listener_that_offers_it() {
+fn kerberos_is_reported_only_for_a_sasl_listener_that_offers_it() {
     let findings = of_broker(&[
         ("listeners", "OPEN://:1,OLD://:2,NEW://:3,CONTROL://:4"),
         (
@@ -125,10 +125,10 @@ fn kerberos_blocks_only_on_a_sasl_listener_that_offers_it() {
         ("listener.name.new.sasl.enabled.mechanisms", "SCRAM-SHA-512"),
     ]);
     assert_eq!(
-        items(&findings, Severity::Blocker, Check::Kerberos),
+        items(&findings, Severity::Difference, Check::Kerberos),
         ["OLD"]
     );
-    assert_eq!(findings.count(Severity::Blocker), 1);
+    assert_eq!(findings.count(Severity::Blocker), 0);
 }
 
 #[test]

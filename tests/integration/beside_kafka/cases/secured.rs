@@ -7,16 +7,20 @@
 mod acls;
 mod cluster;
 mod data;
+mod delegation_tokens;
 mod groups;
 mod quotas;
 mod rights;
 mod sasl;
 mod share_groups;
+mod streams_groups;
+mod telemetry;
 mod tokens;
 mod topics;
 mod transactions;
 mod users;
 
+pub use delegation_tokens::OWNER_FROM;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_security::ADMIN;
 use ottla_state::access::{Operation, ScramHash};
@@ -40,6 +44,9 @@ const GROUPS: &[Group] = &[
     ("secured_groups", groups::cases),
     ("secured_transactions", transactions::cases),
     ("secured_cluster", cluster::cases),
+    ("secured_delegation_tokens", delegation_tokens::cases),
+    ("secured_telemetry", telemetry::cases),
+    ("secured_streams_groups", streams_groups::cases),
     ("secured_share_groups", share_groups::cases),
     ("secured_acls", acls::cases),
     ("secured_users", users::cases),
