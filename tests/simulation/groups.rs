@@ -1,5 +1,5 @@
-//! Simulates consumer groups on one broker, injects faults into the members and the broker, and
-//! checks what clients observe.
+//! Simulates consumer and streams groups on one broker, injects faults into the members and the
+//! broker, and checks what clients observe.
 //!
 //! A run has three phases: *churn*, with concurrent membership changes and faults; *quiet*, with
 //! only events that must not cause a rebalance; and churn again. After each phase, every group must
@@ -7,8 +7,8 @@
 //!
 //! - [`scenario`]: the sequence of events in a run.
 //! - [`group_set`]: the groups of a run, and which protocols their members speak.
-//! - [`member`]: code shared by members of both protocols; [`classic`] and [`consumer`] implement
-//!   the protocols.
+//! - [`member`]: code shared by members of all protocols; [`classic`], [`consumer`] and [`streams`]
+//!   implement the protocols.
 //! - [`others`]: clients that are not members.
 //! - [`events`]: client observations; [`holds`]: partition ownership over time; [`anew`]: epoch
 //!   restarts; [`check`]: finds violations in all three.
@@ -26,6 +26,7 @@ mod holds;
 pub mod member;
 pub mod others;
 pub mod scenario;
+mod streams;
 mod tests;
 
 use std::collections::BTreeSet;
@@ -81,6 +82,8 @@ pub struct GroupContext {
     pub broker: Option<SimBroker>,
     /// The brokers, if there are several.
     pub cluster: Option<SimCluster>,
+    /// The factor by which clients commit and read offsets less often.
+    pub slowdown: u32,
 }
 
 /// The seeded random number generator of a run.
@@ -109,6 +112,8 @@ fn partitions() -> BTreeSet<i32> {
 
 pub fn short_sessions(config: &mut Config) {
     config.groups.session_timeout_min_ms = 100;
+    config.queues.session_timeout_min_ms = 100;
+    config.queues.heartbeat_interval_min_ms = 100;
     config.groups.initial_rebalance_delay_ms = 50;
     config.groups.consumer_session_timeout_ms = u32::try_from(SESSION.as_millis()).expect("short");
     config.groups.consumer_heartbeat_interval_ms =
@@ -132,7 +137,9 @@ fn run(seed: u64, cast: GroupSet, bug: Option<Bug>) -> Outcome {
 }
 
 fn play(seed: u64, cast: GroupSet, bug: Option<Bug>) -> Outcome {
+    crate::cluster::listen();
     let world = SimBroker::new(seed);
+    world.tune(cast.tuning(seed));
     let front = Arc::new(CoordinatorProxy::new(bug));
     world.configure(short_sessions, Some(Arc::clone(&front) as _));
     let stage = GroupContext {
@@ -141,6 +148,7 @@ fn play(seed: u64, cast: GroupSet, bug: Option<Bug>) -> Outcome {
         front,
         broker: Some(world.clone()),
         cluster: None,
+        slowdown: cast.slowdown(),
     };
     let acts = scenario::Scenario::new(&stage, cast, seed);
     let ended = simulate(&world, RUN_TIME_MAX, acts.play());

@@ -1,5 +1,5 @@
-//! Simulates consumer groups on three brokers. Members join, leave and stall while brokers, and the
-//! group coordinators on them, fail.
+//! Simulates consumer and streams groups on three brokers. Members join, leave and stall while
+//! brokers, and the group coordinators on them, fail.
 //!
 //! The members and checks are shared with the single-broker simulation. A run has two phases. The
 //! first injects faults into both members and brokers. The second injects faults only into brokers:
@@ -44,8 +44,9 @@ struct Outcome {
     activity: Activity,
 }
 
-fn scenes(seed: u64) -> Vec<Step> {
+fn scenes(seed: u64, cast: GroupSet) -> Vec<Step> {
     let kind = match seed % 3 {
+        _ if cast == GroupSet::Streams && seed.is_multiple_of(2) => FaultKind::Cuts,
         0 => FaultKind::Kills,
         1 => FaultKind::Power,
         _ => FaultKind::Leaders,
@@ -86,6 +87,7 @@ fn play(seed: u64, cast: GroupSet) -> Outcome {
     crate::panics::watch();
     let front = Arc::new(CoordinatorProxy::new(None));
     let room = SimCluster::new(seed, short_sessions, Some(Arc::clone(&front) as _));
+    room.tune(cast.tuning(seed));
     let (wire, log) = (Shared::default(), Log::default());
     let groups = GroupStage {
         wire: wire.clone(),
@@ -93,6 +95,7 @@ fn play(seed: u64, cast: GroupSet) -> Outcome {
         front,
         broker: None,
         cluster: Some(room.clone()),
+        slowdown: cast.slowdown(),
     };
     let clients = ClientContext {
         history: wire,
@@ -104,7 +107,7 @@ fn play(seed: u64, cast: GroupSet) -> Outcome {
         configs: &[],
         may_lose: false,
     };
-    let fault_steps = scenes(seed);
+    let fault_steps = scenes(seed, cast);
     let driven = drive(clients.clone(), groups, cast, seed);
     let (ended, struck) = room.simulate(seed, &fault_steps, RUN_TIME_MAX, driven);
     let events = log.lock();
@@ -178,7 +181,7 @@ async fn drive(clients: ClientContext, groups: GroupStage, cast: GroupSet, seed:
 }
 
 async fn happen(room: &SimCluster, groups: &GroupStage, acts: &mut Scenario) -> Result<(), Broken> {
-    acts.settle().await?;
+    acts.start().await?;
     room.begin();
     while room.scenes_over() < CHURN {
         acts.happen_to_a_member().await;
@@ -245,4 +248,10 @@ fn classic_groups_survive_coordinator_failover() {
 fn consumer_protocol_groups_survive_coordinator_failover() {
     own_process!(seeded);
     crate::seeds(1).for_each(|seed| check(seed, GroupSet::Consumer));
+}
+
+#[test]
+fn streams_groups_survive_coordinator_failover() {
+    own_process!(seeded);
+    crate::seeds(1).for_each(|seed| check(seed, GroupSet::Streams));
 }

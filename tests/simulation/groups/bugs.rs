@@ -10,7 +10,7 @@ use ottla_base::ids::PartitionId;
 use ottla_coordinator::CoordinatorFaultHook;
 use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest,
-    SyncGroupRequest,
+    StreamsGroupHeartbeatRequest, SyncGroupRequest,
 };
 use ottla_protocol::value::Text;
 use ottla_state::groups::consumer::record::{CurrentValue, MemberValue, decode, record};
@@ -45,7 +45,7 @@ pub enum Bug {
     SessionInSeconds,
     /// Static members are treated as dynamic ones.
     InstanceIdIgnored,
-    /// A partition is released as soon as its owner is asked to revoke it.
+    /// A partition or task is released as soon as its owner is asked to revoke it.
     RevocationNotAwaited,
     /// Partitions with a pending revocation are released after a restart.
     RevocationForgotten,
@@ -57,6 +57,10 @@ pub enum Bug {
     TargetNotStored,
     /// A static member that leaves temporarily is removed.
     AwayForGood,
+    /// Each member of a streams group counts as a process of its own.
+    ProcessIdIgnored,
+    /// A warm-up task never counts as caught up.
+    TaskOffsetsIgnored,
 }
 
 /// A proxy between clients, coordinators and logs that injects the planted bug, if any, and can
@@ -109,6 +113,20 @@ impl CoordinatorProxy {
                     .filter(|beat| beat.member_epoch > 0)
                 {
                     beat.topic_partitions = Some(Vec::new());
+                } else if let Some(beat) = request.downcast_mut::<StreamsGroupHeartbeatRequest>() {
+                    beat.active_tasks = Some(Vec::new());
+                    beat.standby_tasks.get_or_insert_default();
+                    beat.warmup_tasks.get_or_insert_default();
+                }
+            }
+            Some(Bug::ProcessIdIgnored) => {
+                if let Some(beat) = request.downcast_mut::<StreamsGroupHeartbeatRequest>() {
+                    beat.process_id = Some(beat.member_id.clone());
+                }
+            }
+            Some(Bug::TaskOffsetsIgnored) => {
+                if let Some(beat) = request.downcast_mut::<StreamsGroupHeartbeatRequest>() {
+                    beat.task_offsets = None;
                 }
             }
             Some(Bug::AwayForGood) => {

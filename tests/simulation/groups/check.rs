@@ -403,6 +403,9 @@ pub struct Coverage {
     pub kept: usize,
     /// How often a member of the consumer protocol was fenced.
     pub fenced: usize,
+    /// How often a standby task, and a warm-up task, became active on its member.
+    pub promoted: usize,
+    pub warmed_up: usize,
 }
 
 impl Coverage {
@@ -426,6 +429,8 @@ impl Coverage {
                 passed_on,
                 kept,
                 fenced,
+                promoted,
+                warmed_up,
                 ..
             } = *of;
             [
@@ -442,6 +447,8 @@ impl Coverage {
                 passed_on,
                 kept,
                 fenced,
+                promoted,
+                warmed_up,
             ]
         };
         all(self)
@@ -510,5 +517,7 @@ pub fn coverage(events: &Events) -> Coverage {
             commit.told.is_some_and(|(_, code)| !code.is_error()) && has_later(&commit)
         }),
         fenced: events.fenced,
+        promoted: events.promoted,
+        warmed_up: events.warmed_up,
     }
 }

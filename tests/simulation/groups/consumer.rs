@@ -1,7 +1,8 @@
 //! A member that speaks the consumer protocol (KIP-848): ConsumerGroupHeartbeat.
 //!
 //! The coordinator assigns partitions. To revoke a partition, a member stops reading it, commits,
-//! and acknowledges the revocation. Only then may another member own the partition.
+//! and acknowledges the revocation. Only then may another member own the partition. A member of a
+//! streams group does the same with the claims of [`super::streams`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,8 +16,10 @@ use tokio::time::Instant;
 use super::coordinator_client::{CoordinatorClient, REST};
 use super::events::Joined;
 use super::holds::Asked;
-use super::member::{Identity, Me, Order, Reader, Spec, commit};
-use super::{GroupContext, HEARTBEAT, SESSION, TOPIC};
+use super::member::{Identity, Kind, Me, Order, Reader, Spec, commit};
+use super::streams::StreamThread;
+use super::{GroupContext, HEARTBEAT, SESSION, TOPIC, partitions};
+use crate::client::Lost;
 
 const VERSION_HEARTBEAT: i16 = 1;
 /// The special member epochs for joining, leaving, and leaving temporarily.
@@ -40,6 +43,8 @@ struct Consumer {
     me: Me,
     line: CoordinatorClient,
     reader: Reader,
+    /// Present in a streams group.
+    thread: Option<StreamThread>,
     identity: Identity,
     /// The id of the topic, from the coordinator.
     topic: TopicId,
@@ -78,6 +83,7 @@ pub async fn live(stage: GroupContext, spec: Spec, me: Me) {
         knows_epochs: true,
     };
     let mut member = Consumer {
+        thread: (spec.kind == Kind::Streams).then(|| StreamThread::new(&stage, &spec)),
         stage,
         spec,
         me,
@@ -145,6 +151,7 @@ impl Consumer {
             }
             if let Some(instance) = &self.spec.instance
                 && forces.is_none()
+                && self.thread.is_none()
             {
                 forces = Some(self.stage.log.lock().forces(
                     self.spec.group,
@@ -153,7 +160,7 @@ impl Consumer {
                 ));
             }
             let asked = self.stage.log.lock().ask();
-            let Ok(response) = self.line.call(VERSION_HEARTBEAT, self.request(JOIN)).await else {
+            let Ok(response) = self.call(JOIN).await else {
                 tokio::time::sleep(REST).await;
                 continue;
             };
@@ -186,6 +193,14 @@ impl Consumer {
                 }
             }
             tokio::time::sleep(REST).await;
+        }
+    }
+
+    async fn call(&mut self, epoch: i32) -> Result<ConsumerGroupHeartbeatResponse, Lost> {
+        let request = self.request(epoch);
+        match &mut self.thread {
+            Some(thread) => thread.call(&mut self.line, request).await,
+            None => self.line.call(VERSION_HEARTBEAT, request).await,
         }
     }
 
@@ -245,8 +260,7 @@ impl Consumer {
 
     async fn heartbeat(&mut self) -> Option<Next> {
         let asked = self.stage.log.lock().ask();
-        let request = self.request(self.identity.generation);
-        let Ok(response) = self.line.call(VERSION_HEARTBEAT, request).await else {
+        let Ok(response) = self.call(self.identity.generation).await else {
             // The coordinator may have missed the request, or the member the reply.
             self.says_all = true;
             return None;
@@ -292,7 +306,10 @@ impl Consumer {
         }
         let mut status = self.me.status();
         (status.member, status.generation) = (self.identity.member.clone(), epoch);
-        status.owned = Some(self.owned.clone());
+        status.owned = Some(&self.owned & &partitions());
+        if let Some(thread) = &self.thread {
+            status.tasks.clone_from(&thread.tasks);
+        }
     }
 
     /// Adds newly assigned partitions and revokes unassigned ones. An immediate heartbeat then
@@ -322,7 +339,7 @@ impl Consumer {
                 given_up,
             });
         }
-        self.reader.change(given);
+        self.reader.change(&(given & &partitions()));
         self.is_due = *given != self.owned;
         self.owned.clone_from(given);
     }
@@ -427,7 +444,7 @@ impl Consumer {
             .log
             .lock()
             .keeps(self.spec.group, &self.identity.member, &BTreeSet::new());
-        if let Ok(response) = self.line.call(VERSION_HEARTBEAT, self.request(LEAVE)).await
+        if let Ok(response) = self.call(LEAVE).await
             && !response.error_code.is_error()
         {
             self.stage.log.lock().is_out(
@@ -446,7 +463,7 @@ impl Consumer {
     async fn go_away(&mut self) {
         self.abandon();
         loop {
-            if let Ok(response) = self.line.call(VERSION_HEARTBEAT, self.request(AWAY)).await {
+            if let Ok(response) = self.call(AWAY).await {
                 match response.error_code {
                     ErrorCode::NONE => {
                         self.stage.log.lock().is_out(

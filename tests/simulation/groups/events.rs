@@ -116,6 +116,9 @@ pub struct Events {
     pub fenced: usize,
     /// How often a member was asked to revoke partitions.
     pub revoked: usize,
+    /// How often a standby task, and a warm-up task, became active on its member.
+    pub promoted: usize,
+    pub warmed_up: usize,
     /// Violations that were found during the run.
     pub found: Vec<String>,
     /// The number of requests without a response.

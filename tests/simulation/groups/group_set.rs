@@ -1,5 +1,8 @@
 //! The groups of a run, and which protocols their members speak.
 
+use ottla_broker::Tuning;
+use ottla_state::metadata::ClusterVersion;
+
 use super::member::Kind;
 
 /// Which protocols the members of a group speak.
@@ -11,6 +14,8 @@ pub enum GroupProtocols {
     Consumer,
     /// Both protocols at once, so the group migrates back and forth.
     Both,
+    /// StreamsGroupHeartbeat (KIP-1071).
+    Streams,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +32,8 @@ pub enum GroupSet {
     Classic,
     /// Two consumer protocol groups, with and without static members, and one group that migrates.
     Consumer,
+    /// One streams group, with static and dynamic members.
+    Streams,
 }
 
 const CLASSIC: [Group; 2] = [
@@ -60,12 +67,46 @@ const CONSUMER: [Group; 3] = [
     },
 ];
 
+const STREAMS: [Group; 1] = [Group {
+    name: "streams",
+    static_members: 2,
+    speaks: GroupProtocols::Streams,
+}];
+
 impl GroupSet {
+    /// Returns the seed's tuning, with a cluster version that supports the groups.
+    pub fn tuning(self, seed: u64) -> Tuning {
+        let mut tuning = crate::tuning::drawn(seed);
+        if self == Self::Streams {
+            tuning.bootstrap_version = ClusterVersion::NEWEST;
+        }
+        tuning
+    }
+
+    /// Returns the size of each group at the beginning of a run and of each phase.
+    pub const fn members(self) -> usize {
+        match self {
+            Self::Classic | Self::Consumer => 3,
+            // Some members share a process.
+            Self::Streams => 5,
+        }
+    }
+
     /// Returns the groups that have members.
     pub const fn groups(self) -> &'static [Group] {
         match self {
             Self::Classic => &CLASSIC,
             Self::Consumer => &CONSUMER,
+            Self::Streams => &STREAMS,
+        }
+    }
+
+    /// Returns the factor by which clients commit and read offsets less often. Offsets take most of
+    /// a run's time, and the other runs cover how they are stored.
+    pub const fn slowdown(self) -> u32 {
+        match self {
+            Self::Classic | Self::Consumer => 1,
+            Self::Streams => 3,
         }
     }
 
@@ -74,8 +115,13 @@ impl GroupSet {
         CLASSIC
             .iter()
             .chain(&CONSUMER)
+            .chain(&STREAMS)
             .find(|it| it.name == group)
             .map(|it| it.speaks)
+    }
+
+    pub fn is_streams(group: &str) -> bool {
+        Self::speaks(group) == Some(GroupProtocols::Streams)
     }
 
     /// Returns whether a group has only the classic protocol.
@@ -91,6 +137,7 @@ impl GroupProtocols {
             Self::Classic => (classic, None),
             Self::Consumer => (Kind::Consumer, None),
             Self::Both => (Kind::Consumer, Some(classic)),
+            Self::Streams => (Kind::Streams, None),
         }
     }
 }

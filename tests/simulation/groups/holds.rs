@@ -4,13 +4,16 @@
 //! revocation acknowledgment, learns that it was removed, or its session expires. Assigning the
 //! partition to another member before then is a `dual-owner` violation. The exception is a member
 //! removed by an administrator or by its static successor, which may not know of the removal yet.
+//!
+//! In a streams group, the claims of [`super::streams`] take the place of partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::SESSION;
 use super::events::{Events, LogicalTime, NEVER};
+use super::group_set::GroupSet;
+use super::{SESSION, streams};
 
 /// A period during which a member owns a partition.
 #[derive(Clone, Debug)]
@@ -204,12 +207,19 @@ impl Holds {
         }
         for holds in of_partition.values() {
             for (n, later) in holds.iter().enumerate() {
+                // A static member of a streams group cannot be replaced while it runs.
+                let is_streams = GroupSet::is_streams(later.group);
                 let both = |hold: &&&Ownership| {
                     let is_held = later.from < hold.until && later.began < hold.runs_out;
-                    hold.whose != later.whose && is_held && !self.is_forced(hold, later.from)
+                    let is_other = is_streams || hold.whose != later.whose;
+                    is_other && is_held && !self.is_forced(hold, later.from)
                 };
                 if let Some(hold) = holds[..n].iter().find(both) {
-                    found.push(format!("dual-owner: given to {later:?}, held by {hold:?}"));
+                    let what = match is_streams {
+                        true => streams::conflict(later.partition),
+                        false => "dual-owner".to_owned(),
+                    };
+                    found.push(format!("{what}: given to {later:?}, held by {hold:?}"));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Code shared by members of both protocols: identity, test commands, reading and committing.
+//! Code shared by members of all protocols: identity, test commands, reading and committing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,6 +17,8 @@ use ottla_protocol::value::Text;
 
 use super::coordinator_client::{CoordinatorClient, REST};
 use super::events::{Commit, LogicalTime, Seen};
+use super::group_set::GroupSet;
+use super::streams::Tasks;
 use super::{GroupContext, TOPIC, classic, consumer};
 use crate::client::Lost;
 
@@ -35,9 +37,16 @@ pub enum Kind {
     Classic { join: i16 },
     /// ConsumerGroupHeartbeat.
     Consumer,
+    /// StreamsGroupHeartbeat.
+    Streams,
 }
 
 impl Kind {
+    /// Returns whether the member has an epoch of its own.
+    pub const fn has_epoch(self) -> bool {
+        matches!(self, Self::Consumer | Self::Streams)
+    }
+
     /// Returns whether both speak the same protocol.
     pub fn is_as(self, other: Self) -> bool {
         std::mem::discriminant(&self) == std::mem::discriminant(&other)
@@ -55,6 +64,8 @@ pub struct Spec {
     pub kind: Kind,
     /// The member id, for protocols in which the client generates it.
     pub id: String,
+    /// The process of a streams member.
+    pub process: i32,
     pub commits_every: Duration,
     /// How long the member takes to compute assignments as the group leader.
     pub thinks: Duration,
@@ -65,9 +76,9 @@ pub struct Spec {
 pub enum Order {
     /// Leave, and continue to commit for a while.
     Leave,
-    /// Leave temporarily. Only for static members of the consumer protocol.
+    /// Leave temporarily. Only for static members that have an epoch.
     Away,
-    /// Rejoin under the same id without leaving. Only for the consumer protocol.
+    /// Rejoin under the same id without leaving. Only for members that have an epoch.
     Again,
     /// Do nothing for this long, then commit as if nothing had happened.
     Pause(Duration),
@@ -81,6 +92,8 @@ pub struct Status {
     pub generation: i32,
     /// The member's partitions, or `None` while its assignment is unknown.
     pub owned: Option<BTreeSet<i32>>,
+    /// The tasks of a streams member.
+    pub tasks: Tasks,
     /// The number of acknowledged commits.
     pub acked: u64,
     /// Whether the member has left, crashed, or been fenced by its replacement.
@@ -132,7 +145,9 @@ impl Member {
             Kind::Classic { join } => {
                 tokio::spawn(classic::live(stage.clone(), spec.clone(), me.clone(), join))
             }
-            Kind::Consumer => tokio::spawn(consumer::live(stage.clone(), spec.clone(), me.clone())),
+            Kind::Consumer | Kind::Streams => {
+                tokio::spawn(consumer::live(stage.clone(), spec.clone(), me.clone()))
+            }
         };
         Self {
             spec,
@@ -263,8 +278,8 @@ impl Reader {
             tokio::time::sleep(REST).await;
             return Ok(());
         }
-        if self.stage.cluster.is_some() {
-            // With several brokers, only commits are tested: the offsets advance without a fetch.
+        if self.stage.cluster.is_some() || GroupSet::is_streams(self.group) {
+            // These runs test only commits: the offsets advance without a fetch.
             tokio::time::sleep(REST).await;
             self.positions.values_mut().for_each(|offset| *offset += 1);
             return Ok(());

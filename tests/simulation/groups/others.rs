@@ -11,7 +11,7 @@ use super::coordinator_client::{CoordinatorClient, REST};
 use super::events::{LogicalTime, Shown};
 use super::group_set::{GroupProtocols, GroupSet};
 use super::member::{Identity, commit, offsets};
-use super::{GroupContext, MEMBERLESS, OBSERVED_EVERY, Rng, TOPIC, partitions};
+use super::{GroupContext, MEMBERLESS, OBSERVED_EVERY, Rng, TOPIC, partitions, streams};
 
 const VERSION_DESCRIBE: i16 = 4;
 const VERSION_DESCRIBE_CONSUMERS: i16 = 1;
@@ -25,7 +25,7 @@ pub async fn commit_alone(stage: GroupContext, name: String, seed: u64) {
     let no_member = Identity::no_member();
     let mut next: BTreeMap<i32, i64> = BTreeMap::new();
     loop {
-        tokio::time::sleep(rng.between(5, 60)).await;
+        tokio::time::sleep(rng.between(5, 60) * stage.slowdown).await;
         let partition =
             i32::try_from(rng.below(TOPIC.partitions.unsigned_abs().into())).expect("few");
         for partition in [partition, (partition + 1) % TOPIC.partitions] {
@@ -47,7 +47,7 @@ pub async fn observe(stage: GroupContext, group: &'static str) {
     loop {
         // A request that was lost is repeated.
         let _ = offsets(&stage, &mut line, group, &partitions()).await;
-        tokio::time::sleep(OBSERVED_EVERY).await;
+        tokio::time::sleep(OBSERVED_EVERY * stage.slowdown).await;
     }
 }
 
@@ -63,12 +63,12 @@ pub struct Described {
     pub shares: BTreeMap<String, (i32, BTreeSet<i32>)>,
 }
 
-/// Describes a group of either protocol.
+/// Describes a group of any protocol.
 pub async fn describe(stage: &GroupContext, group: &'static str) -> Described {
     let mut line = CoordinatorClient::new(stage, "observer", group);
     loop {
         if !GroupSet::is_classic(group)
-            && let Some(described) = describe_consumers(stage, &mut line, group).await
+            && let Some(described) = describe_epochs(stage, &mut line, group).await
         {
             return described;
         }
@@ -102,13 +102,47 @@ pub async fn describe(stage: &GroupContext, group: &'static str) -> Described {
     }
 }
 
-/// Returns `None` if there is no reply, or the group is not of the consumer protocol.
-async fn describe_consumers(
+/// Describes a group whose members have epochs, and records them.
+async fn describe_epochs(
     stage: &GroupContext,
     line: &mut CoordinatorClient,
     group: &'static str,
 ) -> Option<Described> {
     let sent = stage.log.now();
+    let (state, epoch, shares) = if GroupSet::is_streams(group) {
+        let found = streams::describe(line, group).await?;
+        let shares = found.members.iter().map(|it| {
+            let share = (it.member_epoch, streams::partitions_of(it));
+            (it.member_id.to_string(), share)
+        });
+        (found.group_state, found.group_epoch, shares.collect())
+    } else {
+        let found = describe_consumers(line, group).await?;
+        let shares = found.members.iter().map(|it| {
+            let topics = it.assignment.topic_partitions.iter();
+            let partitions = topics.flat_map(|topic| topic.partitions.iter().copied());
+            (
+                it.member_id.to_string(),
+                (it.member_epoch, partitions.collect()),
+            )
+        });
+        (found.group_state, found.group_epoch, shares.collect())
+    };
+    let described = Described {
+        state: state.to_string(),
+        epoch: Some(epoch),
+        members: BTreeMap::keys(&shares).cloned().collect(),
+        shares,
+    };
+    note_epochs(stage, group, &described, sent);
+    Some(described)
+}
+
+/// Returns `None` if there is no reply, or the group is not of the consumer protocol.
+async fn describe_consumers(
+    line: &mut CoordinatorClient,
+    group: &'static str,
+) -> Option<DescribedGroup> {
     let request = ConsumerGroupDescribeRequest {
         group_ids: vec![group.into()],
         ..Default::default()
@@ -121,49 +155,19 @@ async fn describe_consumers(
     ) {
         line.hang_up();
     }
-    if found.error_code.is_error() {
-        return None;
-    }
-    let mut shares = BTreeMap::new();
-    for member in &found.members {
-        let partitions = member
-            .assignment
-            .topic_partitions
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().copied());
-        shares.insert(
-            member.member_id.to_string(),
-            (member.member_epoch, partitions.collect()),
-        );
-    }
-    note_epochs(stage, group, &found, sent);
-    let (state, members) = (
-        found.group_state.to_string(),
-        shares.keys().cloned().collect(),
-    );
-    Some(Described {
-        state,
-        epoch: Some(found.group_epoch),
-        members,
-        shares,
-    })
+    (!found.error_code.is_error()).then_some(found)
 }
 
-fn note_epochs(
-    stage: &GroupContext,
-    group: &'static str,
-    found: &DescribedGroup,
-    sent: LogicalTime,
-) {
+fn note_epochs(stage: &GroupContext, group: &'static str, found: &Described, sent: LogicalTime) {
     let mut events = stage.log.lock();
     let told = events.now();
     let members = found
-        .members
+        .shares
         .iter()
-        .map(|member| (Some(member.member_id.to_string()), member.member_epoch));
+        .map(|(member, (epoch, _))| (Some(member.clone()), *epoch));
     // The epochs of a group that migrates are interrupted by classic generations.
-    let of_group = (GroupSet::speaks(group) == Some(GroupProtocols::Consumer))
-        .then_some((None, found.group_epoch));
+    let migrates = GroupSet::speaks(group) == Some(GroupProtocols::Both);
+    let of_group = found.epoch.filter(|_| !migrates).map(|it| (None, it));
     for (member, epoch) in members.chain(of_group) {
         events.shown.push(Shown {
             group,
@@ -175,11 +179,11 @@ fn note_epochs(
     }
 }
 
-/// Polls the description of a consumer protocol group forever.
+/// Polls the description of a consumer protocol or streams group forever.
 pub async fn watch(stage: GroupContext, group: &'static str) {
     let mut line = CoordinatorClient::new(&stage, "watcher", group);
     loop {
-        let _ = describe_consumers(&stage, &mut line, group).await;
+        let _ = describe_epochs(&stage, &mut line, group).await;
         tokio::time::sleep(WATCHED_EVERY).await;
     }
 }

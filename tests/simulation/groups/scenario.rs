@@ -11,15 +11,13 @@ use super::group_set::{Group, GroupSet};
 use super::member::{Kind, Member, Order, Spec, Status, offsets};
 use super::{
     GroupContext, INSTANCE, MEMBERLESS, REST_TIME_MAX, Rng, SESSION, TOPIC, classic, others,
-    partitions,
+    partitions, streams,
 };
 use crate::sim_broker::FaultAt;
 use crate::workload::{self, IdempotentProducer};
 
 /// How many batches are produced to each partition, spread over the run.
 const BATCHES: usize = 60;
-/// Members of each group at the beginning of a run and of each phase.
-const MEMBERS: usize = 3;
 /// The poll interval while waiting for a condition.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// A fault triggers within this many disk operations, which is about the length of a rebalance.
@@ -34,6 +32,7 @@ const STRIKE_TIME_MAX: Duration = Duration::from_secs(3);
 /// An event during churn. Each churn phase includes every event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ChurnEvent {
+    /// A member crashes. In a streams group, its whole process does.
     Crash,
     Leave,
     /// The member is silent for longer than its session, so that it is removed, and commits when it
@@ -46,7 +45,7 @@ enum ChurnEvent {
     Restart,
     /// A second instance of a static member starts while the first is still running.
     Double,
-    /// An administrator removes a static member.
+    /// An administrator removes a static member. In a streams group, it leaves for good.
     Kick,
     Join,
     /// The coordinators cannot commit for a while.
@@ -153,7 +152,8 @@ impl Scenario {
     pub async fn play(mut self) {
         workload::create_topic(&self.stage.wire, TOPIC).await;
         let (mut producers, mut others) = (JoinSet::new(), JoinSet::new());
-        for partition in 0..TOPIC.partitions {
+        // The members of a streams group read no records.
+        for partition in (0..TOPIC.partitions).filter(|_| self.cast != GroupSet::Streams) {
             let (name, rest) = (format!("p{partition}"), Duration::from_millis(100));
             let producer = IdempotentProducer {
                 name,
@@ -191,6 +191,19 @@ impl Scenario {
         others.shutdown().await;
         producers.join_all().await;
         workload::read_all(&self.stage.wire, TOPIC).await;
+    }
+
+    /// Configures the groups, starts their members and waits until every group is stable.
+    ///
+    /// # Errors
+    /// Fails if a group does not stabilize.
+    pub async fn start(&mut self) -> Result<Resting, Broken> {
+        for group in self.groups() {
+            if GroupSet::is_streams(group.name) {
+                streams::configure(&self.stage, group.name).await;
+            }
+        }
+        self.settle().await
     }
 
     /// Starts missing members and waits until every group is stable.
@@ -244,8 +257,7 @@ impl Scenario {
     }
 
     async fn acts(&mut self, producers: &mut JoinSet<()>) -> Result<(), Broken> {
-        self.fill_up();
-        self.come_to_rest().await?;
+        self.start().await?;
         self.churn(CHURN_STRIKES[0]).await?;
         let resting = self.come_to_rest().await?;
         self.quiet(&resting).await?;
@@ -253,6 +265,9 @@ impl Scenario {
         self.come_to_rest().await?;
         self.vanish();
         self.come_to_rest().await?;
+        if self.cast == GroupSet::Streams {
+            return Ok(());
+        }
         while producers.join_next().await.is_some() {}
         self.read_to_the_end().await
     }
@@ -286,13 +301,18 @@ impl Scenario {
 
     fn spawn_as(&mut self, group: &'static str, instance: Option<String>, kind: Kind) {
         self.born += 1;
+        // A static member returns to its process.
+        let number = instance.as_ref().map_or(self.born, |instance| {
+            instance[INSTANCE.len()..].parse().expect("a number")
+        });
         let spec = Spec {
             group,
             name: format!("client-{}", self.born),
             id: member_id(instance.as_deref(), self.seed, self.born),
+            process: i32::try_from(number % streams::PROCESSES).expect("few"),
             instance,
             kind,
-            commits_every: self.rng.between(30, 150),
+            commits_every: self.rng.between(30, 150) * self.stage.slowdown,
             thinks: self.rng.between(0, 100),
         };
         self.members.push(Member::spawn(&self.stage, spec));
@@ -325,7 +345,7 @@ impl Scenario {
                     self.spawn(group, Some(instance));
                 }
             }
-            while self.live(group).count() < MEMBERS {
+            while self.live(group).count() < self.cast.members() {
                 self.spawn(group, None);
             }
             let (one, other) = self.kinds(group, false);
@@ -353,6 +373,10 @@ impl Scenario {
         if fitting(&self.members).is_empty() {
             self.fill_up();
         }
+        // Second instances of static members can fill a group.
+        if fitting(&self.members).is_empty() {
+            self.spawn(self.groups()[0].name, None);
+        }
         let fitting = fitting(&self.members);
         fitting[usize::try_from(self.rng.below(fitting.len() as u64)).expect("few")]
     }
@@ -372,15 +396,23 @@ impl Scenario {
         } = self.members[at].spec.clone();
         let member = &self.members[at];
         match event {
+            ChurnEvent::Crash if kind == Kind::Streams => {
+                let is_beside = |it: &&Member| it.spec.process == member.spec.process;
+                self.members
+                    .iter()
+                    .filter(is_beside)
+                    .for_each(Member::crash);
+            }
             ChurnEvent::Crash => member.crash(),
+            ChurnEvent::Kick if kind == Kind::Streams => member.order(Order::Leave),
             ChurnEvent::Leave => member.order(Order::Leave),
             ChurnEvent::Sleep => member.order(Order::Pause(SESSION + self.rng.between(200, 800))),
-            ChurnEvent::Nap if kind == Kind::Consumer && self.rng.below(2) == 0 => {
+            ChurnEvent::Nap if kind.has_epoch() && self.rng.below(2) == 0 => {
                 member.order(Order::Again)
             }
             ChurnEvent::Nap => member.order(Order::Pause(self.rng.between(50, 400))),
             ChurnEvent::Restart => {
-                if kind != Kind::Consumer || self.rng.below(2) == 0 {
+                if !kind.has_epoch() || self.rng.below(2) == 0 {
                     member.crash();
                 } else {
                     member.order(Order::Away);
@@ -450,7 +482,7 @@ impl Scenario {
             match self.cast {
                 _ if event == ChurnEvent::Leave => events.removed.len(),
                 GroupSet::Classic => events.joined.len(),
-                GroupSet::Consumer => events.revoked,
+                GroupSet::Consumer | GroupSet::Streams => events.revoked,
             }
         };
         // The event may not lead to such a moment.
@@ -475,7 +507,7 @@ impl Scenario {
         let (before, began) = (world.struck(), Instant::now());
         world.strike(fault);
         while world.struck() == before {
-            if began.elapsed() > STRIKE_TIME_MAX {
+            if began.elapsed() > STRIKE_TIME_MAX * self.stage.slowdown {
                 return Err(Broken(format!("{fault:?} was never reached")));
             }
             tokio::time::sleep(LOOK_AGAIN).await;
@@ -545,7 +577,7 @@ impl Scenario {
     /// without notifying the coordinator.
     async fn go_away(&self, at: usize) {
         let member = &self.members[at];
-        if member.spec.kind != Kind::Consumer {
+        if !member.spec.kind.has_epoch() {
             return member.crash();
         }
         member.order(Order::Away);
@@ -642,6 +674,12 @@ impl Scenario {
             return Err(format!(
                 "{owned:?} have owners, in generations {generations:?}"
             ));
+        }
+        if GroupSet::is_streams(group) {
+            let tasks = self
+                .live(group)
+                .map(|(it, status)| (it.spec.process, status.tasks));
+            streams::check_complete(&tasks.collect::<Vec<_>>())?;
         }
         Ok((generations.into_iter().next().expect("one"), members))
     }

@@ -31,6 +31,8 @@ const fn least(cast: GroupSet) -> Coverage {
         passed_on: 0,
         kept: 0,
         fenced: 0,
+        promoted: 0,
+        warmed_up: 0,
     };
     match cast {
         GroupSet::Classic => classic,
@@ -41,6 +43,13 @@ const fn least(cast: GroupSet) -> Coverage {
             epochs: 30,
             passed_on: 20,
             ..classic
+        },
+        GroupSet::Streams => Coverage {
+            zombies_refused: 1,
+            removed: 1,
+            passed_on: 10,
+            promoted: 1,
+            ..least(GroupSet::Consumer)
         },
     }
 }
@@ -99,6 +108,14 @@ fn consumer_protocol_groups_survive_member_and_broker_faults() {
         outcomes.len() < 4 || (kept > 0 && fenced > 0),
         "too little was seen: {kept} kept, {fenced} fenced"
     );
+}
+
+#[test]
+fn streams_groups_survive_member_and_broker_faults() {
+    own_process!(seeded);
+    for seed in seeds(1) {
+        check(seed, GroupSet::Streams);
+    }
 }
 
 #[test]
@@ -250,4 +267,24 @@ fn loading_consumer_protocol_static_members_without_their_instance_ids_is_caught
         Bug::InstancesForgotten,
         "needless-rebalance",
     );
+}
+
+#[test]
+fn activating_a_streams_task_before_its_owner_has_revoked_it_is_caught() {
+    own_process!();
+    let id = "dual-active: two members";
+    caught_in(GroupSet::Streams, Bug::RevocationNotAwaited, id);
+}
+
+#[test]
+fn ignoring_the_process_of_a_streams_member_is_caught() {
+    own_process!();
+    let id = "dual-active: two copies";
+    caught_in(GroupSet::Streams, Bug::ProcessIdIgnored, id);
+}
+
+#[test]
+fn ignoring_the_offsets_of_streams_tasks_is_caught() {
+    own_process!();
+    caught_in(GroupSet::Streams, Bug::TaskOffsetsIgnored, "stuck-group");
 }
