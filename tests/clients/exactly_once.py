@@ -77,6 +77,11 @@ def streams(pipeline: Pipeline, rounds: int) -> str:
             start(victim)
             pipeline.kill_broker(producer(other), turn)
             both_work()
+    return check_counts(pipeline, lines)
+
+
+def check_counts(pipeline: Pipeline, lines: list[str]) -> str:
+    """Reads the output to its end, checks every step of every word's count, and returns the figures."""
     wanted = counted(lines)
     values, aborted = pipeline.finish(wanted.total())
     counts: Counter[str] = Counter()

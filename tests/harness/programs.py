@@ -42,6 +42,8 @@ class Tool:
     CONSOLE_PRODUCER = "org.apache.kafka.tools.ConsoleProducer"
     CONSOLE_CONSUMER = "org.apache.kafka.tools.consumer.ConsoleConsumer"
     CONSUMER_GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
+    STREAMS_GROUPS = "org.apache.kafka.tools.streams.StreamsGroupCommand"
+    CLIENT_METRICS = "org.apache.kafka.tools.ClientMetricsCommand"
     CONSUMER_PERFORMANCE = "org.apache.kafka.tools.ConsumerPerformance"
     PRODUCER_PERFORMANCE = "org.apache.kafka.tools.ProducerPerformance"
     REASSIGN = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"

@@ -49,8 +49,8 @@ class Push:
 class Collector(ThreadingHTTPServer):
     """Keeps what is pushed."""
 
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
+    def __init__(self, port: int = 0) -> None:
+        super().__init__(("127.0.0.1", port), Handler)
         self.pushes: queue.Queue[Push] = queue.Queue()
         self.answer: tuple[int, bytes] | None = (200, b"")
         """Status and body. With `None` it is silent until the broker gives up."""

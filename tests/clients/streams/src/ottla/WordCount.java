@@ -7,10 +7,13 @@ import java.util.regex.MatchResult;
 import java.util.regex.Pattern;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.kstream.Materialized;
+import org.apache.kafka.streams.state.HostInfo;
 
 /** One instance that counts the words of the topic `in` into `out`. Its argument is a file of properties. */
 public final class WordCount {
     private static final Pattern WORD = Pattern.compile("[A-Za-z]+");
+    private static final String STORE = "counts";
 
     private WordCount() {}
 
@@ -23,7 +26,7 @@ public final class WordCount {
         builder.<String, String>stream("in")
                 .flatMapValues(line -> WORD.matcher(line).results().map(MatchResult::group).toList())
                 .groupBy((key, word) -> word)
-                .count()
+                .count(Materialized.as(STORE))
                 .toStream()
                 .mapValues((word, count) -> word + " " + count)
                 .to("out");
@@ -34,6 +37,10 @@ public final class WordCount {
                 Runtime.getRuntime().halt(1);
             }
         });
+        String endpoint = config.getProperty("application.server");
+        if (endpoint != null) {
+            Queries.serve(streams, STORE, HostInfo.buildFromEndpoint(endpoint));
+        }
         streams.start();
     }
 }
