@@ -346,6 +346,8 @@ pub(super) struct Reads {
     /// The budget for new replicas that are far behind. Their replication is throttled, so data
     /// read for them stays in memory while it waits.
     pub(super) filled: Arc<Semaphore>,
+    /// The budget for the other new replicas, while the peer may have a throttle of its own.
+    pub(super) nearly_filled: Arc<Semaphore>,
     /// The budget for replicas whose last request failed or was rejected.
     pub(super) tried: Arc<Semaphore>,
 }
@@ -356,6 +358,7 @@ impl Default for Reads {
         Self {
             counting: all(),
             filled: all(),
+            nearly_filled: all(),
             tried: all(),
         }
     }

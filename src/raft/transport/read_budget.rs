@@ -58,11 +58,10 @@ pub(crate) async fn turn(bytes: u64, lacks: u64) -> ReadPermit {
         let reads = link.reads();
         Some(Arc::clone(if route.is_refused.load(Ordering::Relaxed) {
             &reads.tried
-        } else if (lacks > FAR_BEHIND && !route.is_voter())
-            || (link.may_throttle() && route.is_new_replica())
-        {
-            // Data that waits for a throttle must not hold the voters' budget.
+        } else if lacks > FAR_BEHIND && !route.is_voter() {
             &reads.filled
+        } else if route.is_new_replica() && link.may_throttle() {
+            &reads.nearly_filled
         } else {
             &reads.counting
         }))

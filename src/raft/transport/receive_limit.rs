@@ -11,8 +11,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::channel::Channel;
-use super::proto::ReserveRequest;
 use super::proto::replication_client::ReplicationClient;
+use super::proto::{ReserveReply, ReserveRequest};
 
 /// How long a peer without a limit is not asked again.
 const UNLIMITED_FOR: Duration = Duration::from_secs(1);
@@ -53,8 +53,7 @@ impl ReceiveLimit {
     }
 
     /// Waits until the peer has room for the request's bytes, or the replica has become a voter,
-    /// for which writes wait. A peer that cannot be asked, such as one of an older release, has no
-    /// limit.
+    /// for which writes wait. A peer of an older release has no limit.
     pub(super) async fn reserve(
         &self,
         mut peer: ReplicationClient<Channel>,
@@ -65,12 +64,13 @@ impl ReceiveLimit {
         let _waiting = Waiting(self, group, Instant::now());
         let mut asked = pin!(async {
             let _turn = self.asking.acquire().await;
-            if self.may_apply()
-                && !peer
-                    .reserve(request)
-                    .await
-                    .is_ok_and(|it| it.get_ref().is_limited)
-            {
+            // After another failure, the request is sent, but the next one asks again.
+            let is_unlimited =
+                |reply: Result<tonic::Response<ReserveReply>, tonic::Status>| match reply {
+                    Ok(reply) => !reply.get_ref().is_limited,
+                    Err(status) => status.code() == tonic::Code::Unimplemented,
+                };
+            if self.may_apply() && is_unlimited(peer.reserve(request).await) {
                 *self.unlimited_until.lock() = Some(Instant::now() + UNLIMITED_FOR);
             }
         });
