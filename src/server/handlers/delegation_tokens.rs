@@ -15,7 +15,6 @@ use ottla_protocol::messages::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
 use ottla_protocol::value::Text;
-use ottla_security::Principal;
 use ottla_security::audit::Event;
 use ottla_security::delegation::{TokenIssuer, digest_of};
 use ottla_state::access::{Operation, ResourceType};
@@ -65,11 +64,16 @@ fn issuer(call: &Call) -> Result<&TokenIssuer, ErrorCode> {
     Ok(issuer)
 }
 
-/// Returns whether a client may renew, expire and describe a token without an ACL. The configured
-/// admin's token has the rights of a super user, which another user with that name does not have.
-fn manages(principal: &Principal, token: &DelegationToken) -> bool {
-    let is_namesake = token.is_of_admin && token.owner == principal.user();
-    principal.is_super || (token.is_managed_by(principal.user()) && !is_namesake)
+/// Returns whether a client may renew, expire and describe a token without an ACL. A Kerberos
+/// principal or a certificate may have the name of the configured admin, but not its rights, so it
+/// manages only tokens with which it could do nothing more.
+fn manages(call: &Call, token: &DelegationToken) -> bool {
+    let principal = &call.session.principal;
+    principal.is_super
+        || match call.context.security.has_password_of(principal.user()) {
+            true => token.owner == principal.user() && !token.is_of_admin,
+            false => token.is_managed_by(principal.user()),
+        }
 }
 
 /// Returns `limit`, or `wanted` if it is positive and lower.
@@ -280,7 +284,7 @@ async fn set_expiry(call: &Call, hmac: &[u8], period: Option<i64>) -> Result<i64
     let changed = commit(call, |metadata| {
         let token = metadata.clients().tokens.by_digest(&digest);
         let mut token = token.ok_or(ErrorCode::DELEGATION_TOKEN_NOT_FOUND)?.clone();
-        if !manages(&call.session.principal, &token) {
+        if !manages(call, &token) {
             return Err(ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH);
         }
         let Some(period) = period else {
@@ -327,7 +331,7 @@ fn visible_tokens(
     let users = users.map(|all| all.iter().filter(|it| it.principal_type == USER));
     let users: Option<BTreeSet<&str>> =
         users.map(|all| all.map(|it| &*it.principal_name).collect());
-    let (now, principal) = (call.context.clock.now(), &call.session.principal);
+    let now = call.context.clock.now();
     let found: Vec<DelegationToken> = call.context.controller.read(|metadata| {
         let is_wanted = |token: &&DelegationToken| {
             let mut managers = [&token.owner, &token.requester]
@@ -345,7 +349,7 @@ fn visible_tokens(
                 .allows(call.client(), operation, kind, name)
         };
         let is_visible = |token: &&DelegationToken| {
-            manages(principal, token)
+            manages(call, token)
                 || allows(
                     Operation::Describe,
                     ResourceType::DelegationToken,

@@ -188,6 +188,7 @@ def namesake_of_admin(bed: Testbed) -> None:
     login = kerberos.start(bed, kerberos_principal_rules="DEFAULT", **secret_config(bed))
     namesake = replace(login, client="admin/laptop", keytab=keytab)
     token = create(bed, bed.broker.admin_login())
+    create(bed, bed.broker.enrol(OWNER, SCRAM_256), "admin")
     expect("described to the namesake", bed.java.admin(namesake, "describe tokens"), [])
     with raises("DelegationTokenOwnerMismatchException"):
         bed.java.admin(namesake, "renew token", token["hmac"], HOUR_MS)
