@@ -212,7 +212,7 @@ impl Group {
             }
             None => {
                 self.check_epoch(&request, owned.as_ref())?;
-                self.require_rejoin_if_topology_is_unused(now, id, out)?;
+                self.require_rejoin_if_topology_is_needed(now, id, out)?;
                 false
             }
         };
@@ -357,24 +357,31 @@ impl Group {
             && member.epoch != STATIC_LEAVE_EPOCH
     }
 
+    fn is_stuck(&self) -> bool {
+        self.layout.problem.is_some() && self.holders.is_empty()
+    }
+
     /// Returns whether the group takes a joining member's topology. One that cannot run gives way
     /// to one that can.
     fn adopts(&self, id: &Text, topology: &Topology, topics: &dyn Topics) -> bool {
-        let is_stuck = self.layout.problem.is_some() && self.holders.is_empty();
         topology.checksum == self.topology.checksum
             || !self.is_topology_in_use(id)
-            || (is_stuck && Layout::resolve(topology, topics).problem.is_none())
+            || (self.is_stuck() && Layout::resolve(topology, topics).problem.is_none())
     }
 
     /// Only a join carries a topology, so a waiting member must rejoin to install its own.
-    fn require_rejoin_if_topology_is_unused(
+    fn require_rejoin_if_topology_is_needed(
         &mut self,
         now: Now,
         id: &Text,
         out: &mut Effects,
     ) -> Result<(), GroupError> {
         let is_needed = match self.is_stale(&self.members[id]) {
-            true => !self.is_topology_in_use(id),
+            true => {
+                !self.is_topology_in_use(id)
+                    || (self.is_stuck()
+                        && self.members[id].has_challenged != Some(self.topology.checksum))
+            }
             false => {
                 !self.layout.missing.is_empty()
                     && self.members[id].held().next().is_none()
@@ -385,8 +392,7 @@ impl Group {
             return Ok(());
         }
         self.remove_members(now, std::slice::from_ref(id), out);
-        let why =
-            "The members with the group's previous topology have stopped. The member must rejoin.";
+        let why = "The group needs this member's topology. The member must rejoin.";
         Err(group_error(ErrorCode::UNKNOWN_MEMBER_ID, why))
     }
 
@@ -464,6 +470,7 @@ impl Group {
         let previous = previous.filter(|it| placed_by(&it.metadata) == placed_by(&metadata));
         let (is_new, mut member) = (previous.is_none(), previous.unwrap_or_default());
         (member.metadata, member.is_complete) = (metadata, false);
+        member.has_challenged = self.is_stuck().then_some(self.topology.checksum);
         if let Some(other) = predecessor.filter(|other| other != id) {
             // Its tasks are granted again, so that an old epoch cannot commit offsets for them.
             member.assigned.clear();

@@ -21,6 +21,9 @@ pub(super) struct Member {
     pub(super) revoking: BTreeMap<Task, Grant>,
     /// Whether `assigned` is its whole target assignment at `epoch`. Not persisted.
     pub(super) is_complete: bool,
+    /// The checksum of the last topology that could not run, and that its own failed to replace.
+    /// Not persisted.
+    pub(super) has_challenged: Option<i32>,
     pub(super) session_ends: Moment,
     pub(super) revoke_by: Option<Moment>,
     /// The changelog offsets and end offsets that it last reported. Not persisted.

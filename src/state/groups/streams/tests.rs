@@ -403,6 +403,44 @@ fn a_topology_that_cannot_run_gives_way_to_one_that_can() {
 }
 
 #[test]
+fn of_two_new_topologies_the_one_that_can_run_wins() {
+    let mut fixture = Fixture::new(0);
+    fixture.topics.set("pages", 2);
+    for (id, source) in [("a1", "lines"), ("b1", "absent"), ("c1", "pages")] {
+        fixture.topology = word_count(source);
+        fixture.settle(&[id]);
+    }
+    fixture.leave("a1");
+    fixture.topology = word_count("absent");
+    fixture.settle(&["b1"]);
+    fixture.topology = word_count("pages");
+    fixture.settle(&["c1", "b1"]);
+    assert_eq!(fixture.tasks("c1")[0].len(), 4);
+}
+
+#[test]
+fn a_copy_whose_promotion_was_missed_is_closed_before_another_thread_opens_it() {
+    let mut fixture = Fixture::new(1);
+    for id in ["a1", "b1"] {
+        fixture.threads.entry(id).or_default().restored = 1_000_000;
+    }
+    fixture.settle(&["a1", "b1"]);
+    fixture.leave("b1");
+    let request = fixture.request("a1");
+    fixture.send(request).unwrap();
+    for id in ["a2", "a3", "a4"] {
+        fixture.pass(10);
+        fixture.beat(id).unwrap();
+    }
+    // The second response is lost as well, so the member still has its standby task open.
+    let request = fixture.request("a1");
+    fixture.send(request).unwrap();
+    fixture.settle(&["a2", "a3", "a4"]);
+    fixture.settle(&["a1", "a2", "a3", "a4"]);
+    assert_eq!(fixture.count(0), 4);
+}
+
+#[test]
 fn a_member_creates_only_topics_with_its_own_configs() {
     let mut fixture = Fixture::new(0);
     fixture.topics.delete("counts");
