@@ -35,7 +35,8 @@ const FAILURE_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct SaslState {
     /// The authenticated principal, or `None` before the first successful authentication.
     pub(super) principal: Option<Principal>,
-    exchange: Option<Exchange>,
+    /// Boxed, because every connection's task holds this state.
+    exchange: Option<Box<Exchange>>,
     /// The session expiry, by which the client must re-authenticate.
     ends: Option<Instant>,
 }
@@ -48,7 +49,7 @@ impl SaslState {
 
     /// Returns the mechanism of the exchange that is in progress.
     pub(super) fn mechanism(&self) -> Option<Mechanism> {
-        self.exchange.as_ref().map(Exchange::mechanism)
+        self.exchange.as_deref().map(Exchange::mechanism)
     }
 
     /// Returns whether the client's delegation token has been revoked. In Kafka, its open
@@ -147,7 +148,7 @@ impl SaslState {
                 })
                 .last();
         };
-        self.exchange = Some(Exchange::new(*chosen));
+        self.exchange = Some(Box::new(Exchange::new(*chosen)));
         call.reply(&SaslHandshakeResponse {
             error_code: ErrorCode::NONE,
             mechanisms,
@@ -207,7 +208,7 @@ impl SaslState {
                 if let Some(failure) = exchange.refusal() {
                     record_failure(call, failure, mechanism);
                 }
-                self.exchange = Some(exchange);
+                self.exchange = Some(Box::new(exchange));
                 return Ok(said(challenge));
             }
             Ok(ExchangeStep::Done(proof, login)) => {
