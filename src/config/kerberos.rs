@@ -84,9 +84,13 @@ impl KerberosRules {
     }
 
     pub(super) fn read(value: &RawValue<'_>) -> Result<Self, String> {
+        let rules = value
+            .texts("a list of rules, like [\"DEFAULT\"]")?
+            .into_iter();
         Self::parse(
-            &value
-                .texts("a list of rules, like [\"DEFAULT\"]")?
+            &rules
+                .map(crate::lenient::unquoted)
+                .collect::<Vec<_>>()
                 .join(","),
         )
     }

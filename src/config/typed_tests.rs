@@ -82,6 +82,9 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("storage.cleanup_interval_seconds", false, false),
     ("security.session_seconds", true, false),
     ("oauth.clock_skew_seconds", true, false),
+    ("kerberos.clock_skew_seconds", false, false),
+    ("delegation_tokens.lifetime_seconds", false, false),
+    ("delegation_tokens.renewal_seconds", false, false),
     ("audit.sample", true, false),
 ];
 
