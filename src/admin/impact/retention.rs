@@ -197,7 +197,8 @@ mod tests {
         message.timestamp.before.max.ms message.timestamp.type min.cleanable.dirty.ratio
         min.insync.replicas ottla.durability preallocate remote.log.copy.disable
         remote.log.delete.on.disable segment.bytes segment.index.bytes segment.jitter.ms segment.ms
-        unclean.leader.election.enable
+        unclean.leader.election.enable max.decompressed.message.bytes remote.copy.lag.bytes
+        remote.copy.lag.ms
 
         consumer.assignment.interval.ms consumer.heartbeat.interval.ms consumer.session.timeout.ms
         share.assignment.interval.ms share.assignment.mode share.auto.offset.reset
@@ -214,6 +215,8 @@ mod tests {
         {
             let can_lose = TOPIC_CONFIGS.contains(&it.name) || GROUP_CONFIGS.contains(&it.name);
             let is_harmless = topic_config::is_schema_config(it.name)
+                || it.name.starts_with("streams.")
+                || it.name.ends_with(".assignor.offload.enable")
                 || HARMLESS.split_whitespace().any(|name| name == it.name);
             assert_ne!(can_lose, is_harmless, "can {} lose records?", it.name);
         }

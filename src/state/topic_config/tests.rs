@@ -28,7 +28,7 @@ fn config_definitions_are_sorted_and_have_valid_defaults() {
     assert!(find("nosuch").is_none());
 }
 
-/// The expected names and defaults are the output of Kafka 4.3.1's ConfigCommand for a new topic.
+/// The expected names and defaults are the output of Kafka 4.4.0's ConfigCommand for a new topic.
 #[test]
 fn config_names_and_defaults_match_kafka() {
     let kafka = "cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 \
@@ -38,10 +38,12 @@ fn config_names_and_defaults_match_kafka() {
          flush.ms=9223372036854775807 follower.replication.throttled.replicas= \
          index.interval.bytes=4096 leader.replication.throttled.replicas= \
          local.retention.bytes=-2 local.retention.ms=-2 max.compaction.lag.ms=9223372036854775807 \
+         max.decompressed.message.bytes=2147483639 \
          max.message.bytes=1048588 message.timestamp.after.max.ms=3600000 \
          message.timestamp.before.max.ms=9223372036854775807 message.timestamp.type=CreateTime \
          min.cleanable.dirty.ratio=0.5 min.compaction.lag.ms=0 min.insync.replicas=1 \
-         preallocate=false remote.log.copy.disable=false remote.log.delete.on.disable=false \
+         preallocate=false remote.copy.lag.bytes=-1 remote.copy.lag.ms=0 \
+         remote.log.copy.disable=false remote.log.delete.on.disable=false \
          remote.storage.enable=false retention.bytes=-1 retention.ms=604800000 \
          segment.bytes=1073741824 segment.index.bytes=10485760 segment.jitter.ms=0 \
          segment.ms=604800000 unclean.leader.election.enable=false";
@@ -383,12 +385,15 @@ fn numeric_configs_accept_zero_and_minus_one_only_where_kafka_does() {
         ("local.retention.bytes", true, true),
         ("local.retention.ms", true, true),
         ("max.compaction.lag.ms", false, false),
+        ("max.decompressed.message.bytes", false, false),
         ("max.message.bytes", true, false),
         ("message.timestamp.after.max.ms", true, false),
         ("message.timestamp.before.max.ms", true, false),
         ("min.cleanable.dirty.ratio", true, false),
         ("min.compaction.lag.ms", true, false),
         ("min.insync.replicas", false, false),
+        ("remote.copy.lag.bytes", true, true),
+        ("remote.copy.lag.ms", true, true),
         ("retention.bytes", true, true),
         ("retention.ms", true, true),
         ("segment.bytes", false, false),
