@@ -35,7 +35,7 @@ def definitions(clusters: Clusters) -> None:
         NewTopic("orders", PARTITIONS, config={"segment.ms": "3600000"}),
         NewTopic("payments", 1, config={"unclean.leader.election.enable": "true", "preallocate": "true"}),
         NewTopic("videos", 1, config={"max.message.bytes": "200000000"}),
-        NewTopic("archive", 1, config={"remote.copy.lag.ms": "0"}),
+        NewTopic("archive", 1, config={"internal.segment.bytes": "1048576"}),
         NewTopic("_schemas", 1, config={"cleanup.policy": "compact"}),
         *(NewTopic(f"topic-{n}", 1, config={"index.interval.bytes": "8192"}) for n in range(BULK_TOPICS)),
     ]
