@@ -52,8 +52,8 @@ def three_brokers(machine: Machine) -> None:
     for name, replicas in (("pair", 2), ("single", 1)):
         machine.must("topic", "create", name, "--replication-factor", replicas, *ask)
     found = machine.doctor(first)
-    found.names("a topic with two", "replicas", "warning", "offline: pair", "replication factor to three")
-    found.names("a topic with one among three brokers", "replicas", "warning", "disk fails: single", "replication factor to three")
+    found.names("a topic with two", "replicas", "warning", "offline: pair", "--replication-factor 3")
+    found.names("a topic with one among three brokers", "replicas", "warning", "disk fails: single", "--replication-factor 3")
 
     brokers[2].kill()
     # The partition with one replica may lack its leader before the broker counts as away.
