@@ -40,7 +40,7 @@ impl Principal {
         self.token_id.as_deref()
     }
 
-    /// Returns whether both are the same user with the same rights, if perhaps with other tokens.
+    /// Returns whether both are the same user with the same permissions. Their tokens may differ.
     #[must_use]
     pub fn has_rights_of(&self, other: &Self) -> bool {
         self.name() == other.name()

@@ -21,7 +21,7 @@ pub(super) struct ClientTelemetry {
     pub(super) has_terminated: bool,
 }
 
-/// An OTLP export request with one client's metrics. It takes room in the queue until it is
+/// An OTLP export request with one client's metrics. It uses queue capacity until it is
 /// dropped.
 #[derive(Debug)]
 pub struct QueuedPush {
@@ -53,7 +53,7 @@ impl Default for TelemetryQueue {
 }
 
 impl TelemetryQueue {
-    /// Queues a request, or returns `None` if there is no room.
+    /// Queues a request, or returns `None` if the queue is full.
     pub(super) fn offer(&self, request: Bytes) -> Option<()> {
         let bytes = u32::try_from(request.len()).ok()?;
         let _room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;

@@ -259,8 +259,8 @@ fn applied(present: &Values, records: &[Record]) -> Values {
     values
 }
 
-/// Rejects connection limits under which the caller could not connect again to undo them. They
-/// outlast a restart.
+/// Rejects connection limits that would keep the caller from reconnecting to undo them. A restart
+/// does not clear them.
 fn check_caller_can_return(
     call: &Call,
     controller: &ClusterMetadata,

@@ -40,7 +40,7 @@ const CODECS: [Compression; 4] = [
     Compression::Snappy,
 ];
 
-/// Returns whether clients are told of these APIs. Every client that is told asks once in five
+/// Returns whether ApiVersions lists these APIs. Every client that sees them polls once in five
 /// minutes, so Kafka also leaves them out unless the metrics have a use.
 pub(super) fn is_advertised(context: &Context) -> bool {
     context.security.collector.is_some()
@@ -197,7 +197,7 @@ fn check_interval(
     Ok(())
 }
 
-/// The labels of KIP-714, and those by which a backend tells the sources of series apart.
+/// The labels of KIP-714, and those by which a backend identifies the source of a series.
 fn labels(call: &Call, client: [String; 6]) -> Vec<(&'static str, String)> {
     let own = [
         ("principal", call.session.principal.name().to_owned()),

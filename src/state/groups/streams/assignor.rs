@@ -155,7 +155,7 @@ fn place_active(placements: &[Placement], processes: &[Process]) -> (Vec<usize>,
             }
         }
 
-        // Give up the tasks that have just arrived last.
+        // Move newly assigned tasks last.
         tasks.sort_by_key(|(index, _)| goals[*index] == homes[*index]);
         let mut movable = vec![Vec::new(); processes.len()];
         (tasks.iter()).for_each(|(index, _)| movable[goals[*index]].push(*index));
