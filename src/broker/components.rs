@@ -334,6 +334,8 @@ fn start_node(
     );
     let peers = Peers::paced(network, &home.identity.cluster_id, pace, beats);
     peers.set_shards(config.broker.raft_shards.into());
+    // Leaders ask before the controller's state is loaded. They wait until the real rate is known.
+    peers.receiving().bound(Some(1));
     let node = Node::new(me, peers, env.seed.rotate_left(17), env.flaws);
     node.set_timing(failure_timeout::configured(config), inherited);
     node.watch_disk(&env.disk);

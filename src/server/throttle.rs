@@ -56,10 +56,10 @@ impl Throttle {
         loop {
             let rates = own.borrow_and_update().clone();
             let rates = controller.read(|it| effective_rates(&rates, it.default_broker_configs()));
+            let [receiving, sending] = rates;
+            node.peers().receiving().bound(receiving);
+            node.peers().bound_pace(sending);
             if rates != applied {
-                let [receiving, sending] = rates;
-                node.peers().receiving().bound(receiving);
-                node.peers().bound_pace(sending);
                 applied = rates;
                 match rates {
                     [None, None] => tracing::info!("removed the replication throttle"),

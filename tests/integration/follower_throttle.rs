@@ -24,7 +24,7 @@ fn replicas(client: &mut Client) -> Vec<i32> {
 /// The partition has so few entries that the new replica counts as caught up from the start.
 #[test]
 fn a_throttled_replica_gets_no_vote_and_stalls_no_write_until_it_has_the_data() {
-    let cluster = Cluster::start(|_| vec![("CLUSTER_BALANCE", "false".into())]);
+    let mut cluster = Cluster::start(|_| vec![("CLUSTER_BALANCE", "false".into())]);
     let (mut leader, mut receiver) = (cluster.broker(1).connect(), cluster.broker(2).connect());
     let create = CreateTopicsRequest {
         topics: vec![CreatableTopic {
@@ -47,7 +47,7 @@ fn a_throttled_replica_gets_no_vote_and_stalls_no_write_until_it_has_the_data() 
         leader.produce(TOPIC, 0, 1, 900_000);
     }
 
-    assert_eq!(set_broker_config(&mut receiver, "2", RATE, "1000"), OK);
+    assert_eq!(set_broker_config(&mut receiver, "", RATE, "1000"), OK);
     cluster
         .broker(2)
         .wait_for_line(&["set the replication throttle"]);
@@ -64,10 +64,16 @@ fn a_throttled_replica_gets_no_vote_and_stalls_no_write_until_it_has_the_data() 
         ..Default::default()
     });
     cluster.broker(1).wait_for_line(&["adding a replica"]);
-    for _ in 0..40 {
-        leader.produce(TOPIC, 0, 1, 1);
+    for restarts in [false, true] {
+        if restarts {
+            cluster.restart(2);
+            receiver = cluster.broker(2).connect();
+        }
+        for _ in 0..15 {
+            leader.produce(TOPIC, 0, 1, 1);
+        }
+        assert!(replicas(&mut leader).contains(&1));
     }
-    assert!(replicas(&mut leader).contains(&1));
 
     assert_eq!(
         set_broker_config(&mut receiver, "2", RATE, "1000000000"),

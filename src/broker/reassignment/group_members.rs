@@ -539,9 +539,17 @@ async fn step_membership(
             .link(broker)
             .is_some_and(|it| it.throttles(group.id()))
     };
+    // No data waits while the replica or its leader restarts, so it must also have the entry that
+    // added it, and with that the whole backlog.
+    let has_backlog = |replica| {
+        let held = members.held.get(&replica).copied().flatten();
+        partition.is_none() || held >= members.at.map(|at| at.index)
+    };
     let is_ready = |replica: &ReplicaId| {
         members.voters.iter().any(|set| set.contains(replica))
-            || (members.is_caught_up(*replica, BEHIND_MAX) && !is_throttled(replica.broker))
+            || (members.is_caught_up(*replica, BEHIND_MAX)
+                && has_backlog(*replica)
+                && !is_throttled(replica.broker))
     };
     if !goal.voters.iter().all(is_ready)
         || !has_majority(goal.voters, |broker| node.is_alive(broker))

@@ -149,7 +149,7 @@ impl Link {
         self.receive_limit.delays(group)
     }
 
-    /// Returns the wait until the peer's throttle has room for `bytes`, unless it has no throttle.
+    /// Returns the wait until the peer's throttle allows `bytes`, unless it has no throttle.
     pub(super) fn reserve(
         self: &Arc<Self>,
         group: PartitionId,
@@ -157,13 +157,15 @@ impl Link {
         is_voter: impl Fn() -> bool + Send + 'static,
     ) -> Option<BoxFuture<'static, ()>> {
         let link = self.may_throttle().then(|| Arc::clone(self))?;
-        let request = self.request(proto::ReserveRequest {
+        let request = proto::ReserveRequest {
             bytes: bytes.try_into().unwrap_or(u32::MAX),
-        });
+        };
         Some(Box::pin(async move {
-            link.receive_limit
-                .reserve(link.data(), (group, request), is_voter)
-                .await
+            let ask = || async {
+                let reply = link.data().reserve(link.request(request)).await?;
+                Ok(reply.get_ref().is_limited)
+            };
+            link.receive_limit.reserve(group, ask, is_voter).await
         }))
     }
 

@@ -3,21 +3,19 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
-
-use super::channel::Channel;
-use super::proto::replication_client::ReplicationClient;
-use super::proto::{ReserveReply, ReserveRequest};
+use tokio::time::{Instant, sleep, timeout};
 
 /// How long a peer without a limit is not asked again.
 const UNLIMITED_FOR: Duration = Duration::from_secs(1);
 /// How often a waiting request checks whether its replica has become a voter.
 const VOTER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a group still counts as delayed after a long wait, while its next request is read.
 const DELAYED_FOR: Duration = Duration::from_millis(300);
 
@@ -26,6 +24,8 @@ pub(super) struct ReceiveLimit {
     /// A connection limits its concurrent calls, so only one waits at the peer.
     asking: Semaphore,
     unlimited_until: Mutex<Option<Instant>>,
+    /// Whether the peer had a limit when it last responded.
+    was_limited: AtomicBool,
     /// The groups that wait (`None`), or count as delayed until some time.
     delayed: Mutex<BTreeMap<PartitionId, Option<Instant>>>,
 }
@@ -35,6 +35,7 @@ impl Default for ReceiveLimit {
         Self {
             asking: Semaphore::new(1),
             unlimited_until: Mutex::default(),
+            was_limited: AtomicBool::new(false),
             delayed: Mutex::default(),
         }
     }
@@ -52,26 +53,31 @@ impl ReceiveLimit {
         until.is_some_and(|until| until.is_none_or(|until| Instant::now() < until))
     }
 
-    /// Waits until the peer has room for the request's bytes, or the replica has become a voter,
-    /// for which writes wait. A peer of an older release has no limit.
-    pub(super) async fn reserve(
+    /// Waits until the peer's rate allows a request, or the replica has become a voter, for which
+    /// writes wait. `ask` calls the peer, and returns whether it has a limit.
+    pub(super) async fn reserve<F: Future<Output = tonic::Result<bool>>>(
         &self,
-        mut peer: ReplicationClient<Channel>,
-        (group, request): (PartitionId, tonic::Request<ReserveRequest>),
+        group: PartitionId,
+        ask: impl Fn() -> F,
         is_voter: impl Fn() -> bool,
     ) {
         self.delayed.lock().insert(group, None);
         let _waiting = Waiting(self, group, Instant::now());
         let mut asked = pin!(async {
             let _turn = self.asking.acquire().await;
-            // After another failure, the request is sent, but the next one asks again.
-            let is_unlimited =
-                |reply: Result<tonic::Response<ReserveReply>, tonic::Status>| match reply {
-                    Ok(reply) => !reply.get_ref().is_limited,
-                    Err(status) => status.code() == tonic::Code::Unimplemented,
-                };
-            if self.may_apply() && is_unlimited(peer.reserve(request).await) {
-                *self.unlimited_until.lock() = Some(Instant::now() + UNLIMITED_FOR);
+            while self.may_apply() {
+                match ask().await.map_err(|status| status.code()) {
+                    Ok(true) => return self.was_limited.store(true, Ordering::Relaxed),
+                    // A peer of an older release has no limit.
+                    Ok(false) | Err(tonic::Code::Unimplemented) => {
+                        self.was_limited.store(false, Ordering::Relaxed);
+                        *self.unlimited_until.lock() = Some(Instant::now() + UNLIMITED_FOR);
+                    }
+                    Err(_) if self.was_limited.load(Ordering::Relaxed) => {
+                        sleep(RETRY_BACKOFF).await
+                    }
+                    Err(_) => return,
+                }
             }
         });
         while timeout(VOTER_CHECK_INTERVAL, &mut asked).await.is_err() && !is_voter() {}
@@ -89,6 +95,33 @@ impl Drop for Waiting<'_> {
         if now - *began >= VOTER_CHECK_INTERVAL {
             delayed.retain(|_, until| until.is_none_or(|until| now < until));
             delayed.insert(*group, Some(now + DELAYED_FOR));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use tonic::Status;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_call_is_repeated_only_if_the_peer_had_a_limit() {
+        let limit = ReceiveLimit::default();
+        let failure = || Err(Status::unavailable("restarting"));
+        for replies in [
+            vec![failure()],
+            vec![Ok(true)],
+            vec![failure(), failure(), Ok(true)],
+            vec![failure(), Err(Status::unimplemented("rolled back"))],
+            vec![],
+        ] {
+            let replies = RefCell::new(replies.into_iter());
+            let ask = || std::future::ready(replies.borrow_mut().next().unwrap());
+            limit.reserve(PartitionId::CONTROLLER, ask, || false).await;
+            assert_eq!(replies.borrow().len(), 0);
         }
     }
 }

@@ -45,6 +45,10 @@ impl Cluster {
         &self.brokers[index(id)]
     }
 
+    pub fn restart(&mut self, id: i32) {
+        self.brokers[index(id)].kill_and_restart();
+    }
+
     pub fn kill(&mut self, id: i32) {
         self.brokers[index(id)].kill();
     }
