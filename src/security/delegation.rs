@@ -1,5 +1,7 @@
 //! Derives and verifies the secrets of delegation tokens (KIP-48, decision 41).
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ottla_base::ids::Timestamp;
@@ -22,6 +24,15 @@ pub struct TokenIssuer {
     pub lifetime_max_ms: i64,
     /// The longest time until a token must be renewed, in milliseconds.
     pub renewal_max_ms: i64,
+}
+
+/// Identifies one loaded secret, so that a token need not be verified again until it changes.
+pub struct SecretVersion(Arc<hmac::Key>);
+
+impl PartialEq for SecretVersion {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
 }
 
 /// Returns the digest under which the controller knows the token with this HMAC.
@@ -54,6 +65,12 @@ impl TokenIssuer {
 
     pub(crate) fn reload(&self) -> bool {
         self.key.reload()
+    }
+
+    /// Returns the version of the current secret.
+    #[must_use]
+    pub fn secret_version(&self) -> SecretVersion {
+        SecretVersion(self.key.get())
     }
 
     /// Returns a token's HMAC, or `None` if the token was issued with another secret.

@@ -14,6 +14,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::value::Text;
 use ottla_security::Principal;
 use ottla_security::audit::Event;
+use ottla_security::delegation::SecretVersion;
 use ottla_security::sasl::{
     AuthenticationFailure, Exchange, ExchangeContext, ExchangeStep, Login, Rejection,
 };
@@ -39,6 +40,8 @@ pub(super) struct SaslState {
     exchange: Option<Box<Exchange>>,
     /// The session expiry, by which the client must re-authenticate.
     ends: Option<Instant>,
+    /// The secret with which the client's delegation token was last verified.
+    verified_secret: Option<SecretVersion>,
 }
 
 impl SaslState {
@@ -54,17 +57,28 @@ impl SaslState {
 
     /// Returns whether the client's delegation token has been revoked. In Kafka, its open
     /// connections keep working.
-    pub(super) fn is_revoked(&self, context: &Context) -> bool {
+    pub(super) fn is_revoked(&mut self, context: &Context) -> bool {
         let Some(id) = self.principal.as_ref().and_then(Principal::token_id) else {
             return false;
         };
-        let (issuer, now) = (context.security.tokens.as_ref(), context.clock.now());
-        context.controller.read(|it| {
-            let token = it.clients().tokens.get(id);
-            issuer
-                .zip(token)
-                .is_none_or(|(issuer, token)| issuer.check(token, now).is_err())
-        })
+        let Some(issuer) = &context.security.tokens else {
+            return true;
+        };
+        let (controller, now) = (&context.controller, context.clock.now());
+        let secret = Some(issuer.secret_version());
+        if secret == self.verified_secret {
+            return controller.read(|it| {
+                it.clients()
+                    .tokens
+                    .get(id)
+                    .is_none_or(|token| token.is_expired(now))
+            });
+        }
+
+        let token = controller.read(|it| it.clients().tokens.get(id).cloned());
+        let is_valid = token.is_some_and(|token| issuer.check(&token, now).is_ok());
+        self.verified_secret = secret.filter(|_| is_valid);
+        !is_valid
     }
 
     /// Returns whether an authenticated client's request must go to [`SaslState::handle`], because

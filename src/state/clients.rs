@@ -5,6 +5,7 @@ mod subscriptions;
 mod tokens;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use prost::{Message, Oneof};
 pub use subscriptions::{
@@ -56,7 +57,7 @@ pub struct ClientRegistry {
     /// The delegation tokens, including expired ones that have not been removed yet.
     pub tokens: Tokens,
     /// The subscriptions by name.
-    pub subscriptions: BTreeMap<String, Subscription>,
+    pub subscriptions: BTreeMap<String, Arc<Subscription>>,
 }
 
 impl ClientRegistry {
@@ -68,7 +69,7 @@ impl ClientRegistry {
                 self.subscriptions.remove(&configs.name);
             }
             ClientChange::Subscribed(configs) => {
-                let subscription = Subscription::stored(configs.values);
+                let subscription = Arc::new(Subscription::stored(configs.values));
                 self.subscriptions.insert(configs.name, subscription);
             }
         }
@@ -136,7 +137,9 @@ mod tests {
         assert_eq!(read, registry);
         assert_eq!(read.tokens.by_digest(b"a").unwrap().expires, 9);
         assert_eq!(read.tokens.by_digest(b"c"), None);
-        let (removed, room) = read.tokens.make_room("ann", ottla_base::ids::Timestamp(6));
-        assert_eq!((removed, room), (vec!["b".to_owned()], Ok(())));
+        let (removed, capacity) = read
+            .tokens
+            .check_capacity("ann", ottla_base::ids::Timestamp(6));
+        assert_eq!((removed, capacity), (vec!["b".to_owned()], Ok(())));
     }
 }

@@ -28,6 +28,8 @@ use crate::call::Call;
 const USER: &str = "User";
 /// Every broker keeps all tokens in memory.
 const RENEWER_BYTES_MAX: usize = 2 << 10;
+/// How many tokens are described before other tasks and metadata changes get their turn.
+const TOKENS_PER_STEP: usize = 256;
 
 /// Logs why a request is refused, and returns `code`.
 fn refuse(call: &Call, code: ErrorCode, why: String) -> ErrorCode {
@@ -65,7 +67,7 @@ fn issuer(call: &Call) -> Result<&TokenIssuer, ErrorCode> {
 }
 
 /// Returns whether a client may renew, expire and describe a token without an ACL. A Kerberos
-/// principal or a certificate may have the name of the configured admin, but not its rights, so it
+/// principal or a certificate may have the name of the configured admin, but not its permissions, so it
 /// manages only tokens with which it could do nothing more.
 fn manages(call: &Call, token: &DelegationToken) -> bool {
     let principal = &call.session.principal;
@@ -224,9 +226,9 @@ async fn issue(
         ..drawn
     };
 
-    let room = commit(call, |metadata| {
-        let (expired, room) = metadata.clients().tokens.make_room(&token.owner, now);
-        let created = room
+    let capacity = commit(call, |metadata| {
+        let (expired, capacity) = metadata.clients().tokens.check_capacity(&token.owner, now);
+        let created = capacity
             .is_ok()
             .then(|| ClientChange::TokenSet(Box::new(token.clone())));
         Ok((
@@ -235,10 +237,11 @@ async fn issue(
                 .map(ClientChange::TokenRemoved)
                 .chain(created)
                 .collect(),
-            room,
+            capacity,
         ))
     });
-    room.await?
+    capacity
+        .await?
         .map_err(|why| refuse(call, ErrorCode::POLICY_VIOLATION, why))?;
     call.audit_change(format_args!("created: {token:?}, until {}", token.expires));
     await_everywhere(call).await?;
@@ -313,7 +316,10 @@ pub async fn describe(
     call: &Call,
     request: DescribeDelegationTokenRequest,
 ) -> DescribeDelegationTokenResponse {
-    let tokens = issuer(call).map(|issuer| visible_tokens(call, issuer, request.owners.as_deref()));
+    let tokens = match issuer(call) {
+        Ok(issuer) => Ok(visible_tokens(call, issuer, request.owners.as_deref()).await),
+        Err(code) => Err(code),
+    };
     DescribeDelegationTokenResponse {
         error_code: code_of(call, &tokens),
         tokens: tokens.unwrap_or_default(),
@@ -323,53 +329,42 @@ pub async fn describe(
 
 /// Returns the unexpired tokens that one of `users` manages and that the client may see. Their
 /// HMACs are passwords, so without ACLs a client still sees only its own tokens.
-fn visible_tokens(
+async fn visible_tokens(
     call: &Call,
     issuer: &TokenIssuer,
     users: Option<&[TokenPrincipal]>,
 ) -> Vec<DescribedDelegationToken> {
-    let users = users.map(|all| all.iter().filter(|it| it.principal_type == USER));
-    let users: Option<BTreeSet<&str>> =
-        users.map(|all| all.map(|it| &*it.principal_name).collect());
-    let now = call.context.clock.now();
-    let found: Vec<DelegationToken> = call.context.controller.read(|metadata| {
-        let is_wanted = |token: &&DelegationToken| {
-            let mut managers = [&token.owner, &token.requester]
-                .into_iter()
-                .chain(&token.renewers);
-            !token.is_expired(now)
-                && users
-                    .as_ref()
-                    .is_none_or(|users| managers.any(|it| users.contains(&**it)))
-        };
-        let allows = |operation, kind, name: &str| {
-            metadata
-                .access()
-                .acls
-                .allows(call.client(), operation, kind, name)
-        };
-        let is_visible = |token: &&DelegationToken| {
-            manages(call, token)
-                || allows(
-                    Operation::Describe,
-                    ResourceType::DelegationToken,
-                    &token.id,
-                )
-                || allows(
-                    Operation::DescribeTokens,
-                    ResourceType::User,
-                    &format!("{USER}:{}", token.owner),
-                )
-        };
-        metadata
-            .clients()
-            .tokens
-            .iter()
-            .filter(is_wanted)
-            .filter(is_visible)
-            .cloned()
-            .collect()
+    let users: Option<BTreeSet<&str>> = users.map(|all| {
+        let all = all.iter().filter(|it| it.principal_type == USER);
+        all.map(|it| &*it.principal_name).collect()
     });
+    let (controller, now) = (&call.context.controller, call.context.clock.now());
+    let is_wanted = |token: &DelegationToken| {
+        let mut managers = [&token.owner, &token.requester]
+            .into_iter()
+            .chain(&token.renewers);
+        !token.is_expired(now)
+            && users
+                .as_ref()
+                .is_none_or(|users| managers.any(|it| users.contains(&**it)))
+    };
+    let allows = |operation, kind, name: &str| {
+        let client = call.client();
+        controller.read(|it| it.access().acls.allows(client, operation, kind, name))
+    };
+    let is_visible = |token: &DelegationToken| {
+        manages(call, token)
+            || allows(
+                Operation::Describe,
+                ResourceType::DelegationToken,
+                &token.id,
+            )
+            || allows(
+                Operation::DescribeTokens,
+                ResourceType::User,
+                &format!("{USER}:{}", token.owner),
+            )
+    };
 
     let user = |name: String| TokenPrincipal {
         principal_type: USER.into(),
@@ -389,5 +384,24 @@ fn visible_tokens(
             renewers: token.renewers.into_iter().map(user).collect(),
         })
     };
-    found.into_iter().filter_map(describe).collect()
+
+    let (mut described, mut last_id) = (Vec::new(), String::new());
+    loop {
+        let tokens: Vec<_> = controller.read(|it| {
+            let rest = it.clients().tokens.after(&last_id);
+            rest.take(TOKENS_PER_STEP).cloned().collect()
+        });
+        let Some(last) = tokens.last() else {
+            return described;
+        };
+        last_id.clone_from(&last.id);
+        described.extend(
+            tokens
+                .into_iter()
+                .filter(is_wanted)
+                .filter(is_visible)
+                .filter_map(describe),
+        );
+        tokio::task::yield_now().await;
+    }
 }

@@ -70,20 +70,16 @@ impl ClientSubscription {
             call.peer.port().to_string(),
         ];
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), None::<i32>);
-        call.context.controller.read(|controller| {
-            for subscription in controller
-                .clients()
-                .subscriptions
-                .values()
-                .filter(|it| it.matches(&client))
-            {
-                metrics.extend(subscription.metrics().map(Text::from));
-                interval_ms = interval_ms
-                    .into_iter()
-                    .chain([subscription.interval_ms()])
-                    .min();
-            }
-        });
+        let controller = &call.context.controller;
+        let all: Vec<_> =
+            controller.read(|it| it.clients().subscriptions.values().cloned().collect());
+        for subscription in all.iter().filter(|it| it.matches(&client)) {
+            metrics.extend(subscription.metrics().map(Text::from));
+            interval_ms = interval_ms
+                .into_iter()
+                .chain([subscription.interval_ms()])
+                .min();
+        }
         if call.context.security.collector.is_none() {
             metrics.clear();
         } else if metrics.contains(&Text::from_static("*")) {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Bound;
 
 use ottla_base::ids::Timestamp;
 use prost::Message;
@@ -130,9 +131,15 @@ impl Tokens {
         self.by_id.values()
     }
 
+    /// Iterates over the tokens whose ids follow `id`.
+    pub fn after(&self, id: &str) -> impl Iterator<Item = &DelegationToken> {
+        let range = (Bound::Excluded(id), Bound::Unbounded);
+        self.by_id.range::<str, _>(range).map(|(_, token)| token)
+    }
+
     /// Returns the ids of the expired tokens to remove when `owner` gets another token, and an
-    /// error if there is no room for it even then.
-    pub fn make_room(&self, owner: &str, now: Timestamp) -> (Vec<String>, Result<(), String>) {
+    /// error if a limit is reached even then.
+    pub fn check_capacity(&self, owner: &str, now: Timestamp) -> (Vec<String>, Result<(), String>) {
         let expired = |tokens: &BTreeSet<(i64, String)>| {
             let expired = tokens.iter().take_while(|(expires, _)| *expires <= now.0);
             expired
@@ -144,14 +151,14 @@ impl Tokens {
         let mut removed = own.map(expired).unwrap_or_default();
         let is_owner_full = own.map_or(0, BTreeSet::len) - removed.len() >= TOKENS_PER_OWNER_MAX;
         removed.extend(expired(&self.by_expiry));
-        let room = match is_owner_full || self.by_id.len() - removed.len() >= TOKENS_MAX {
+        let capacity = match is_owner_full || self.by_id.len() - removed.len() >= TOKENS_MAX {
             false => Ok(()),
             true => Err(format!(
                 "a user can have {TOKENS_PER_OWNER_MAX} tokens, and a cluster {TOKENS_MAX}: expire \
                  the unused ones"
             )),
         };
-        (removed.into_iter().collect(), room)
+        (removed.into_iter().collect(), capacity)
     }
 
     pub(super) fn insert(&mut self, token: DelegationToken) {
