@@ -3,10 +3,11 @@
 
 use toml::de::{DeTable, DeValue};
 
+use crate::keys::KEYS;
 use crate::listener::Listener;
 use crate::read::{env_name, full_name};
 use crate::value::RawValue;
-use crate::{Config, KEYS, listener};
+use crate::{Config, listener};
 
 /// One configuration key with its value.
 #[derive(Clone, Debug, PartialEq)]

@@ -87,8 +87,9 @@ pub fn kafka_hint(environment: &[(String, String)]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys::KEYS;
     use crate::read::env_name;
-    use crate::{Config, KEYS, Sources};
+    use crate::{Config, Sources};
 
     fn environment(all: &[(&str, &str)]) -> Vec<(String, String)> {
         all.iter()

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use toml::de::{DeTable, DeValue};
 
 use crate::environment::is_injected;
+use crate::keys::{KEYS, Key};
 use crate::lenient::describe_confusable;
 use crate::listener::{Listener, ListenerOptions};
 use crate::problem::{Problem, ValueOrigin, nearest};
 use crate::value::RawValue;
-use crate::{Config, KEYS, Key, listener};
+use crate::{Config, listener};
 
 /// The prefix of the environment variables that set keys, which have the form
 /// `OTTLA_<SECTION>_<KEY>`.

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::keys::KEYS;
 
 fn load(file: &str) -> Result<Config, Problems> {
     Config::load(&Sources {

@@ -3,6 +3,7 @@
 use toml::Value;
 
 use super::*;
+use crate::keys::{KEYS, Key};
 use crate::read::{env_name, full_name};
 use crate::tests::EVERY_KEY;
 

@@ -46,10 +46,13 @@ fn shipped_outside(sources: &[Source], places: &[&str]) -> String {
     code.collect::<Vec<_>>().join("\n").replace(" .", ".")
 }
 
-/// Each key of the table in `config/lib.rs` is read somewhere as `section.name`.
+/// Each key of the table in `config/keys.rs` is read somewhere as `section.name`.
 pub fn unread_keys(sources: &[Source]) -> Vec<String> {
-    let Some(table) = sources.iter().find(|source| source.path == "config/lib.rs") else {
-        return vec!["src/config/lib.rs: there is no table of keys".to_owned()];
+    let Some(table) = sources
+        .iter()
+        .find(|source| source.path == "config/keys.rs")
+    else {
+        return vec!["src/config/keys.rs: there is no table of keys".to_owned()];
     };
     let readers = shipped_outside(sources, SHOWN_PLACES);
     let mut found = Vec::new();
@@ -81,7 +84,7 @@ fn a_config_key_that_no_code_reads_is_reported() {
                  v.to(c.limits.b)),";
     let tree = |reader: &str| {
         [
-            Source::new("config/lib.rs", table),
+            Source::new("config/keys.rs", table),
             Source::new("server/configs.rs", "fn f(c: &Config) { show(c.limits.b) }"),
             Source::new("broker.rs", reader),
         ]
@@ -92,7 +95,7 @@ fn a_config_key_that_no_code_reads_is_reported() {
     ));
     assert_eq!(
         found,
-        ["src/config/lib.rs:2: no code reads the key limits.b"]
+        ["src/config/keys.rs:2: no code reads the key limits.b"]
     );
 }
 
