@@ -227,3 +227,38 @@ impl Reports {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_that_wait_for_the_copy_lag_are_neither_overdue_nor_restorable() {
+        let (id, mut reports) = (PartitionId::CONTROLLER, Reports::default());
+        let seen = Observation {
+            term: Term(1),
+            position: Position {
+                log_end: 5,
+                ..Default::default()
+            },
+            is_damaged: false,
+            estimate: Some(7),
+        };
+        reports.observe(id, Some(seen), 10);
+
+        for (is_held_back, overdue) in [(true, 0), (false, 1)] {
+            reports.set(
+                id,
+                Some(PartitionReport {
+                    is_held_back,
+                    ..Default::default()
+                }),
+            );
+            let status = reports.status(Instant::now() + OVERDUE_AFTER, 1_000, Duration::ZERO);
+            assert_eq!(
+                (status.overdue_partitions, status.restorable),
+                (overdue, Some(7))
+            );
+        }
+    }
+}

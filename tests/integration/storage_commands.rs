@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::security::kit::{admin, until, user};
 use crate::security::requests::{add_user, allow};
-use crate::security::site::{SASL, Site};
+use crate::security::site::{SASL, Site, now_ms};
 use crate::support::cli::{ottla, output_text};
 use crate::support::client::{batch, produce};
 use crate::support::process::Process;
@@ -118,6 +118,33 @@ fn count_records(broker: &Process, topic: &str) -> usize {
 fn restored(topic: &str, end_offset: i64, newest_timestamp: i64) -> Value {
     json!({"topic": topic, "partition": 0, "outcome": "restored", "start_offset": 0,
            "end_offset": end_offset, "newest_timestamp": newest_timestamp})
+}
+
+#[test]
+fn a_copy_lag_does_not_hold_back_a_segment_that_never_ages() {
+    let store = Store::new();
+    let broker = store.start_broker();
+    text(
+        &broker,
+        "topic create busy --partitions 1 --config remote.storage.enable=true --config remote.copy.lag.ms=1000",
+    );
+    let tiered_bytes = || {
+        let output = ottla(
+            broker.address(),
+            &words("cluster storage --format json"),
+            b"",
+        );
+        serde_json::from_slice::<Value>(&output.stdout).ok()?["tiered_bytes"].as_i64()
+    };
+    let mut client = broker.connect();
+    // The first upload is never delayed.
+    for _ in 0..2 {
+        let before = tiered_bytes().unwrap_or(0);
+        until("more records are uploaded", || {
+            client.ask(&produce("busy", 0, -1, batch(now_ms(), 1, 1)));
+            tiered_bytes().filter(|bytes| *bytes > before)
+        });
+    }
 }
 
 #[test]

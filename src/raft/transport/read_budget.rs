@@ -99,3 +99,72 @@ impl AsRef<[u8]> for Kept {
         &self.bytes
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use ottla_base::ids::{
+        BrokerId, Incarnation, PartitionId, PartitionIndex, ReplicaId, Term, TopicId,
+    };
+    use ottla_net::TokioNetwork;
+
+    use super::*;
+    use crate::Peers;
+    use crate::transport::groups::{VoteKind, VotePolicy};
+    use crate::transport::wire::Target;
+
+    #[derive(Debug)]
+    struct IsVoter(bool);
+
+    impl VotePolicy for IsVoter {
+        fn may_stand(&self, _: PartitionId, _: Term, _: VoteKind) -> bool {
+            false
+        }
+        fn may_vote(
+            &self,
+            _: PartitionId,
+            _: ReplicaId,
+            _: Term,
+            _: VoteKind,
+        ) -> Result<(), &'static str> {
+            Ok(())
+        }
+        fn votes(&self, _: PartitionId, _: ReplicaId) -> bool {
+            self.0
+        }
+        fn did_not_vote(&self, _: PartitionId, _: ReplicaId, _: Term) {}
+    }
+
+    #[tokio::test]
+    async fn data_that_waits_for_a_throttle_does_not_take_the_budget_of_voters() {
+        let (peers, broker) = (Peers::new(Arc::new(TokioNetwork), "cluster"), BrokerId(2));
+        // The test never yields, so nothing is dialed.
+        peers.set_address(broker, "127.0.0.1:0").unwrap();
+        let read_all = |is_voter, lacks| {
+            let route = Arc::new(Route {
+                target: Target {
+                    group: PartitionId {
+                        topic: TopicId([7; 16]),
+                        partition: PartitionIndex(0),
+                    },
+                    replica: ReplicaId {
+                        broker,
+                        incarnation: Incarnation(1),
+                    },
+                },
+                peers: Arc::clone(&peers),
+                votes: Arc::new(IsVoter(is_voter)),
+                is_refused: Arc::default(),
+                commits: Arc::default(),
+                wakeups: None,
+            });
+            reading_for(&route, || turn(1 << 30, lacks).now_or_never())
+        };
+
+        let _held = [1, FAR_BEHIND + 1].map(|lacks| read_all(false, lacks).unwrap());
+        for lacks in [1, FAR_BEHIND + 1] {
+            assert!(read_all(false, lacks).is_none());
+            assert!(read_all(true, lacks).is_some());
+        }
+    }
+}

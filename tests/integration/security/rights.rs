@@ -147,6 +147,35 @@ fn overlong_names_and_names_with_control_characters_are_rejected() {
 }
 
 #[test]
+fn a_password_does_not_allow_acl_enforcement_if_only_kerberos_is_offered() {
+    let site = Site::new();
+    // One AES-128 key of kafka/h@R.
+    let entry = format!(
+        "\0\x02\0\x01R\0\x05kafka\0\x01h{}\x03\0\x11\0\x10{}",
+        "\0".repeat(8),
+        "k".repeat(16)
+    );
+    let keytab = site.write("broker.keytab", &format!("\x05\x02\0\0\0\x2c{entry}"));
+    let file = "[kafka]\nlisten = \"127.0.0.1:0\"\n[[kafka.listener]]\nlisten = \
+                \"127.0.0.1:0\"\nprotocol = \"SASL_PLAINTEXT\"";
+    for (mechanisms, expected) in [
+        ("GSSAPI", ErrorCode::POLICY_VIOLATION),
+        ("GSSAPI,SCRAM-SHA-256", OK),
+    ] {
+        let settings = [
+            NO_ADMIN,
+            ("SECURITY_MECHANISMS", mechanisms),
+            ("KERBEROS_KEYTAB", keytab.to_str().unwrap()),
+        ];
+        let broker = builder_of(site.config(file, &settings)).start();
+        let mut client = broker.connect();
+        add_user(&mut client, "ann");
+        allow(&mut client, "ann", Alter, Cluster, CLUSTER_NAME);
+        assert_eq!(enforce(&mut client, true), expected, "{mechanisms}");
+    }
+}
+
+#[test]
 fn acl_enforcement_cannot_be_enabled_until_a_user_with_credentials_may_alter_acls() {
     let site = Site::new();
     let file = "[kafka]\nlisten = \"127.0.0.1:0\"\n[[kafka.listener]]\nlisten = \
