@@ -1,6 +1,6 @@
 # Sourced by .ci/run. Reads .ci/stages.txt and the arguments, and sets `selected`, `is_release` and `is_partial`.
 
-usage="usage: .ci/run [--release] [--only STAGE]... [--shard [0-3]]... [--from STAGE] [--list]
+usage="usage: .ci/run [--release] [--only STAGE]... [--shard [0-6]]... [--from STAGE] [--list]
 
 Runs the fixed part of .ci/stages.txt, and the shard that .ci/rotation selects.
   --only STAGE   runs this stage instead
@@ -21,7 +21,7 @@ n=$(<.ci/rotation)
 names=()
 declare -A part_of lane_of command_of
 while read -r part lane name command; do
-  [[ "$part $lane $command" =~ ^(fixed|[0-3]|full)\ (first|idle|script|last)\ . && -z ${part_of[$name]:-} ]] ||
+  [[ "$part $lane $command" =~ ^(fixed|[0-6]|full)\ (first|idle|script|last)\ . && -z ${part_of[$name]:-} ]] ||
     refuse ".ci/stages.txt: this line is malformed, or repeats a stage: $part $lane $name $command"
   names+=("$name")
   part_of[$name]=$part lane_of[$name]=$lane command_of[$name]=$command
@@ -39,8 +39,8 @@ while [ $# -gt 0 ]; do
     --shard)
       is_partial=true
       case "${2:---}" in
-        [0-3]) chosen_parts[$2]=1 && shift ;;
-        --*) chosen_parts[$((n % 4))]=1 chosen_stages[seeds]=1 ;;
+        [0-6]) chosen_parts[$2]=1 && shift ;;
+        --*) chosen_parts[$((n % 7))]=1 chosen_stages[seeds]=1 ;;
         *) refuse "there is no shard $2" ;;
       esac
       ;;
@@ -52,8 +52,8 @@ while [ $# -gt 0 ]; do
   shift
 done
 if ! $is_partial; then
-  chosen_parts=([fixed]=1 [$((n % 4))]=1)
-  ! $is_release || chosen_parts+=([0]=1 [1]=1 [2]=1 [3]=1 [full]=1)
+  chosen_parts=([fixed]=1 [$((n % 7))]=1)
+  ! $is_release || chosen_parts+=([0]=1 [1]=1 [2]=1 [3]=1 [4]=1 [5]=1 [6]=1 [full]=1)
 fi
 
 selected=()
