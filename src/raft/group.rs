@@ -513,6 +513,17 @@ impl Group {
         })
     }
 
+    /// Makes this leader step down and campaign in a term above `floor`. Another replica may win,
+    /// so the caller must check the next leader's term.
+    pub fn raise_term(&self, floor: Term) -> BoxFuture<'_, ()> {
+        let (core, node) = (Arc::clone(&self.core), Arc::clone(&self.parts.node));
+        // In a task, so that a canceled caller does not leave a leader without its claim.
+        let raised = self
+            .core
+            .spawn(crate::term_raise::run(core, node, self.id, self.me, floor));
+        Box::pin(async { drop(raised.await) })
+    }
+
     /// Sends a Raft heartbeat, which confirms this replica's leadership and carries the commit
     /// index.
     pub fn heartbeat(&self) -> BoxFuture<'_, ()> {

@@ -29,6 +29,7 @@ mod settings;
 mod shard;
 mod shards;
 pub mod shared_machine;
+mod term_raise;
 pub mod transport;
 pub mod types;
 pub mod unclean_recovery;
@@ -52,6 +53,8 @@ mod direct_tests;
 mod rest_tests;
 #[cfg(test)]
 mod resync_tests;
+#[cfg(test)]
+mod term_raise_tests;
 
 #[cfg(test)]
 mod tests;
