@@ -394,7 +394,17 @@ impl GroupShard {
         }
         match self.consumers(id) {
             Ok(group) => group.check_heartbeat(&heartbeat, &limits)?,
-            Err(refusal) if !heartbeat.joins() => return Err(refusal),
+            Err(refusal) if !heartbeat.joins() => {
+                return Err(match self.groups.get(id) {
+                    // A cluster link creates such groups. Members that come from its source join
+                    // again after this error, whereas GROUP_ID_NOT_FOUND is fatal to them.
+                    Some(Group::Classic(it)) if it.protocol_type().is_none() => GroupError {
+                        code: ErrorCode::UNKNOWN_MEMBER_ID,
+                        message: format!("Group {id} has offsets, but no members."),
+                    },
+                    _ => refusal,
+                });
+            }
             Err(_) => self.create_or_migrate(now, id, &heartbeat, out)?,
         }
 
