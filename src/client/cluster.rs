@@ -13,9 +13,10 @@ use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::wire::Request;
 use tokio::time::{Instant, sleep};
 
-use crate::connection::{Connection, Endpoint, LocalRoute};
+use crate::connection::{Connection, Endpoint, LocalRoute, Route};
 use crate::credentials::Credentials;
 use crate::error::ClientError;
+use crate::transport::RemoteCluster;
 
 /// The delay before a request is retried.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -25,7 +26,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub struct Client {
     bootstrap: Vec<String>,
     credentials: Credentials,
-    shortcut: Option<LocalRoute>,
+    route: Route,
     timeout: Duration,
     /// The connection for requests that any broker can handle, initially to a bootstrap broker.
     first: Connection,
@@ -62,12 +63,52 @@ impl Client {
         credentials: Credentials,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
+        Self::connect_via(
+            bootstrap,
+            Route {
+                shortcut,
+                remote: None,
+            },
+            credentials,
+            timeout,
+        )
+        .await
+    }
+
+    /// Connects like [`Client::connect`], but from a broker to another cluster.
+    ///
+    /// # Errors
+    /// Also fails if the brokers belong to an unexpected cluster.
+    pub async fn connect_remote(
+        bootstrap: &[String],
+        remote: RemoteCluster,
+        credentials: Credentials,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        Self::connect_via(
+            bootstrap,
+            Route {
+                shortcut: None,
+                remote: Some(remote),
+            },
+            credentials,
+            timeout,
+        )
+        .await
+    }
+
+    async fn connect_via(
+        bootstrap: &[String],
+        route: Route,
+        credentials: Credentials,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
         let mut client = Self {
             bootstrap: bootstrap.to_vec(),
             timeout,
-            first: open_any(bootstrap, shortcut.as_ref(), &credentials, timeout).await?,
+            first: open_any(bootstrap, &route, &credentials, timeout).await?,
             credentials,
-            shortcut,
+            route,
             brokers: BTreeMap::new(),
             controller: -1,
             connections: BTreeMap::new(),
@@ -139,13 +180,7 @@ impl Client {
                     .values()
                     .filter(|address| !self.bootstrap.contains(address));
                 let all: Vec<String> = self.bootstrap.iter().chain(learnt).cloned().collect();
-                self.first = open_any(
-                    &all,
-                    self.shortcut.as_ref(),
-                    &self.credentials,
-                    self.timeout,
-                )
-                .await?;
+                self.first = open_any(&all, &self.route, &self.credentials, self.timeout).await?;
             }
             Ok(&mut self.first)
         })
@@ -176,20 +211,15 @@ impl Client {
             api: ApiKey::Metadata,
             what: format!("broker {id}"),
         })?;
-        let opened = Connection::open_via(
-            &self.endpoint(address),
-            self.shortcut.as_ref(),
-            self.timeout,
-        )
-        .await?;
+        let opened =
+            Connection::open_via(&self.endpoint(address), &self.route, self.timeout).await?;
         Ok(opened.limited_to(self.version_limits))
     }
 
     /// Returns a future that opens a dedicated connection, without borrowing this client.
     pub fn connect_to(&self, address: &str) -> BoxFuture<'static, Result<Connection, ClientError>> {
-        let (endpoint, shortcut, timeout) =
-            (self.endpoint(address), self.shortcut.clone(), self.timeout);
-        Box::pin(async move { Connection::open_via(&endpoint, shortcut.as_ref(), timeout).await })
+        let (endpoint, route, timeout) = (self.endpoint(address), self.route.clone(), self.timeout);
+        Box::pin(async move { Connection::open_via(&endpoint, &route, timeout).await })
     }
 
     /// Sends a request to any broker and returns the response.
@@ -385,7 +415,7 @@ pub(super) fn address(host: &str, port: i32) -> String {
 
 async fn open_any(
     bootstrap: &[String],
-    shortcut: Option<&LocalRoute>,
+    route: &Route,
     credentials: &Credentials,
     timeout: Duration,
 ) -> Result<Connection, ClientError> {
@@ -395,7 +425,7 @@ async fn open_any(
             address: broker.clone(),
             credentials: credentials.clone(),
         };
-        match Connection::open_via(&endpoint, shortcut, timeout).await {
+        match Connection::open_via(&endpoint, route, timeout).await {
             Ok(connection) => return Ok(connection),
             Err(error @ ClientError::Denied { .. }) => return Err(error),
             Err(error) => errors.push(credentials.hinted(error, ApiKey::ApiVersions)),

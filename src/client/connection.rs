@@ -17,13 +17,13 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_config::Mechanism;
 use ottla_net::BoxFuture;
-use ottla_net::connect as connect_to;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::frame;
 use ottla_protocol::frame::SIZE_BYTES;
 use ottla_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
+    ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, SaslAuthenticateRequest,
+    SaslHandshakeRequest,
 };
 use ottla_protocol::wire::{Message, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -33,6 +33,7 @@ use crate::credentials::{Credentials, Login, explain_tls_error};
 use crate::error::ClientError;
 use crate::sasl::SaslExchange;
 use crate::stream::Stream;
+use crate::transport::{RemoteCluster, Transport};
 
 /// The client id that this client sends, which appears in the broker's logs.
 pub const CLIENT_ID: &str = "ottla";
@@ -51,6 +52,8 @@ const MAX_VERSIONS_WITH_TOPIC_NAMES: [(ApiKey, i16); 3] = [
 
 /// The maximum number of bytes allocated for a frame based on its announced size alone.
 const TRUSTED_BYTES: usize = 4 << 20;
+/// The largest response that a broker accepts from another cluster. It fits the largest batch.
+const REMOTE_RESPONSE_BYTES_MAX: usize = 160 << 20;
 
 /// Returns the newest version of an API that this client uses.
 #[must_use]
@@ -104,11 +107,18 @@ pub struct LocalRoute {
     pub bound: String,
 }
 
+/// How a client reaches the brokers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Route {
+    pub(crate) shortcut: Option<LocalRoute>,
+    pub(crate) remote: Option<RemoteCluster>,
+}
+
 /// A broker connection that has completed version negotiation and authentication.
 #[derive(Debug)]
 pub struct Connection {
     broker: String,
-    stream: Stream,
+    stream: Transport,
     credentials: Credentials,
     /// The timeout for each step of authentication.
     patience: Duration,
@@ -132,14 +142,13 @@ impl Connection {
     /// Fails if the broker is unreachable, does not speak the Kafka protocol, or rejects the
     /// client.
     pub async fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, ClientError> {
-        Self::open_via(endpoint, None, patience).await
+        Self::open_via(endpoint, &Route::default(), patience).await
     }
 
-    /// Connects like [`Connection::open`], but dials the local address in `shortcut` if that
-    /// belongs to the same broker.
+    /// Connects like [`Connection::open`], but by the given route.
     pub(super) fn open_via<'a>(
         endpoint: &'a Endpoint,
-        shortcut: Option<&'a LocalRoute>,
+        route: &'a Route,
         patience: Duration,
     ) -> BoxFuture<'a, Result<Self, ClientError>> {
         Box::pin(async move {
@@ -151,29 +160,24 @@ impl Connection {
                 broker: broker.to_owned(),
                 source,
             };
-            let dialled = shortcut
+            let dialled = route
+                .shortcut
+                .as_ref()
                 .filter(|it| it.advertised == *broker)
                 .map_or(broker, |it| &it.bound);
-            let stream = match timeout(patience, connect_to(dialled)).await {
-                Ok(connected) => connected.map_err(connect)?,
-                Err(_) => return Err(connect(io::Error::from(io::ErrorKind::TimedOut))),
-            };
-            stream.set_nodelay(true).map_err(connect)?;
-
-            let stream = match credentials.tls.clone() {
-                None => Stream::Plain(stream),
-                Some(config) => {
-                    let begun = timeout(patience, Stream::tls(config, broker, stream)).await;
-                    let begun = begun.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-                    begun.map_err(|source| {
-                        explain_tls_error(ClientError::Handshake {
-                            broker: broker.to_owned(),
-                            source,
-                        })
-                    })?
-                }
-            };
-
+            let stream =
+                match timeout(patience, Transport::dial(dialled, route.remote.as_ref())).await {
+                    Ok(connected) => connected.map_err(connect)?,
+                    Err(_) => return Err(connect(io::Error::from(io::ErrorKind::TimedOut))),
+                };
+            let secured = timeout(patience, stream.secure(credentials, broker)).await;
+            let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+            let stream = secured.map_err(|source| {
+                explain_tls_error(ClientError::Handshake {
+                    broker: broker.to_owned(),
+                    source,
+                })
+            })?;
             let mut connection = Self {
                 broker: broker.to_owned(),
                 stream,
@@ -192,7 +196,30 @@ impl Connection {
                 .await
                 .map_err(explain_tls_error)?;
             connection.authenticate().await?;
+            if let Some(expected) = route.remote.as_ref().and_then(|it| it.cluster_id.as_ref()) {
+                connection.check_cluster_id(expected).await?;
+            }
             Ok(connection)
+        })
+    }
+
+    async fn check_cluster_id(&mut self, expected: &str) -> Result<(), ClientError> {
+        let request = MetadataRequest {
+            topics: Some(Vec::new()),
+            ..Default::default()
+        };
+        let found = self
+            .call(&request, self.patience)
+            .await?
+            .cluster_id
+            .unwrap_or_default();
+        if *found == *expected {
+            return Ok(());
+        }
+        Err(ClientError::Refused {
+            what: format!("broker {}", self.broker),
+            code: ErrorCode::INCONSISTENT_CLUSTER_ID,
+            message: Some(format!("it belongs to cluster {found}, not to {expected}")),
         })
     }
 
@@ -348,7 +375,7 @@ impl Connection {
     /// flight.
     pub(crate) fn into_parts(self) -> (Stream, Versions, Option<Instant>) {
         assert!(self.due.is_empty(), "no request should be in flight");
-        (self.stream, self.versions, self.renew_at)
+        (self.stream.into_socket(), self.versions, self.renew_at)
     }
 
     /// Returns the broker address that this connection was opened with.
@@ -480,7 +507,7 @@ impl Connection {
             // Mark the connection unusable until the whole frame is written, because the caller may
             // drop this future midway.
             let was_usable = std::mem::replace(&mut self.usable, false);
-            write_all(&mut self.stream, chunks)
+            write_all(&mut self.stream.io(), chunks)
                 .await
                 .map_err(|source| ClientError::Io {
                     broker: self.broker.clone(),
@@ -516,7 +543,16 @@ impl Connection {
     ) -> BoxFuture<'_, Result<Bytes, ClientError>> {
         Box::pin(async move {
             self.usable = false;
-            match timeout(patience, read_frame(&mut self.stream, self.spare.take())).await {
+            let limit = match self.stream {
+                Transport::Socket(_) => frame::RESPONSE_MAX_BYTES,
+                Transport::Network(_) => REMOTE_RESPONSE_BYTES_MAX,
+            };
+            let read = timeout(
+                patience,
+                read_frame_within(&mut self.stream.io(), self.spare.take(), limit),
+            )
+            .await;
+            match read {
                 Err(_) => Err(ClientError::Timeout {
                     broker: self.broker.clone(),
                     api,
@@ -581,7 +617,7 @@ impl Connection {
             "into_stream() requires that no request is in flight"
         );
         let version = self.version(R::API)?;
-        Ok((self.stream, version))
+        Ok((self.stream.into_socket(), version))
     }
 }
 
@@ -605,6 +641,14 @@ pub async fn read_frame(
     stream: &mut (impl AsyncRead + Unpin),
     spare: Option<Bytes>,
 ) -> Result<Option<Bytes>, ReadFrameError> {
+    read_frame_within(stream, spare, frame::RESPONSE_MAX_BYTES).await
+}
+
+async fn read_frame_within(
+    stream: &mut (impl AsyncRead + Unpin),
+    spare: Option<Bytes>,
+    limit: usize,
+) -> Result<Option<Bytes>, ReadFrameError> {
     let mut front = [0; SIZE_BYTES];
     match stream.read(&mut front).await {
         Ok(0) => return Ok(None),
@@ -615,6 +659,12 @@ pub async fn read_frame(
     }
 
     let size = frame::response_size(front)?;
+    if size > limit {
+        return Err(io::Error::other(format!(
+            "a response of {size} bytes exceeds the limit of {limit}"
+        ))
+        .into());
+    }
     let mut frame = spare
         .and_then(|spare| spare.try_into_mut().ok())
         .unwrap_or_default();

@@ -26,6 +26,7 @@ mod share_consumer;
 mod shared;
 mod stream;
 mod transaction;
+mod transport;
 
 pub use acknowledgements::AcknowledgeResult;
 pub use batches::{Batches, BatchesError};
@@ -42,3 +43,4 @@ pub use share_consumer::{Acknowledge, AcquiredRecord, ShareConsumer};
 pub use shared::SharedClient;
 pub use stream::Stream;
 pub use transaction::{TransactionCoordinator, TransactionManager};
+pub use transport::RemoteCluster;

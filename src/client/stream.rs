@@ -26,24 +26,19 @@ pub enum Stream {
     Tls(Box<TlsStream<BufReader<TcpStream>>>),
 }
 
-impl Stream {
-    /// Performs the TLS handshake. The broker's certificate must be valid for the host in
-    /// `address`.
-    pub(super) async fn tls(
-        config: Arc<ClientConfig>,
-        address: &str,
-        socket: TcpStream,
-    ) -> io::Result<Self> {
-        let host = address
-            .rsplit_once(':')
-            .map_or(address, |(host, _)| host)
-            .trim_matches(['[', ']']);
-        let name = server_name(host).map_err(io::Error::other)?;
-        let socket = BufReader::with_capacity(READ_BYTES, socket);
-        Ok(Self::Tls(Box::new(
-            Box::pin(TlsConnector::from(config).connect(name, socket)).await?,
-        )))
-    }
+/// Performs the TLS handshake. The broker's certificate must be valid for the host in `address`.
+pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    config: Arc<ClientConfig>,
+    address: &str,
+    socket: S,
+) -> io::Result<TlsStream<BufReader<S>>> {
+    let host = address
+        .rsplit_once(':')
+        .map_or(address, |(host, _)| host)
+        .trim_matches(['[', ']']);
+    let name = server_name(host).map_err(io::Error::other)?;
+    let socket = BufReader::with_capacity(READ_BYTES, socket);
+    Box::pin(TlsConnector::from(config).connect(name, socket)).await
 }
 
 macro_rules! either {
