@@ -97,6 +97,15 @@ pub async fn commits(
     client: &mut Client,
     group: &str,
 ) -> Result<BTreeMap<Partition, (i64, String)>, ClientError> {
+    commits_stable_in(client, group, &|_| true).await
+}
+
+/// Like [`commits`], but offsets that are pending in unwanted topics are no error.
+pub async fn commits_stable_in(
+    client: &mut Client,
+    group: &str,
+    is_wanted: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<BTreeMap<Partition, (i64, String)>, ClientError> {
     let mut coordinator = client.coordinator(group).await?;
     let version = client
         .broker(coordinator)
@@ -141,12 +150,14 @@ pub async fn commits(
     let of_one = response
         .topics
         .iter()
+        .filter(|topic| is_wanted(&topic.name))
         .flat_map(|topic| &topic.partitions)
         .map(|it| it.error_code);
     let of_several = response
         .groups
         .iter()
         .flat_map(|group| &group.topics)
+        .filter(|topic| is_wanted(&topic.name))
         .flat_map(|topic| &topic.partitions);
     let of_partitions = of_one.chain(of_several.map(|it| it.error_code));
     let unstable = of_partitions.filter(|code| *code == ErrorCode::UNSTABLE_OFFSET_COMMIT);

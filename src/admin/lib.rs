@@ -1,6 +1,7 @@
 //! Administrative operations that the CLI and the console share. They use the Kafka protocol like
 //! any other client.
 
+pub mod acls;
 pub mod activity;
 mod activity_fallback;
 mod activity_model;
@@ -17,9 +18,11 @@ pub mod group_offsets;
 pub mod groups;
 pub mod hanging;
 pub mod health;
+pub mod http_registry;
 pub mod impact;
 pub mod json_tokens;
 mod leader_queries;
+pub mod links;
 pub mod offset_reset;
 pub mod outcome;
 pub mod queues;
@@ -32,6 +35,7 @@ pub mod registry_command;
 pub mod restores;
 pub mod rules;
 pub mod schema_diff;
+pub mod schema_import;
 pub mod serdes;
 pub mod storage_operation;
 pub mod storage_status;

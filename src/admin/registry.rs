@@ -217,3 +217,19 @@ pub async fn version(
     );
     call(registry, "GET", &target, None).await
 }
+
+/// Returns the path of a scope's `config` or `mode`. The default context's scope is empty.
+pub fn settings_path(kind: &str, scope: &str) -> String {
+    match scope {
+        "" => format!("/{kind}"),
+        _ => format!("/{kind}/{}", escape(scope)),
+    }
+}
+
+/// Turns a response with status 404 into `None`.
+pub fn if_found<T>(outcome: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
+    match outcome {
+        Err(RegistryError::Api { status: 404, .. }) => Ok(None),
+        other => other.map(Some),
+    }
+}

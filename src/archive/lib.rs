@@ -49,5 +49,6 @@ pub use environment::Environment;
 pub use error::ArchiveError;
 pub use ottla_store::StoreError;
 pub use ownership::check_owner;
+pub use rewrite::{UNUSED_PRODUCER, fillers, final_fillers};
 pub use settings::Settings;
 pub use status::{ArchiveStatus, OverduePartition};

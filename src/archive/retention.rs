@@ -66,7 +66,10 @@ impl Leader<'_> {
     pub(crate) async fn apply_retention(&self, by_time: bool) -> Result<(), ArchiveError> {
         let (config, environment) = (self.replica.config(), self.environment);
         let ms = config.retention_ms.filter(|_| by_time);
-        if !config.delete || (ms.is_none() && config.retention_bytes.is_none()) {
+        if !config.delete
+            || self.replica.is_mirror()
+            || (ms.is_none() && config.retention_bytes.is_none())
+        {
             return Ok(());
         }
         let limits = Limits {

@@ -18,7 +18,7 @@ const KEPT_ATTRIBUTES: i16 = 0x0f;
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 /// A producer id that is never allocated.
-const UNUSED_PRODUCER: i64 = i64::MAX;
+pub const UNUSED_PRODUCER: i64 = i64::MAX;
 
 const EMPTY: BatchHeader = BatchHeader {
     base_offset: 0,
@@ -51,7 +51,8 @@ fn anonymous(header: &BatchHeader, records: &[u8]) -> Bytes {
 }
 
 /// Returns empty batches that cover `offsets`. The log does not serve them.
-pub(crate) fn fillers(mut offsets: Range<i64>) -> Vec<Bytes> {
+#[must_use]
+pub fn fillers(mut offsets: Range<i64>) -> Vec<Bytes> {
     let mut batches = Vec::new();
     while !offsets.is_empty() {
         let span = (offsets.end - offsets.start).min(SPAN_MAX);
@@ -157,24 +158,29 @@ impl Rewriter {
         fillers(self.emitted_to.0..end.0)
     }
 
-    /// Returns the last batches of a log that must end at `end`. If the last offset has no record, it
-    /// gets a transaction marker, so that consumers reach the end.
+    /// Returns the last batches of a log that must end at `end`.
     pub(crate) fn finish(self, end: Offset) -> Vec<Bytes> {
-        if self.emitted_to >= end {
-            return Vec::new();
-        }
-        let marker = Marker {
-            producer: ProducerIdentity::new(UNUSED_PRODUCER, 0),
-            commits: true,
-            number: None,
-            coordinator_epoch: 0,
-        };
-        let (marker, last) = (marker.encode(self.newest), end.plus(-1));
-        let mut out = self.skip_to(last);
-        // The CRC does not cover the base offset.
-        out.push([&last.0.to_be_bytes()[..], &marker[8..]].concat().into());
-        out
+        final_fillers(self.emitted_to.0..end.0, self.newest)
     }
+}
+
+/// Like [`fillers`], but the last offset gets a transaction marker, so that consumers reach the end.
+#[must_use]
+pub fn final_fillers(offsets: Range<i64>, at: Timestamp) -> Vec<Bytes> {
+    if offsets.is_empty() {
+        return Vec::new();
+    }
+    let marker = Marker {
+        producer: ProducerIdentity::new(UNUSED_PRODUCER, 0),
+        commits: true,
+        number: None,
+        coordinator_epoch: 0,
+    };
+    let (marker, last) = (marker.encode(at), offsets.end - 1);
+    let mut out = fillers(offsets.start..last);
+    // The CRC does not cover the base offset.
+    out.push([&last.to_be_bytes()[..], &marker[8..]].concat().into());
+    out
 }
 
 #[cfg(test)]

@@ -202,6 +202,16 @@ pub enum Flaw {
     QueueReceiptHolderIgnored,
     /// A leadership transfer drops the locks.
     QueueLocksNotTransferred,
+    /// A promotion does not raise the term above the source's leader epoch.
+    LinkTermNotRaised,
+    /// After a promotion, earlier epochs end where the local log says.
+    LinkEpochsNotEnded,
+    /// A cluster with a link issues the same producer ids as its source.
+    LinkProducerIdsShared,
+    /// A sealed mirror still accepts the link's batches.
+    LinkSealIgnored,
+    /// A mirror does not check whether its source was truncated.
+    LinkDivergenceUnchecked,
 }
 
 /// The bug that is planted in a broker, if any.

@@ -162,6 +162,7 @@ impl BrokerComponents {
         let schema_bytes = usize::try_from(config.limits.schema_memory_bytes).unwrap_or(usize::MAX);
         let partitions = Partitions {
             archive,
+            links: Arc::default(),
             schema_memory: ottla_budget::MemoryBudget::new(schema_bytes),
             queues,
             transactions: Transactions::new(

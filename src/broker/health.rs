@@ -49,6 +49,7 @@ struct HealthProbe {
     groups: GroupMetricsCollector,
     queues: QueueMetricsCollector,
     storage: StorageMetricsCollector,
+    links: Arc<OnceLock<std::sync::Weak<dyn ottla_server::LinkApi>>>,
     transactions: TransactionMetricsCollector,
     resources: ResourceMetricsCollector,
     console: Arc<OnceLock<Console>>,
@@ -91,6 +92,9 @@ impl Health for HealthProbe {
         Box::pin(async {
             self.cluster.count().await;
             self.storage.count();
+            if let Some(links) = self.links.get().and_then(|it| it.upgrade()) {
+                links.update_metrics();
+            }
             tokio::join!(
                 self.groups.count(),
                 self.queues.count(),
@@ -139,6 +143,7 @@ impl HealthProbe {
             groups,
             queues: QueueMetricsCollector::of(partitions),
             storage: StorageMetricsCollector::of(partitions),
+            links: Arc::clone(&partitions.links),
             transactions,
             resources: ResourceMetricsCollector::of(partitions),
             console: Arc::default(),

@@ -119,6 +119,7 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         &mut config.audit.file,
         &mut config.storage.ca,
         &mut config.kerberos.keytab,
+        &mut config.links.profiles_dir,
     ];
     let listeners = config.kafka.listener_certificates.values_mut();
     let ports = [

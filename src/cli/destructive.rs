@@ -64,6 +64,7 @@ mod tests {
         cluster: unsafe-recover remove upgrade verify restore erase
         cluster config: set delete
         group: reset delete delete-offsets import
+        link: promote resync delete
         queue: create config reset purge redrive
         quota: delete
         schema: delete import
@@ -85,6 +86,7 @@ mod tests {
         config: check
         dev: kill stop start restart
         group: list describe members lag export
+        link: create alter list describe pause resume verify
         migrate: check copy
         partition: reassign reassignments cancel throttle move-leader elect-leaders
         profile: create list use show delete

@@ -22,8 +22,8 @@ mod figures;
 pub mod group;
 mod hints;
 mod host;
-mod http_registry;
 mod input_file;
+mod link;
 pub mod logging;
 pub mod man;
 pub mod migrate;
@@ -83,6 +83,7 @@ enum Command {
     Consume(Box<consume::Args>),
     Top(top::Args),
     Migrate(migrate::Args),
+    Link(link::Args),
     Bench(ottla_bench::Args),
     Profile(profile::Args),
     Config(config::Args),
@@ -196,6 +197,7 @@ pub fn run_with_version(
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
         Command::Top(args) => top::run(&args),
+        Command::Link(args) => link::run(&args),
         Command::Migrate(args) => migrate::run(&args),
         Command::Bench(args) => ottla_bench::run(&args),
         Command::Profile(args) => profile::run(&args),

@@ -1,17 +1,13 @@
 //! `ottla schema ...`: manages the schema registry through the Kafka connection.
 
-mod apply;
-mod catalog;
 mod common;
 mod config;
 mod delete;
 mod diff;
-mod download;
 mod export;
 mod get;
 mod import;
 mod list;
-mod plan;
 mod records;
 mod register;
 mod schema_file;

@@ -15,6 +15,7 @@ use ottla_command::{notice, value};
 use ottla_config::{Config, Flag, kafka_hint};
 use ottla_console as console;
 use ottla_gateway::Gateway;
+use ottla_link::{Links, ProfileDirectory};
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
 use ottla_server::Loggers;
@@ -211,6 +212,8 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
             return stop_broker(broker, Exit::Failed).await;
         }
     };
+    let profiles = Box::new(ProfileDirectory::from(&config));
+    let links = Links::start(broker.context(), Arc::new(TokioNetwork), profiles);
     #[cfg(feature = "jemalloc")]
     let _giving_back = tokio::task::JoinSet::from_iter([crate::allocator::release_idle_memory(
         Arc::clone(&broker.context().metrics),
@@ -231,6 +234,7 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
             Exit::Failed
         }
     };
+    drop(links);
     tokio::join!(
         OptionFuture::from(registry.map(OpenPort::close)),
         OptionFuture::from(gateway.map(Gateway::close))

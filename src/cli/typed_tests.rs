@@ -29,6 +29,7 @@ const VALUES: &[&str] = &[
     "size",
     "3:4",
     "%d.%m.%Y",
+    "true",
 ];
 const LISTS: &[&str] = &[
     "3,4",
@@ -107,6 +108,11 @@ fn parse(program: &mut Command, words: &[String]) -> Result<String, clap::Error>
     }
     if line.starts_with(&["ottla", "cluster", "erase"]) {
         line.push("--deleted");
+    }
+    if line.starts_with(&["ottla", "link", "promote"]) {
+        let fences = words.iter().any(|it| it.starts_with("--source-profile"));
+        line.push("--schemas");
+        line.extend(fences.then_some("--fence"));
     }
     let matches = program.try_get_matches_from_mut(line)?;
     Cli::from_arg_matches(&matches).map(|cli| format!("{cli:?}"))

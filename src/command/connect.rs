@@ -56,6 +56,20 @@ pub struct Connect {
     pub login: Login,
 }
 
+/// Returns the addresses and credentials in a profile, without flags, variables or a default address.
+///
+/// # Errors
+/// Returns what the profile lacks.
+pub fn endpoints_of(profile: &Profile) -> Result<(Vec<String>, ottla_client::Credentials), String> {
+    profile
+        .brokers
+        .as_ref()
+        .ok_or("bootstrap.servers is missing")?;
+    let bootstrap = Bootstrap::resolve(&[], profile).map_err(|it| it.to_string())?;
+    let credentials = Login::for_other_cluster(None).credentials(profile, bootstrap.scheme)?;
+    Ok((bootstrap.addresses, credentials))
+}
+
 impl Connect {
     /// Connects to the cluster.
     ///

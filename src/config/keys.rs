@@ -25,9 +25,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 71 general keys, 44
+/// A cap on the number of keys, to keep the configuration manageable: 72 general keys, 44
 /// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 71 + 44 + 17;
+const KEYS_MAX: usize = 72 + 44 + 17;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -493,6 +493,9 @@ pub(crate) const KEYS: &[Key] = &[
     key("delegation_tokens", "renewal_seconds", |c, v| {
         v.number(1, 31_536_000)
             .map(|n| c.delegation_tokens.renewal_seconds = n)
+    }),
+    key("links", "profiles_dir", |c, v| {
+        v.path_or_empty().map(|path| c.links.profiles_dir = path)
     }),
     key("audit", "file", |c, v| {
         v.path_or_empty().map(|path| c.audit.file = path)

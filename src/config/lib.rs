@@ -92,6 +92,8 @@ pub struct Config {
     pub oauth: Oauth,
     /// Authentication with Kerberos.
     pub kerberos: Kerberos,
+    /// The cluster links.
+    pub links: Links,
     /// Delegation tokens.
     pub delegation_tokens: DelegationTokens,
     /// The audit log.
@@ -468,6 +470,13 @@ impl Default for Cluster {
             certificate: CertificateFiles::default(),
         }
     }
+}
+
+/// The `[links]` section.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Links {
+    /// The directory with a client properties file for each link's source.
+    pub profiles_dir: Option<PathBuf>,
 }
 
 impl Default for Topics {

@@ -191,6 +191,8 @@ issuer = "https://login.example.com"
 audience = ["kafka", "ottla"]
 principal_claim = "client_id"
 clock_skew_seconds = 18
+[links]
+profiles_dir = "/etc/ottla/links"
 [kerberos]
 keytab = "/etc/ottla/ottla.keytab"
 service_name = "events"

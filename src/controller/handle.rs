@@ -592,8 +592,12 @@ impl ControllerHandle {
     /// Fails if a new block of ids cannot be reserved.
     pub async fn producer_id(&self) -> Result<ProducerId, Unavailable> {
         let mut ids = self.producer_ids.lock().await;
-        // A block from before a restore may overlap the ids in the restored records.
-        let first = self.read(|controller| controller.storage().first_producer_id());
+        // An earlier block may overlap the ids in restored or mirrored records.
+        let first = self.read(|it| {
+            it.storage()
+                .first_producer_id()
+                .max(it.links().first_producer_id())
+        });
         if ids.next == ids.end || ids.next < first.0 {
             let reserve = |controller: &ClusterMetadata| {
                 controller

@@ -14,6 +14,7 @@ mod deprecated_names;
 mod groups;
 mod health;
 mod http;
+mod links;
 pub mod otlp;
 mod queues;
 mod racks;
@@ -38,6 +39,7 @@ pub use contention::ContentionMetrics;
 pub use groups::{GroupPosition, GroupStats};
 pub use health::HealthMetrics;
 pub use http::{HttpMetrics, PortMetrics};
+pub use links::{LinkMetrics, LinkStats};
 use ottla_base::ids::TopicId;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder, NoLabelSet, text};
@@ -188,6 +190,8 @@ pub struct Metrics {
     pub http: HttpMetrics,
     /// The bytes fetched by consumers with a rack.
     pub racks: RackMetrics,
+    /// The cluster links.
+    pub links: LinkMetrics,
     /// The metrics of the write-ahead log's files.
     pub wal: WalMetrics,
     /// The memory budget for schemas.
@@ -350,6 +354,7 @@ impl Metrics {
             schema_memory: SchemaMemoryMetrics::register(&mut registry),
             contention: ContentionMetrics::register(&mut registry),
             racks: RackMetrics::register(&mut registry),
+            links: LinkMetrics::register(&mut registry),
             health: HealthMetrics::register(&mut registry),
             groups: collector(&mut registry),
             topics: collector(&mut registry),
@@ -820,7 +825,11 @@ mod tests {
     #[test]
     fn every_metric_is_documented_in_the_metrics_reference() {
         let document = include_str!("../../docs/reference/metrics.md");
-        let text = metrics().encode();
+        let metrics = metrics();
+        metrics
+            .links
+            .set([("old".to_owned(), LinkStats::default())].into());
+        let text = metrics.encode();
         let of_type = |line: &str| {
             line.strip_prefix("# TYPE ")
                 .map(|rest| rest.replace(" counter", "_total "))

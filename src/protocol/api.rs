@@ -252,6 +252,8 @@ apis! {
     OttlaDescribeActivity = 20010: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Explains the balancer's next moves, and changes its settings.
     OttlaBalance = 20011: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Describes and changes cluster links.
+    OttlaLink = 20012: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

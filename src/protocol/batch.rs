@@ -40,6 +40,7 @@ const COMPRESSION_MASK: i16 = 0x07;
 const LOG_APPEND_TIME_BIT: i16 = 0x08;
 const TRANSACTIONAL_BIT: i16 = 0x10;
 const CONTROL_BIT: i16 = 0x20;
+const DELETE_HORIZON_BIT: i16 = 0x40;
 
 const _: () = assert!(HEADER_BYTES == LENGTH_OVERHEAD + LENGTH_MIN.unsigned_abs() as usize);
 
@@ -265,6 +266,12 @@ impl BatchHeader {
     #[must_use]
     pub const fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
+    }
+
+    /// Returns whether Kafka's compaction has replaced `base_timestamp` with a time of deletion.
+    #[must_use]
+    pub const fn has_delete_horizon(&self) -> bool {
+        self.attributes & DELETE_HORIZON_BIT != 0
     }
 
     /// Returns whether the batch is part of a transaction.

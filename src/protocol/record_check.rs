@@ -44,6 +44,30 @@ pub fn check_client_batch(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     }
 }
 
+/// Like [`check_records`], for a batch from another log. Compaction may have removed records, so
+/// their offsets only have to ascend within the batch.
+///
+/// # Errors
+/// Returns the error of the first check that fails.
+pub fn check_stored_records(
+    header: &BatchHeader,
+    batch: &[u8],
+    max_bytes: usize,
+) -> Result<usize, BatchError> {
+    let (mut index, mut last, mut misplaced) = (0, -1, None);
+    let bytes = check_records(header, batch, max_bytes, |record| {
+        let delta = record.offset_delta;
+        if delta <= last || delta > header.last_offset_delta {
+            misplaced.get_or_insert(BatchError::Record {
+                index,
+                error: RecordError::OffsetDelta(delta),
+            });
+        }
+        (index, last) = (index + 1, delta);
+    })?;
+    misplaced.map_or(Ok(bytes), Err)
+}
+
 /// Validates the framing of every record in a complete batch, and calls `each` with the metadata of
 /// each record.
 ///

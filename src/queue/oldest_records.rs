@@ -43,7 +43,7 @@ impl OldestRecords {
         .await;
         replica.shrink_if_hibernating();
         let (header, _) = split_batches(read.ok()?.slices).next()?;
-        let timestamp = match header.is_log_append_time() {
+        let timestamp = match header.is_log_append_time() || header.has_delete_horizon() {
             true => header.max_timestamp,
             false => header.base_timestamp,
         };

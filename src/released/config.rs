@@ -3,8 +3,8 @@
 pub use ottla_config::{
     Admin, Audit, BROKER_NAME, Broker, COMPATIBILITY_LEVELS, CertificateFiles, ClientCertificates,
     Cluster, Compaction, Config, ConfigEntry, CredentialSource, DelegationTokens, Durability, Flag,
-    Gateway, Groups, HostPort, HttpListen, Kafka, Kerberos, KerberosRules, Limits, Listener, Log,
-    LogFormat, Mechanism, Oauth, PeerTls, PrincipalRules, Problem, Problems, Protocol, Queues,
+    Gateway, Groups, HostPort, HttpListen, Kafka, Kerberos, KerberosRules, Limits, Links, Listener,
+    Log, LogFormat, Mechanism, Oauth, PeerTls, PrincipalRules, Problem, Problems, Protocol, Queues,
     REQUEST_BYTES_MAX, Registry, Secret, Security, Sources, Storage, StorageLocation,
     StorageService, Tls, Topics, Transactions, ValueOrigin, entries, kafka_hint,
 };

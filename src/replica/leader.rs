@@ -187,6 +187,11 @@ impl Leader {
                 .is_none()
     }
 
+    /// Returns the offset that the next batch gets.
+    pub(super) fn next_offset(&self) -> Offset {
+        self.next.base_offset
+    }
+
     /// Returns the term in which this leader proposes.
     #[must_use]
     pub fn term(&self) -> Term {

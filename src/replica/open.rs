@@ -78,6 +78,7 @@ impl Replica {
             proposals: ProposalTracker::new(leader, flaws),
             is_written: false.into(),
             awaits_election: false.into(),
+            may_be_mirror: false.into(),
             flusher,
             config,
             compaction: Mutex::default(),

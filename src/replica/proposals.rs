@@ -11,10 +11,12 @@ use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{RaftIndex, Term};
 use ottla_base::sync::{Mutex, order};
 use ottla_protocol::batch::BatchHeader;
+use ottla_state::mirror::MirrorCommand;
 use ottla_state::partition::PartitionState;
 use ottla_state::transaction_state::Admission;
 
 use crate::leader::{BatchResponse, Decision, Leader, PredictedPosition, ReplicaProgress};
+use crate::submission::{MirrorGuard, MirrorWrite};
 
 /// Replies that are waiting for an entry to be applied, keyed by the entry's index.
 type Parked = BTreeMap<RaftIndex, Vec<Box<dyn FnOnce(bool) + Send>>>;
@@ -132,6 +134,39 @@ impl ProposalTracker {
             ));
         }
         Ok((leader.term(), leader.proposed_command(bytes)))
+    }
+
+    /// Like [`Self::admit_batch`], but for a link's write. Sequence numbers are not checked, because
+    /// compaction leaves gaps in them. No command of a link may be in flight.
+    pub(super) fn admit_mirrored(
+        &self,
+        (guard, write, bytes): (MirrorGuard, &MirrorWrite, u64),
+        has_room: bool,
+        machine: &Mutex<PartitionState, order::Partition>,
+        progress: impl FnOnce() -> ReplicaProgress,
+    ) -> Result<PredictedPosition, MissingPrecondition> {
+        let mut leader = self.leader.lock();
+        if !self.prepare(&mut leader, &progress()) || leader.term() != guard.term {
+            return Err(MissingPrecondition::Leadership);
+        }
+        let is_open = machine
+            .lock()
+            .mirror()
+            .is_none_or(|it| it.is_open_for(guard.attempt))
+            || self.flaws.has(Flaw::LinkSealIgnored);
+        let is_valid = match write {
+            MirrorWrite::Command(at, MirrorCommand::Promote(_)) => *at == leader.next_offset(),
+            MirrorWrite::Command(at, _) => is_open && *at == leader.next_offset(),
+            MirrorWrite::Batch(header, _) => {
+                is_open && header.base_offset == leader.next_offset().0
+            }
+        };
+        match write {
+            _ if !is_valid => Err(MissingPrecondition::Leadership),
+            _ if !has_room => Err(MissingPrecondition::Room(leader.in_flight_bytes() + bytes)),
+            MirrorWrite::Batch(header, _) => Ok(leader.proposed_batch(header, bytes)),
+            MirrorWrite::Command(..) => Ok(leader.proposed_command(bytes)),
+        }
     }
 
     /// Records that the proposal at `index` was applied or has failed, and releases the replies

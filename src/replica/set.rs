@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_base::ids::PartitionId;
-use ottla_base::sync::RwLock;
+use ottla_base::sync::{Mutex, RwLock};
 use ottla_state::metadata::PartitionScope;
 
 use crate::activity::Activity;
@@ -34,6 +34,9 @@ pub struct ReplicaSet {
     set: RwLock<Set>,
     version: AtomicU64,
     activity: Arc<Activity>,
+    /// The mirrors whose leader has changed, which only the cluster links wait for.
+    changed_mirrors: Mutex<BTreeSet<PartitionId>>,
+    mirror_changed: tokio::sync::Notify,
 }
 
 #[derive(Default)]
@@ -157,6 +160,18 @@ impl ReplicaSet {
     #[must_use]
     pub fn take_touched(&self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut *self.activity.touched.lock())
+    }
+
+    /// Records that this broker has started or stopped leading a mirror.
+    pub fn notify_mirror(&self, id: PartitionId) {
+        self.changed_mirrors.lock().insert(id);
+        self.mirror_changed.notify_one();
+    }
+
+    /// Waits for [`Self::notify_mirror`], and returns its partitions. Only one task may wait.
+    pub async fn changed_mirrors(&self) -> BTreeSet<PartitionId> {
+        self.mirror_changed.notified().await;
+        std::mem::take(&mut *self.changed_mirrors.lock())
     }
 
     /// Adds or replaces a partition.

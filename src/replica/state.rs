@@ -54,6 +54,8 @@ pub struct Replica {
     pub(super) is_written: AtomicBool,
     /// Set while the leader task must hold its requests until an election ends.
     pub(super) awaits_election: AtomicBool,
+    /// Set for a mirror until it is seen to be promoted, so that other partitions take no lock.
+    pub(super) may_be_mirror: AtomicBool,
     pub(super) flusher: Arc<Flusher>,
     pub(super) config: Mutex<Arc<TopicConfig>, order::Config>,
     pub(super) compaction: Mutex<CompactionStatus>,
@@ -175,6 +177,13 @@ impl Replica {
     /// an entry.
     #[must_use]
     pub fn end_offset_for_epoch(&self, epoch: Term) -> Option<(Term, Offset)> {
+        // A consumer that comes from a link's source has one of that cluster's epochs.
+        if let Some((term, offset)) = self.promotion()
+            && epoch < term
+            && !self.flaws.has(Flaw::LinkEpochsNotEnded)
+        {
+            return Some((epoch, offset));
+        }
         // Read the log end first. If the lookup then fails, no later epoch had begun.
         let end = self.log().state();
         self.log().end_offset_for_epoch(epoch).or_else(|| {
@@ -231,6 +240,10 @@ impl Replica {
         if self.is_restoring() {
             self.expect_retry(&submission.header);
             return (submission.done)(Err(SubmitError::NotLeader));
+        }
+        if self.is_mirror() {
+            let error = self.mirror_refusal(&submission);
+            return (submission.done)(Err(error));
         }
         self.enqueue(Request::Batch(submission, purpose)).await;
     }
@@ -528,8 +541,8 @@ impl Replica {
                 |_| Ok(false),
             );
         }
-        // Retention in both tiers is part of the archive's maintenance.
-        if !config.delete || self.tiered_end().is_some() {
+        // Retention in both tiers is part of the archive's maintenance. A mirror follows its source.
+        if !config.delete || self.tiered_end().is_some() || self.is_mirror() {
             return Ok(None);
         }
 

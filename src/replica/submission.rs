@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ottla_base::ids::{Offset, PartitionId, Term};
 use ottla_protocol::batch::BatchHeader;
 use ottla_raft::reserve::Purpose;
+use ottla_state::mirror::MirrorCommand;
 use ottla_state::producer_state::ProducerError;
 use ottla_state::transaction_state::Admission;
 use tokio::sync::oneshot;
@@ -55,6 +56,11 @@ pub(crate) enum Request {
     /// A batch of a restore, which must get the base offset in its header.
     Restored(Submission),
     Command(CommandRequest),
+    /// A write of a cluster link.
+    Mirrored(
+        Box<(MirrorGuard, MirrorWrite)>,
+        oneshot::Sender<Result<(), SubmitError>>,
+    ),
     /// Pauses the task for a membership change. The task responds with a sender, and resumes when
     /// that is dropped.
     Pause(oneshot::Sender<oneshot::Sender<()>>),
@@ -67,4 +73,22 @@ pub(crate) struct CommandRequest {
     pub(crate) term: Option<Term>,
     pub(crate) purpose: Purpose,
     pub(crate) done: Box<dyn FnOnce(Result<(), SubmitError>) + Send>,
+}
+
+/// The leadership and the promotion attempt for which a cluster link has decided a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MirrorGuard {
+    /// The only term in which the write is proposed.
+    pub term: Term,
+    /// A seal for this attempt refuses the write.
+    pub attempt: u64,
+}
+
+/// What a cluster link writes to a mirror.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MirrorWrite {
+    /// A batch, which must get the base offset in its header.
+    Batch(BatchHeader, Bytes),
+    /// A command, which must be appended at this log end offset.
+    Command(Offset, MirrorCommand),
 }

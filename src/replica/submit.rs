@@ -11,12 +11,15 @@ use ottla_protocol::batch::HEADER_BYTES;
 use ottla_raft::reserve::{Purpose, reserve};
 use ottla_raft::types::ConditionalPayload;
 use ottla_raft::{Command, ProposeError};
+use ottla_state::partition;
+use tokio::sync::oneshot;
 
 use crate::leader::{BatchResponse, PredictedPosition, ReplicaProgress};
 use crate::proposals::{BatchAction, MissingPrecondition, ProposalTracker};
 use crate::state::Replica;
 use crate::submission::{
-    CommandRequest, Request, Submission, SubmitCallback, SubmitError, Submitted,
+    CommandRequest, MirrorGuard, MirrorWrite, Request, Submission, SubmitCallback, SubmitError,
+    Submitted,
 };
 
 impl Replica {
@@ -62,6 +65,10 @@ async fn run(replica: Arc<Replica>) {
                     at,
                 ))
                 .await;
+            }
+            Request::Mirrored(request, done) => {
+                let (guard, write) = *request;
+                Box::pin(propose_mirrored(&replica, guard, write, done)).await;
             }
             Request::Command(request) => {
                 Box::pin(propose_command(&replica, &replica.proposals, request)).await
@@ -301,4 +308,56 @@ async fn propose_command(
             ended,
         )
         .await;
+}
+
+async fn propose_mirrored(
+    replica: &Replica,
+    guard: MirrorGuard,
+    write: MirrorWrite,
+    done: oneshot::Sender<Result<(), SubmitError>>,
+) {
+    let (purpose, bytes, payload) = match &write {
+        MirrorWrite::Batch(_, batch) => (
+            Purpose::Records,
+            batch.len(),
+            ConditionalPayload::Records(batch.clone()),
+        ),
+        MirrorWrite::Command(_, command) => {
+            let body = partition::Command::Mirror(command.clone()).encode();
+            (
+                Purpose::Commands,
+                HEADER_BYTES + body.len(),
+                ConditionalPayload::Machine(body),
+            )
+        }
+    };
+    let (proposals, request) = (replica.proposals.clone(), (guard, &write, bytes as u64));
+    let step = |has_room| {
+        proposals.admit_mirrored(request, has_room, replica.machine(), || progress(replica))
+    };
+    let place = match with_reserved_space(replica, purpose, step).await {
+        Ok(place) => place,
+        Err(error) => return drop(done.send(Err(error))),
+    };
+    if purpose == Purpose::Records {
+        replica.is_written.store(true, Ordering::Relaxed);
+        replica.flusher.room.granted();
+    }
+
+    // A command may be a seal, so no later write is decided while it is in flight.
+    let (in_flight, settled) = (purpose == Purpose::Commands)
+        .then(oneshot::channel::<()>)
+        .unzip();
+    let ended = move |outcome: Result<ottla_raft::group::Proposed, ProposeError>| {
+        proposals.ended(place.index, outcome.is_ok(), None);
+        drop((
+            in_flight,
+            done.send(outcome.map(drop).map_err(SubmitError::from)),
+        ));
+    };
+    let command = Command::Conditional(place.index, place.base_offset, payload);
+    replica.group.propose(guard.term, command, ended).await;
+    if let Some(settled) = settled {
+        drop(settled.await);
+    }
 }

@@ -125,7 +125,7 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         ],
         Api::OttlaCompactTopic => &[(AlterConfigs, Topic)],
         Api::OttlaDeclareBrokerLost => &[(AlterConfigs, Cluster), (Alter, Cluster)],
-        Api::OttlaBalance => &[(Describe, Cluster), (Alter, Cluster)],
+        Api::OttlaBalance | Api::OttlaLink => &[(Describe, Cluster), (Alter, Cluster)],
         Api::AlterClientQuotas => &[(AlterConfigs, Cluster)],
         Api::DescribeAcls
         | Api::DescribeLogDirs

@@ -14,11 +14,11 @@ use ottla_state::topic_config::ConfigType;
 pub const DEFAULT_REPLICATION: &str = "default.replication.factor";
 
 /// The number of partitions of the group and transaction coordinators' topics.
-pub(crate) const COORDINATOR_PARTITIONS: i32 = 16;
+pub const COORDINATOR_PARTITIONS: i32 = 16;
 /// Their topic configs, which match Kafka's with two exceptions. Segments are smaller, because old
 /// segments are deleted once a coordinator snapshot covers their records. Writes are always
 /// fsynced, regardless of the broker's default durability.
-pub(crate) const COORDINATOR_TOPIC_CONFIGS: [(&str, &str); 4] = [
+pub const COORDINATOR_TOPIC_CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "producer"),
     ("segment.bytes", "33554432"),

@@ -1,7 +1,7 @@
 //! The state shared by all request handlers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ottla_archive::Archiver;
@@ -14,6 +14,7 @@ use ottla_coordinator::{GroupCoordinators, Transactions};
 use ottla_log::disk::Disk;
 use ottla_metrics::Metrics;
 use ottla_net::BoxFuture;
+use ottla_protocol::error_code::ErrorCode;
 use ottla_queue::Queues;
 use ottla_raft::Node;
 use ottla_replica::ReplicaSet;
@@ -109,6 +110,19 @@ pub trait Loggers: Send + Sync + 'static {
     fn alter(&self, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), String>;
 }
 
+/// The cluster links, which run above the broker. Results are JSON.
+pub trait LinkApi: Send + Sync + 'static {
+    /// Returns the status of all links.
+    fn describe(&self) -> BoxFuture<'_, Vec<u8>>;
+    /// Carries out an operator's request, or returns why it is refused.
+    fn change<'a>(
+        &'a self,
+        request: &'a [u8],
+    ) -> BoxFuture<'a, Result<Vec<u8>, (ErrorCode, String)>>;
+    /// Brings the metrics up to date before a scrape.
+    fn update_metrics(&self);
+}
+
 /// The state shared by all request handlers.
 pub struct Context {
     /// This broker's id.
@@ -156,6 +170,8 @@ pub struct Context {
     pub throttle: Throttle,
     /// The broker loggers. Set by the program that owns the log subscriber.
     pub loggers: OnceLock<Arc<dyn Loggers>>,
+    /// The cluster links. Set by the program that starts them.
+    pub links: Arc<OnceLock<Weak<dyn LinkApi>>>,
     /// The static broker configs that DescribeConfigs reports.
     pub broker_configs: Vec<BrokerConfig>,
     /// The path of the data directory, as reported to clients.

@@ -28,10 +28,10 @@ use crate::handlers::{
     describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
     describe_transactions, describe_user_scram_credentials as describe_users, elect_leaders,
     find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
-    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
-    list_transactions, metadata, offset_commit, offset_delete, offset_fetch,
-    offset_for_leader_epoch, sasl_authenticate, sasl_handshake, schema_registry, storage, streams,
-    sync_group, telemetry, txn_offset_commit, unregister_broker, update_features,
+    leave_group, link, list_config_resources, list_groups, list_offsets,
+    list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
+    offset_fetch, offset_for_leader_epoch, sasl_authenticate, sasl_handshake, schema_registry,
+    storage, streams, sync_group, telemetry, txn_offset_commit, unregister_broker, update_features,
     write_txn_markers,
 };
 use crate::memory::MemoryPermit;
@@ -231,6 +231,7 @@ async fn handle(
         ApiKey::OttlaAcknowledge => run_handler(call, body, share::acknowledge::for_session).await,
         ApiKey::OttlaSchemaRegistry => run_handler(call, body, schema_registry::handle).await,
         ApiKey::OttlaStorage => run_handler(call, body, storage::handle).await,
+        ApiKey::OttlaLink => run_handler(call, body, link::handle).await,
         ApiKey::OttlaBalance => run_handler(call, body, balance::handle).await,
         ApiKey::OttlaDescribeBroker => run_handler(call, body, admin::describe_broker).await,
         ApiKey::OttlaDescribeGroupLag => run_handler(call, body, admin::describe_group_lag).await,

@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-pub use context::{Context, Limits, Loggers, TopicDefaults, TransactionRules, Upgrade};
+pub use context::{Context, Limits, LinkApi, Loggers, TopicDefaults, TransactionRules, Upgrade};
 use listener::OpenListener;
 use ottla_config::REQUEST_BYTES_MAX;
 use ottla_net::BoxFuture;

@@ -21,6 +21,9 @@ pub(crate) struct PartitionExtensions {
     /// The encoded state of the archive. Requires cluster version 9.
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) archive: Vec<u8>,
+    /// The state of a mirror. Requires cluster version 16.
+    #[prost(bytes = "vec", optional, tag = "3")]
+    pub(crate) mirror: Option<Vec<u8>>,
 }
 
 /// Appends `extensions` to a snapshot, which must end here.

@@ -36,6 +36,7 @@ pub mod share;
 mod share_requests;
 pub mod streams;
 mod streams_requests;
+mod synced_offsets;
 
 pub use response::{Effects, GroupResponse};
 pub use setup::{AclIdentity, Limits, Setup, TopicInfo, Topics};

@@ -29,6 +29,7 @@ mod copyset_moves;
 mod copysets;
 pub mod error;
 mod limits;
+mod links;
 pub mod lost_majority;
 pub mod membership;
 pub mod names;

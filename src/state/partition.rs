@@ -20,6 +20,7 @@ use crate::compaction::{
 };
 use crate::extensions::{PartitionExtensions, finish_snapshot, read_extensions};
 use crate::last_values::LastValues;
+use crate::mirror::{MirrorCommand, MirrorState};
 use crate::producer_state::{ExpiredProducer, ProducerState};
 use crate::queues::{QueueCommand, QueueStates};
 use crate::state_codec::{Reader, StateError, Writer};
@@ -53,6 +54,8 @@ const CLEANED: u8 = 4;
 const QUEUE: u8 = 5;
 /// Requires cluster version 9.
 const ARCHIVE: u8 = 6;
+/// Requires cluster version 16.
+const MIRROR: u8 = 7;
 
 /// The maximum number of producers in one [`Command::ExpireProducers`].
 pub const EXPIRED_MAX: usize = 10_000;
@@ -73,6 +76,8 @@ pub enum Command {
     Queue(QueueCommand),
     /// Changes the partition's objects in the object store.
     Archive(Box<ArchiveCommand>),
+    /// Changes the state of a mirror.
+    Mirror(MirrorCommand),
 }
 
 impl Command {
@@ -98,6 +103,11 @@ impl Command {
             }
             Self::Queue(command) => {
                 let mut out = Writer::tagged(QUEUE);
+                command.write(&mut out);
+                out.finish()
+            }
+            Self::Mirror(command) => {
+                let mut out = Writer::tagged(MIRROR);
                 command.write(&mut out);
                 out.finish()
             }
@@ -144,6 +154,7 @@ impl Command {
             CLEAN => Self::Clean(read_compaction_pass(&mut from)?),
             CLEANED => read_completed_pass(&mut from).map(|(upto, at)| Self::Cleaned(upto, at))?,
             QUEUE => return QueueCommand::read(from).map(Self::Queue),
+            MIRROR => return MirrorCommand::read(from).map(Self::Mirror),
             ARCHIVE => return Ok(Self::Archive(ArchiveCommand::read(from)?.into())),
             tag => {
                 return Err(StateError::Newer {
@@ -170,6 +181,7 @@ pub struct PartitionState {
     queues: QueueStates,
     /// Boxed, because most partitions never have an archive.
     archive: Option<Box<ArchiveState>>,
+    mirror: Option<Box<MirrorState>>,
 }
 
 impl PartitionState {
@@ -242,6 +254,36 @@ impl PartitionState {
             obsolete: archive.ledger.as_ref().map(|it| it.obsolete()),
             is_partial: archive.is_partial(self.log_start),
         })
+    }
+
+    /// Returns the state of a partition that a cluster link has written.
+    #[must_use]
+    pub fn mirror(&self) -> Option<&MirrorState> {
+        self.mirror.as_deref()
+    }
+
+    fn apply_mirror(&mut self, command: &MirrorCommand, term: Term) {
+        let mirror = self.mirror.get_or_insert_default();
+        if mirror.promotion().is_some() {
+            return;
+        }
+        mirror.apply(command, term);
+        match command {
+            MirrorCommand::LogStart(offset) => self.move_log_start(Offset(*offset)),
+            MirrorCommand::Overtaken(missed) => {
+                // The markers of the open transactions may be among the missed offsets.
+                self.move_log_start(Offset(missed.start));
+                (self.producers, self.transactions) = Default::default();
+            }
+            MirrorCommand::Promote(promotion) => {
+                for (producer, last) in self.expirable() {
+                    if promotion.forgets(producer) {
+                        self.expire(ExpiredProducer { producer, last });
+                    }
+                }
+            }
+            _ => {}
+        }
     }
 
     fn touch_archive(&mut self) {
@@ -351,10 +393,18 @@ impl StateMachine for PartitionState {
                     self.transactions.apply(header, None);
                 }
                 self.producers.apply(header);
+                if let Some(mirror) = self.mirror.as_mut().filter(|it| it.promotion().is_none()) {
+                    mirror.apply_batch(header);
+                    // A gap may have had any producer's latest sequence number.
+                    if header.record_count == 0 || header.producer_id == i64::MAX {
+                        self.producers = ProducerState::default();
+                    }
+                }
             }
             Payload::Command(bytes) => {
                 match Command::decode(bytes).map_err(MachineError::Command)? {
                     Command::LogStart(offset) => self.move_log_start(offset),
+                    Command::Mirror(command) => self.apply_mirror(&command, entry.id.term),
                     Command::Queue(command) => {
                         self.queues.apply(command, self.log_start);
                         self.touch_archive();
@@ -430,7 +480,15 @@ impl StateMachine for PartitionState {
         let queues = self.queues.to_stored();
         let archive = self.archive().map(Message::encode_to_vec);
         let archive = archive.unwrap_or_default();
-        finish_snapshot(out, &PartitionExtensions { queues, archive })
+        let mirror = self.mirror().map(Message::encode_to_vec);
+        finish_snapshot(
+            out,
+            &PartitionExtensions {
+                queues,
+                archive,
+                mirror,
+            },
+        )
     }
 
     fn restore(snapshot: &[u8]) -> Result<Self, MachineError> {
@@ -470,6 +528,9 @@ impl StateMachine for PartitionState {
             let extensions: PartitionExtensions = read_extensions(from)?;
             let archive = Some(&extensions.archive).filter(|bytes| !bytes.is_empty());
             let archive = archive.map(|bytes| read_extensions(Reader::new(bytes)));
+            let mirror = extensions
+                .mirror
+                .map(|bytes| read_extensions(Reader::new(&bytes)));
             Ok(Self {
                 log_start,
                 producers,
@@ -477,6 +538,7 @@ impl StateMachine for PartitionState {
                 compaction,
                 values,
                 archive: archive.transpose()?.map(Box::new),
+                mirror: mirror.transpose()?.map(Box::new),
                 queues: QueueStates::from_stored(extensions.queues)?,
             })
         };

@@ -18,6 +18,7 @@ mod follower_throttle;
 mod hostile;
 mod http;
 mod internal_topics;
+mod links;
 mod man;
 mod partitions;
 mod proto;

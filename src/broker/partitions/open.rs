@@ -573,6 +573,12 @@ impl Partitions {
     /// Closes any previously opened log of the partition, so that its files can be reopened or
     /// deleted.
     pub(crate) async fn release_log(&self, id: PartitionId) {
+        if self
+            .controller
+            .read(|it| it.links().mirror(id.topic).is_some())
+        {
+            self.replicas.notify_mirror(id);
+        }
         self.archive.notify_closed(id);
         if let Some(log) = self.node.groups().log(id) {
             close_log(&log).await;
@@ -694,6 +700,12 @@ impl Partitions {
         let opened =
             Replica::open_with(group, opened.machine, config, published, may_hibernate).await;
         let replica = opened.map_err(|error| OpenPartitionError::Offline(error.to_string()))?;
+        if self
+            .controller
+            .read(|it| it.links().unpromoted(id.topic).is_some())
+        {
+            replica.expect_promotion();
+        }
         replica.set_archive_reader(&self.archive.environment().reader);
         Ok(replica)
     }

@@ -46,6 +46,7 @@ pub(crate) struct Partitions {
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) archive: Arc<Archiver>,
+    pub(crate) links: Arc<std::sync::OnceLock<std::sync::Weak<dyn ottla_server::LinkApi>>>,
     pub(crate) schema_memory: ottla_budget::MemoryBudget,
     pub(crate) group_setup: GroupSetup,
     pub(crate) clock: Arc<dyn Clock>,
@@ -72,6 +73,9 @@ impl Partitions {
         // The restore repeats this call when it has finished.
         let term = term.filter(|_| !replica.is_restoring());
         replica.serves(term);
+        if replica.is_mirror() {
+            self.replicas.notify_mirror(id);
+        }
         if replica.coordinates() {
             match term {
                 Some(_) => self.start_coordinator(&replica),

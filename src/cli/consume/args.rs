@@ -1,5 +1,6 @@
 //! The arguments of `ottla consume`.
 
+use ottla_admin::http_registry::{self, RegistryLogin};
 use ottla_admin::record_filter::RecordFilter;
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::position::Position;
@@ -8,7 +9,6 @@ use reqwest::Url;
 
 use super::selection::Selection;
 use super::template::Template;
-use crate::http_registry::{self, RegistryLogin};
 
 /// Consume records from topics.
 ///

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_admin::http_registry::HttpRegistry;
 use ottla_admin::record_filter::RecordFilter;
 use ottla_admin::registry::Registry;
 use ottla_admin::registry_command::Retrying;
@@ -17,7 +18,6 @@ use tokio::time::{Duration, Instant};
 
 use super::args::Args;
 use super::template::Template;
-use crate::http_registry::HttpRegistry;
 use crate::record_json::DecodedParts;
 
 /// Binary data can look like a different schema id in every record. After this many unknown ids,

@@ -22,6 +22,7 @@ const CRATES: &[&str] = &[
     "ottla_controller",
     "ottla_coordinator",
     "ottla_flush",
+    "ottla_link",
     "ottla_log",
     "ottla_queue",
     "ottla_raft",

@@ -12,6 +12,7 @@ mod topics;
 use std::time::Duration;
 
 use findings::{Check, Findings};
+use ottla_admin::http_registry::{self, RegistryLogin};
 use ottla_command::connect::{self, Failure, Format};
 use ottla_command::exit::Exit;
 use ottla_command::login::Login;
@@ -21,7 +22,6 @@ use reqwest::Url;
 
 use super::inventory::Inventory;
 use super::source::{self, SourceFlags};
-use crate::http_registry::{self, RegistryLogin};
 
 /// Report what would differ or is unsupported if a Kafka cluster moved to Ottla.
 ///

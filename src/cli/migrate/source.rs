@@ -8,18 +8,18 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ottla_admin::acls::describe_acls;
 use ottla_admin::quotas;
 use ottla_client::{Client, ClientError, SOURCE_TOPIC, TOPIC_RESOURCE};
 use ottla_command::connect::{self, Brokers, Connect, Failure};
 use ottla_command::login::Login;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};
 use ottla_protocol::messages::{
-    DescribeAclsRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
-    DescribeTransactionsRequest, DescribeUserScramCredentialsRequest, ListConfigResourcesRequest,
-    ListGroupsRequest, ListTransactionsRequest,
+    DescribeConfigsRequest, DescribeLogDirsRequest, DescribeTransactionsRequest,
+    DescribeUserScramCredentialsRequest, ListConfigResourcesRequest, ListGroupsRequest,
+    ListTransactionsRequest,
 };
 use ottla_protocol::wire::Request;
 use ottla_state::metadata::names::is_internal;
@@ -32,8 +32,6 @@ const CLIENT_METRICS_RESOURCE: i8 = 16;
 pub(super) const GROUP_RESOURCE: i8 = 32;
 /// The source of a config that is set on the group itself.
 const SOURCE_GROUP: i8 = 8;
-/// The ACL filter code that matches any value.
-const ANY: i8 = 1;
 const RESOURCES_PER_REQUEST: usize = 500;
 
 /// The flags that name the cluster to migrate from.
@@ -441,35 +439,4 @@ fn split_configs(result: &DescribeConfigsResult, shared: &mut BTreeSet<Rc<Values
         overrides,
         inherited,
     }
-}
-
-/// Returns all ACLs, including those with codes that Ottla does not know.
-pub(super) async fn describe_acls(client: &mut Client) -> Result<Vec<AclCreation>, ClientError> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = client.call_any(&request).await?;
-    ClientError::check(
-        "listing ACLs",
-        response.error_code,
-        response.error_message.as_deref(),
-    )?;
-    let all = response.resources.iter().flat_map(|resource| {
-        resource.acls.iter().map(|acl| AclCreation {
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            resource_pattern_type: resource.pattern_type,
-            principal: acl.principal.clone(),
-            host: acl.host.clone(),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-        })
-    });
-    Ok(all.collect())
 }

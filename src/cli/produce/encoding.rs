@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_admin::http_registry::{self, RegistryLogin};
 use ottla_admin::registry::Registry;
 use ottla_admin::registry_command::Retrying;
 use ottla_admin::serdes::{Part, SchemaCache, SchemaChoice};
@@ -12,7 +13,6 @@ use ottla_input::Converter;
 use reqwest::Url;
 
 use super::shape::InputFormat;
-use crate::http_registry::{self, RegistryLogin};
 use crate::record_json::ParsedRecord;
 use crate::schema::{subject, version};
 

@@ -1,7 +1,7 @@
 //! What the `ottla schema` commands share: the connection, value parsers and output.
 
 use ottla_admin::consent::Consent;
-use ottla_admin::registry::{RegisteredSchema, RegistryError, escape};
+use ottla_admin::registry::RegisteredSchema;
 use ottla_admin::registry_command::Retrying;
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure};
@@ -45,22 +45,6 @@ pub(crate) fn version(text: &str) -> Result<String, String> {
     number
         .map(|it| it.to_string())
         .map_err(|_| "expected a version number from 1, or latest".to_owned())
-}
-
-/// Returns the path of a scope's `config` or `mode`. The default context's scope is empty.
-pub(super) fn settings_path(kind: &str, scope: &str) -> String {
-    match scope {
-        "" => format!("/{kind}"),
-        _ => format!("/{kind}/{}", escape(scope)),
-    }
-}
-
-/// Turns a response with status 404 into `None`.
-pub(super) fn if_found<T>(outcome: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
-    match outcome {
-        Err(RegistryError::Api { status: 404, .. }) => Ok(None),
-        other => other.map(Some),
-    }
 }
 
 /// Describes a version without its text, for JSON output.

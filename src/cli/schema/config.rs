@@ -1,13 +1,14 @@
 //! `ottla schema config`.
 
 use ottla_admin::registry::call;
+use ottla_admin::registry::{if_found, settings_path};
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use ottla_config::COMPATIBILITY_LEVELS;
 use serde_json::{Map, Value, json};
 
-use super::common::{self, if_found, settings_path};
+use super::common;
 
 const MODES: &[&str] = &["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 

@@ -2,13 +2,14 @@
 
 use ottla_admin::consent::Consent;
 use ottla_admin::impact::{self, Impact, counted};
+use ottla_admin::registry::if_found;
 use ottla_admin::registry::{self, Registry, RegistryError, call, escape};
 use ottla_client::Client;
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::output::print_json;
 use serde_json::{Value, json};
 
-use super::common::{self, LATEST, if_found};
+use super::common::{self, LATEST};
 
 /// Delete a subject or one of its versions.
 ///

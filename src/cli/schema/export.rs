@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_admin::schema_import::download;
 use ottla_command::connect::{Connect, Failure};
 use ottla_command::notice;
 use serde_json::json;
 
-use super::{common, download, records};
+use super::{common, records};
 use crate::topic::archive::Output;
 
 /// Export all schemas with their ids, and all configs and modes.

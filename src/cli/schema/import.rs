@@ -5,7 +5,12 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use ottla_admin::consent::Consent;
+use ottla_admin::http_registry::{self, RegistryLogin};
 use ottla_admin::impact::counted;
+use ottla_admin::schema_import::apply::{self, Changes};
+use ottla_admin::schema_import::catalog::{Catalog, Problem, context_scope, describe_scope};
+use ottla_admin::schema_import::download;
+use ottla_admin::schema_import::plan::Plan;
 use ottla_command::connect::{self, Brokers, Connect, Failure, Format};
 use ottla_command::login::Login;
 use ottla_command::notice;
@@ -16,14 +21,11 @@ use ottla_protocol::record::Record;
 use reqwest::Url;
 use serde_json::json;
 
-use super::apply::{self, Changes};
-use super::catalog::{Catalog, Problem, context_scope, describe_scope};
-use super::plan::Plan;
+use super::common;
 use super::records::Replay;
-use super::{common, download};
-use crate::http_registry::{self, RegistryLogin};
 use crate::progress::Progress;
 use crate::record_json;
+use crate::stop::StopSignals;
 use crate::topic::archive::decompressed;
 use crate::topic::scan::{self, Scan};
 
@@ -115,7 +117,21 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     } else if args.dry_run {
         Ok(Changes::planned(&plan, &target))
     } else {
-        apply::run(&mut registry, &plan, (&source, &target), &mut problems).await
+        let steps = plan.additions.len() + plan.deletions.len() + plan.configs.len();
+        let mut terminal = Terminal {
+            stop: StopSignals::new()?,
+            progress: Progress::count("importing", steps as u64),
+        };
+        let changes = apply::run(
+            &mut registry,
+            &plan,
+            (&source, &target),
+            &mut problems,
+            &mut terminal,
+        )
+        .await;
+        terminal.progress.erase();
+        changes
     };
     for Problem { what, reason } in &problems {
         notice!("ottla: cannot import {}: {}", shown(what), shown(reason));
@@ -142,6 +158,27 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         count => Err(Failure::Rejected(format!(
             "not everything could be imported (problems: {count})"
         ))),
+    }
+}
+
+struct Terminal {
+    stop: StopSignals,
+    progress: Progress,
+}
+
+impl apply::Observer for Terminal {
+    fn next_step(&mut self) -> Result<(), Failure> {
+        self.progress.advance(1);
+        if self.stop.is_requested() {
+            Err(Failure::Stopped)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn warn(&mut self, message: &str) {
+        self.progress.erase();
+        notice!("ottla: {message}");
     }
 }
 

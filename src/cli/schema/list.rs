@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::registry::if_found;
 use ottla_admin::registry::{self, RegisteredSchema, Registry, call, escape};
+use ottla_admin::schema_import::download;
 use ottla_command::connect::{Connect, Failure, Format};
 use ottla_command::output::{print_json, print_table};
 use serde_json::json;
 
-use super::common::{self, if_found, summary};
-use super::download;
+use super::common::{self, summary};
 
 /// List subjects with their latest versions, or the versions of one subject.
 #[derive(Debug, clap::Args)]

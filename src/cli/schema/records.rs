@@ -2,12 +2,13 @@
 //! their state. Keys and values are JSON, and a null value removes its key.
 
 use ottla_admin::registry::RegisteredSchema;
+use ottla_admin::schema_import::catalog::{
+    Catalog, PLACEHOLDER_SCHEMA, PLACEHOLDER_SUBJECT, Problem, context_scope,
+};
 use ottla_command::notice;
 use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify};
 use serde::Deserialize;
 use serde_json::{Value, json};
-
-use super::catalog::{Catalog, PLACEHOLDER_SCHEMA, PLACEHOLDER_SUBJECT, Problem, context_scope};
 
 /// The fields of all kinds of keys. Equal keys may be spelled differently.
 #[derive(Deserialize)]

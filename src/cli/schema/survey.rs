@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::registry::{RegisteredSchema, Registry, RegistryError};
+use ottla_admin::schema_import::catalog::{Catalog, VersionKey, key_of, referenced};
+use ottla_admin::schema_import::download;
 use ottla_schema::{Dependency, InvalidSchema, Schema, Strictness};
-
-use super::catalog::{Catalog, VersionKey, key_of, referenced};
-use super::download;
 
 pub(crate) struct Survey {
     pub(crate) versions: usize,

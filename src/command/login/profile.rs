@@ -17,6 +17,8 @@ use crate::value::normalize_path;
 pub struct Profile {
     /// The bootstrap addresses, unparsed.
     pub brokers: Option<String>,
+    /// The cluster's schema registry, which only cluster links read.
+    pub registry: Option<RegistryProfile>,
     /// How the profile was selected.
     pub(crate) source: Source,
     pub(super) protocol: Option<Protocol>,
@@ -35,6 +37,21 @@ pub struct Profile {
     /// The reason why the profile's certificate cannot be used. A flag may override the certificate
     /// too.
     pub(super) unusable_cert: Option<String>,
+}
+
+/// A schema registry, in the properties of Confluent's clients.
+#[derive(Clone)]
+pub struct RegistryProfile {
+    /// `schema.registry.url`.
+    pub url: String,
+    /// `basic.auth.user.info`, which is `USER:PASSWORD`.
+    pub user_info: Option<String>,
+    /// `bearer.auth.token`.
+    pub token: Option<String>,
+    /// `schema.registry.ssl.truststore.location`, a PEM file.
+    pub ca: Option<PathBuf>,
+    /// `schema.registry.ssl.keystore.location`, a PEM file with a certificate and its key.
+    pub keystore: Option<PathBuf>,
 }
 
 impl Profile {
@@ -94,6 +111,7 @@ impl Profile {
                 .java("bootstrap.servers")
                 .or_else(|| keys.java("metadata.broker.list")),
             source: Source::Default,
+            registry: keys.registry(),
             protocol: keys.word("security.protocol", Protocol::WORDS)?,
             mechanism: keys
                 .word("sasl.mechanism", Mechanism::CLIENT_WORDS)?
@@ -215,6 +233,18 @@ struct ProfileProperties<'a> {
 }
 
 impl ProfileProperties<'_> {
+    fn registry(&self) -> Option<RegistryProfile> {
+        let prefixed = |key: &str| self.java(&format!("schema.registry.{key}"));
+        let secret = |key: &str| prefixed(key).or_else(|| self.java(key));
+        Some(RegistryProfile {
+            url: prefixed("url")?,
+            user_info: secret("basic.auth.user.info"),
+            token: secret("bearer.auth.token"),
+            ca: prefixed("ssl.truststore.location").map(|it| self.path(&it)),
+            keystore: prefixed("ssl.keystore.location").map(|it| self.path(&it)),
+        })
+    }
+
     /// Returns the value of a librdkafka key. librdkafka treats backslashes literally.
     fn plain(&self, key: &str) -> Option<String> {
         self.all.get(key).filter(|value| !value.is_empty()).cloned()

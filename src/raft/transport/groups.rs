@@ -173,6 +173,10 @@ pub trait VotePolicy: Send + Sync + std::fmt::Debug {
 /// Returns the log start offset and high watermark of a partition that is open on this broker.
 type OffsetsSource = Box<dyn Fn(PartitionId) -> Option<Range<Offset>> + Send + Sync>;
 
+/// Handles a request of another broker's cluster links. Returns `None` once they have stopped.
+type ForwardHandler =
+    Box<dyn Fn(bytes::Bytes) -> Option<BoxFuture<'static, bytes::Bytes>> + Send + Sync>;
+
 /// The replicas that are open on this broker, indexed by group.
 #[derive(Default)]
 pub struct Groups {
@@ -180,6 +184,7 @@ pub struct Groups {
     /// The logs that peers may copy from, whether or not their replicas are open.
     logs: RwLock<BTreeMap<PartitionId, Weak<Log>>>,
     offsets: OnceLock<OffsetsSource>,
+    pub(super) forwarded: OnceLock<ForwardHandler>,
 }
 
 impl std::fmt::Debug for Groups {
@@ -226,6 +231,11 @@ impl Groups {
     /// publishes. Call this only once.
     pub fn report_offsets(&self, source: OffsetsSource) {
         self.offsets.get_or_init(|| source);
+    }
+
+    /// Sets the handler of the requests that cluster links forward. Call this only once.
+    pub fn handle_forwarded(&self, handler: ForwardHandler) {
+        self.forwarded.get_or_init(|| handler);
     }
 
     pub(super) fn readable_offsets(&self, group: PartitionId) -> Option<Range<Offset>> {

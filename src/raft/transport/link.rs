@@ -169,6 +169,19 @@ impl Link {
         }))
     }
 
+    /// Sends a request to the peer's cluster links, and returns their response.
+    pub fn forward(&self, json: bytes::Bytes) -> BoxFuture<'_, Result<bytes::Bytes, String>> {
+        Box::pin(async {
+            let reply = self
+                .data()
+                .forward(self.request(proto::ForwardRequest { json }))
+                .await;
+            reply
+                .map(|it| it.into_inner().json)
+                .map_err(|it| it.message().to_owned())
+        })
+    }
+
     /// Returns a client for small messages that must not queue behind data.
     pub(super) fn control(&self) -> ReplicationClient<Channel> {
         ReplicationClient::new(self.control.clone())

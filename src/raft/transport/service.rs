@@ -298,6 +298,19 @@ impl Replication for Service {
         }))
     }
 
+    async fn forward(
+        &self,
+        request: Request<proto::ForwardRequest>,
+    ) -> Result<Response<proto::ForwardReply>, Status> {
+        self.check(&request)?;
+        let handler = self.node.groups().forwarded.get();
+        let reply = handler.and_then(|handle| handle(request.into_inner().json));
+        let json = reply
+            .ok_or_else(|| Status::unavailable("it is starting or stopping"))?
+            .await;
+        Ok(Response::new(proto::ForwardReply { json }))
+    }
+
     async fn lend_cleaned(
         &self,
         request: Request<proto::LendCleanedRequest>,

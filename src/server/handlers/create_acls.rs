@@ -53,7 +53,11 @@ async fn create(call: &Call, creations: &[AclCreation]) -> Result<Vec<Outcome>, 
         .collect())
 }
 
-fn acl(wire: &AclCreation) -> Result<Acl, String> {
+/// Decodes an ACL.
+///
+/// # Errors
+/// Returns the reason if it is invalid or unsupported.
+pub fn acl(wire: &AclCreation) -> Result<Acl, String> {
     [&wire.resource_name, &wire.principal, &wire.host]
         .into_iter()
         .try_for_each(|name| check_name(name))?;

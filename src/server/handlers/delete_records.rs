@@ -87,8 +87,8 @@ async fn advance_log_start(
         .ok_or_else(|| error::missing_partition(&call.context, id))?;
     let marks = replica.watermarks();
     marks.term.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-    if !replica.config().delete {
-        // Only compaction may remove records from this topic.
+    if !replica.config().delete || replica.is_mirror() {
+        // Only compaction or a cluster link may remove records from this topic.
         return Err(ErrorCode::POLICY_VIOLATION);
     }
 

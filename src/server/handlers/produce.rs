@@ -17,6 +17,7 @@ use ottla_protocol::messages::produce::{
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_replica::{AppendWaitResult, ELECTION_WAIT_MAX, PendingAppend, SubmitError};
 use ottla_state::access::{Operation, Quota};
+use ottla_state::links::MirrorPhase;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::names::is_internal;
 use tokio::sync::OnceCell;
@@ -320,6 +321,14 @@ async fn submit(
         return known(add_leader_hint(call, id, response));
     };
 
+    if replica.is_mirror()
+        && let Some(why) = mirror_refusal(call, &replica)
+    {
+        return known(PartitionProduceResponse {
+            error_message: Some(why.into()),
+            ..failed(index, ErrorCode::POLICY_VIOLATION)
+        });
+    }
     if acks != 0 {
         replica.mark_in_use(state.arrived);
     }
@@ -412,6 +421,19 @@ async fn submit(
         needed,
         appended,
     }
+}
+
+/// Returns why a mirror refuses writes. During a promotion, and on a broker that may not know of
+/// one, the append fails with a retriable error instead.
+fn mirror_refusal(call: &Call, replica: &ottla_replica::Replica) -> Option<String> {
+    replica.term()?;
+    let (topic, sealed) = (replica.id().topic, replica.mirror_state().sealed);
+    call.context.controller.read(|controller| {
+        let mirror = controller.links().mirror(topic)?;
+        let is_mirroring =
+            mirror.phase() == MirrorPhase::Mirroring && sealed < Some(mirror.attempt);
+        controller.why_read_only(topic).filter(|_| is_mirroring)
+    })
 }
 
 fn assigned_brokers(call: &Call, id: PartitionId) -> Vec<BrokerId> {

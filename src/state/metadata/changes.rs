@@ -17,6 +17,7 @@ use super::scope::{EVERYTHING, Span, from};
 use super::state::ClusterMetadata;
 use super::storage::StorageChange;
 use crate::access;
+use crate::links::LinkChange;
 
 impl ClusterMetadata {
     /// Adds `record` to the change history. Must be called before the record is applied, while the
@@ -43,6 +44,7 @@ impl ClusterMetadata {
                 self.changes.balancer_changed = at;
                 return;
             }
+            Record::Link(LinkChange::Mirror(topic, _)) => (all_of(*topic), None),
             Record::Balancer(_) => {
                 self.changes.balancer_changed = at;
                 return;
@@ -86,6 +88,7 @@ impl ClusterMetadata {
             | Record::ProducerIdsReserved { .. }
             | Record::Access(_)
             | Record::Client(_)
+            | Record::Link(_)
             | Record::Queue(_)
             | Record::Schema(_)
             | Record::Storage(_)

@@ -44,10 +44,11 @@ impl ClusterVersion {
     /// Adds streams groups, delegation tokens, client metrics subscriptions, and the topic, group
     /// and broker configs that earlier versions do not know.
     pub const CLIENT_APIS: Self = Self(15);
+    /// Adds cluster links.
+    pub const LINKS: Self = Self(16);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
-    pub const NEWEST: Self =
-        Self(Self::CLIENT_APIS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+    pub const NEWEST: Self = Self(Self::LINKS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     /// Checks that a cluster of this version has the version that `feature` needs.
     ///

@@ -132,6 +132,45 @@ impl ClusterMetadata {
         resource: Resource,
         changes: &[(String, ConfigOp)],
     ) -> Result<Vec<Record>, ControllerError> {
+        let (present, values) = self.altered_values(resource, changes)?;
+        self.check_policy_of_mirror(resource, present, &values)?;
+        Ok(difference(resource, present, &values))
+    }
+
+    /// Decides a change by a cluster link, which may also change a mirror's cleanup policy.
+    ///
+    /// # Errors
+    /// Fails if a config is unknown or invalid.
+    pub fn decide_sync_configs(
+        &self,
+        resource: Resource,
+        changes: &[(String, ConfigOp)],
+    ) -> Result<Vec<Record>, ControllerError> {
+        let (present, values) = self.altered_values(resource, changes)?;
+        Ok(difference(resource, present, &values))
+    }
+
+    /// Compaction would remove records that the source keeps.
+    fn check_policy_of_mirror(
+        &self,
+        resource: Resource,
+        present: &Values,
+        values: &Values,
+    ) -> Result<(), ControllerError> {
+        if let Resource::Topic(topic) = resource
+            && present.get("cleanup.policy") != values.get("cleanup.policy")
+            && let Some(why) = self.why_read_only(topic)
+        {
+            return Err(ControllerError::new(ErrorKind::Limit, why));
+        }
+        Ok(())
+    }
+
+    fn altered_values(
+        &self,
+        resource: Resource,
+        changes: &[(String, ConfigOp)],
+    ) -> Result<(&Values, Values), ControllerError> {
         check_request(changes.iter().map(|(name, change)| {
             (
                 name.as_str(),
@@ -149,7 +188,7 @@ impl ClusterMetadata {
             find_definition(resource, name)
         })?;
         self.check_values(resource, present, &values)?;
-        Ok(difference(resource, present, &values))
+        Ok((present, values))
     }
 
     /// Decides an `AlterConfigs` request, which replaces all configs of a resource. Unlisted
@@ -175,6 +214,7 @@ impl ClusterMetadata {
             .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
             .collect();
         self.check_values(resource, present, &values)?;
+        self.check_policy_of_mirror(resource, present, &values)?;
         Ok(difference(resource, present, &values))
     }
 

@@ -14,6 +14,7 @@ use super::queue_registry::QueueChange;
 use super::storage::StorageChange;
 use crate::access;
 use crate::clients::ClientChange;
+use crate::links::LinkChange;
 use crate::schemas::SchemaUpdate;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::topic_config::Values;
@@ -53,6 +54,8 @@ const STORAGE: u8 = 21;
 const BALANCER: u8 = 22;
 /// Requires cluster version 15.
 const CLIENT: u8 = 23;
+/// Requires cluster version 16.
+const LINK: u8 = 24;
 
 // Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
@@ -243,6 +246,8 @@ pub enum Record {
     Balancer(BalancerChange),
     /// A delegation token or a client metrics subscription has changed.
     Client(ClientChange),
+    /// A cluster link or a mirror has changed.
+    Link(LinkChange),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -363,6 +368,10 @@ impl Record {
                 out.u8(BALANCER);
                 change.write(out);
             }
+            Self::Link(change) => {
+                out.u8(LINK);
+                change.write(out);
+            }
             Self::Client(change) => {
                 out.u8(CLIENT);
                 change.write(out);
@@ -450,6 +459,7 @@ impl Record {
             QUEUE => Self::Queue(QueueChange::read(from)?),
             SCHEMA => Self::Schema(SchemaUpdate::read(from)?),
             BALANCER => Self::Balancer(BalancerChange::read(from)?),
+            LINK => Self::Link(LinkChange::read(from)?),
             CLIENT => Self::Client(ClientChange::read(from)?),
             STORAGE => Self::Storage(StorageChange::read(from)?),
             BROKER_LOST => Self::BrokerLost {

@@ -23,6 +23,7 @@ use super::storage::StorageState;
 use crate::access::Access;
 use crate::broker_config::DynamicConfigs;
 use crate::clients::ClientRegistry;
+use crate::links::LinkRegistry;
 use crate::schemas::SchemaStore;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::topic_config::Values;
@@ -98,6 +99,7 @@ pub struct ClusterMetadata {
     pub(super) level: ClusterVersion,
     pub(super) access: Access,
     pub(super) clients: ClientRegistry,
+    pub(super) links: LinkRegistry,
     pub(super) queues: QueueRegistry,
     pub(super) schemas: Arc<SchemaStore>,
     pub(super) storage: StorageState,
@@ -375,6 +377,7 @@ impl ClusterMetadata {
                 self.clients.apply(change);
                 true
             }
+            Record::Link(change) => self.apply_link(change),
             Record::Balancer(change) => self.apply_balancer(change),
             Record::Storage(change) => self.apply_storage(change, at),
             Record::ReplicaRefounded {
@@ -424,6 +427,7 @@ impl ClusterMetadata {
             return false;
         };
         self.queues.remove_topic(id);
+        self.links.remove_topic(id, &topic.name);
         self.balancer.manual.remove(&id);
         self.index_partitions(id, 0..topic.partitions.len());
         self.remove_from_storage(&topic, at);
@@ -691,6 +695,9 @@ impl ClusterMetadata {
         if self.level >= ClusterVersion::CLIENT_APIS {
             self.clients = ClientRegistry::read(from)?;
         }
+        if self.level >= ClusterVersion::LINKS {
+            self.links = LinkRegistry::read(from)?;
+        }
         self.queues.set_defaults(&self.default_broker_configs);
         Ok(())
     }
@@ -829,9 +836,12 @@ impl StateMachine for ClusterMetadata {
         if self.has_balancer_settings() {
             self.balancer.write(&mut storage);
         }
-        let mut clients = Writer::default();
+        let mut tail = Writer::default();
         if self.level >= ClusterVersion::CLIENT_APIS {
-            self.clients.write(&mut clients);
+            self.clients.write(&mut tail);
+        }
+        if self.level >= ClusterVersion::LINKS {
+            self.links.write(&mut tail);
         }
         Box::new(move || {
             if version >= SCHEMAS_SNAPSHOT_VERSION {
@@ -841,7 +851,7 @@ impl StateMachine for ClusterMetadata {
                 out.raw(&storage.finish());
                 staged.write(&mut out);
             }
-            out.raw(&clients.finish());
+            out.raw(&tail.finish());
             out.finish()
         })
     }

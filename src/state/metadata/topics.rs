@@ -506,9 +506,28 @@ impl ClusterMetadata {
                     "Duplicate topic name.",
                 ));
             }
+            if let Some(why) = self
+                .topic(&more.name)
+                .and_then(|it| self.why_read_only(it.id))
+            {
+                return Err(ControllerError::new(ErrorKind::Limit, why));
+            }
             self.decide_add_partitions(more, is_alive, &mut taken)
         };
         request.iter().map(decide).collect()
+    }
+
+    /// Adds partitions to a mirror, which only its link may do.
+    ///
+    /// # Errors
+    /// Fails if the count does not increase, or the partitions cannot be placed.
+    pub fn decide_grow_mirror(
+        &self,
+        more: &NewPartitions,
+        is_alive: &dyn Fn(BrokerId) -> bool,
+        avoided: &BTreeSet<BrokerId>,
+    ) -> Result<Record, ControllerError> {
+        self.decide_add_partitions(more, is_alive, &mut RequestAllocations::avoiding(avoided))
     }
 
     fn decide_add_partitions(

@@ -120,6 +120,7 @@ pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
         ApiKey::OttlaAcknowledge => both::<OttlaAcknowledgeRequest>(visit, version),
         ApiKey::OttlaDescribeActivity => both::<OttlaDescribeActivityRequest>(visit, version),
         ApiKey::OttlaStorage => both::<OttlaStorageRequest>(visit, version),
+        ApiKey::OttlaLink => both::<OttlaLinkRequest>(visit, version),
         ApiKey::OttlaBalance => both::<OttlaBalanceRequest>(visit, version),
     }
 }

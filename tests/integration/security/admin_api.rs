@@ -68,7 +68,7 @@ fn the_admin_api_is_advertised_only_to_ottlas_own_client() {
             .filter(|api| ApiKey::from_key(api.api_key).unwrap().is_extension())
             .count()
     };
-    assert_eq!((extensions("ottla"), extensions("librdkafka")), (12, 0));
+    assert_eq!((extensions("ottla"), extensions("librdkafka")), (13, 0));
 }
 
 #[test]
@@ -106,6 +106,36 @@ fn every_operation_needs_a_permission() {
         allowed[4].is_error() && allowed[4] != cluster,
         "a running broker cannot be declared lost: {allowed:?}"
     );
+}
+
+#[test]
+fn describing_links_needs_a_permission_and_changing_them_needs_a_super_user() {
+    let site = Site::new();
+    let broker = site.server(&[SASL]);
+    let mut admin = admin(broker.address());
+    add_user(&mut admin, "ann");
+    let mut ann = user(broker.address(), "ann");
+    let denials = |client: &mut Client| {
+        ["", r#"{"link":"old","action":"pause","dry_run":true}"#].map(|change| {
+            let request = OttlaLinkRequest {
+                change: change.into(),
+            };
+            client.ask(&request).error_code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+        })
+    };
+    assert_eq!(denials(&mut admin), [false, false]);
+    assert_eq!(denials(&mut ann), [true, true]);
+
+    for operation in [Operation::Describe, Operation::Alter] {
+        allow(
+            &mut admin,
+            "ann",
+            operation,
+            ResourceType::Cluster,
+            "kafka-cluster",
+        );
+        assert_eq!(denials(&mut ann), [false, true]);
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin::acls::describe_acls;
 use ottla_admin::quotas;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
@@ -14,7 +15,6 @@ use ottla_state::access::Permission;
 use super::results::{Kind, Outcome, Results};
 use crate::migrate::compatibility::{has_host_name, why_rejected};
 use crate::migrate::inventory::{Inventory, describe_acl, describe_entity};
-use crate::migrate::source::describe_acls;
 
 const ENTRIES_PER_REQUEST: usize = 1000;
 

@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::registry::{self, RegisteredSchema, Registry, RegistryError, call, escape};
 use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::catalog::{Catalog, Config, GLOBAL_SCOPE, VersionKey, key_of};
-use super::common::{if_found, settings_path};
+use crate::registry::{self, RegisteredSchema, Registry, RegistryError, call, escape};
+use crate::registry::{if_found, settings_path};
 
 /// The number of versions per request. Confluent's registry allows 1,000.
 const PAGE_MAX: usize = 1_000;
@@ -23,14 +23,15 @@ const UNSUPPORTED: u32 = 501;
 
 /// An entry of `/schemas`. Older registries do not report whether it is soft-deleted.
 #[derive(Deserialize)]
-pub(super) struct Listed {
+pub struct Listed {
     deleted: Option<bool>,
     #[serde(flatten)]
     schema: RegisteredSchema,
 }
 
 impl Listed {
-    pub(super) fn into_schema(self) -> RegisteredSchema {
+    /// Returns the version, as not deleted if the registry did not say.
+    pub fn into_schema(self) -> RegisteredSchema {
         RegisteredSchema {
             deleted: self.deleted == Some(true),
             ..self.schema
@@ -60,7 +61,7 @@ async fn get_optional<T: DeserializeOwned>(
 }
 
 /// Reads all pages of `/schemas`. Misses no version that exists during the whole listing.
-pub(super) async fn schemas(
+pub async fn schemas(
     registry: &mut dyn Registry,
     query: &str,
 ) -> Result<BTreeMap<VersionKey, Listed>, RegistryError> {
@@ -115,7 +116,7 @@ pub(super) async fn schemas(
 }
 
 /// Returns everything in the registry that the client may read.
-pub(super) async fn catalog(registry: &mut dyn Registry) -> Result<Catalog, RegistryError> {
+pub async fn catalog(registry: &mut dyn Registry) -> Result<Catalog, RegistryError> {
     let contexts: Option<Vec<String>> = get_optional(registry, "/contexts").await?;
     // A registry without contexts would take the wildcard for the start of a subject.
     let has_named = contexts.iter().flatten().any(|it| it != DEFAULT_CONTEXT);
@@ -224,7 +225,7 @@ async fn read_settings(
 }
 
 /// Returns whether a config has only the level that registries have by default.
-pub(super) fn is_default(config: &Config) -> bool {
+pub fn is_default(config: &Config) -> bool {
     config
         .iter()
         .all(|(name, value)| name == "compatibilityLevel" && value == "BACKWARD")

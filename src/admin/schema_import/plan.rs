@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::registry::RegisteredSchema;
 use ottla_state::schemas::names::{context_of, qualify, split};
 use serde_json::{Value, json};
 
@@ -12,33 +11,36 @@ use super::catalog::{
     referenced,
 };
 use super::download::is_default;
+use crate::registry::RegisteredSchema;
 
-pub(super) const IMPORT: &str = "IMPORT";
+/// The mode in which a registry accepts given ids.
+pub const IMPORT: &str = "IMPORT";
 const READ_ONLY_OVERRIDE: &str = "READONLY_OVERRIDE";
 
+/// What an import changes, and what it cannot.
 #[derive(Debug, Default)]
-pub(super) struct Plan<'a> {
+pub struct Plan<'a> {
     /// The versions to add, each after those that it refers to.
-    pub(super) additions: Vec<&'a RegisteredSchema>,
+    pub additions: Vec<&'a RegisteredSchema>,
     /// The versions to soft-delete afterward, each before those that it refers to.
-    pub(super) deletions: Vec<&'a RegisteredSchema>,
+    pub deletions: Vec<&'a RegisteredSchema>,
     /// The number of versions that the target already has.
-    pub(super) unchanged: usize,
+    pub unchanged: usize,
     /// The scopes that get the source's config.
-    pub(super) configs: Vec<&'a str>,
+    pub configs: Vec<&'a str>,
     /// The contexts whose id counter must be raised, each with the source's highest id.
-    pub(super) last_ids: BTreeMap<&'a str, i32>,
+    pub last_ids: BTreeMap<&'a str, i32>,
     /// The placeholder subjects that an interrupted import left in the target.
-    pub(super) placeholders: BTreeSet<&'a str>,
+    pub placeholders: BTreeSet<&'a str>,
     /// The scopes that are in IMPORT mode during the import.
-    pub(super) unlocked: BTreeSet<String>,
+    pub unlocked: BTreeSet<String>,
     /// The mode that each of these scopes has afterward. `None` removes its own mode.
-    pub(super) final_modes: BTreeMap<String, Option<&'a str>>,
+    pub final_modes: BTreeMap<String, Option<&'a str>>,
     /// The versions that conflict with the target. They are never imported, because the target's
     /// records may depend on what it has.
-    pub(super) skipped: Vec<Problem>,
+    pub skipped: Vec<Problem>,
     /// The settings that conflict with the target, and that `--force` overrides.
-    pub(super) overridden: Vec<Problem>,
+    pub overridden: Vec<Problem>,
 }
 
 /// Returns the texts in a version's metadata and rules. Registries differ in which empty and default
@@ -95,7 +97,7 @@ fn is_read_only(mode: &str) -> bool {
 }
 
 /// Returns the mode that a scope had before any import. IMPORT is left by one that was killed.
-pub(super) fn original_mode<'a>(target: &'a Catalog, scope: &str) -> Option<&'a str> {
+pub fn original_mode<'a>(target: &'a Catalog, scope: &str) -> Option<&'a str> {
     target
         .modes
         .get(scope)
@@ -104,7 +106,8 @@ pub(super) fn original_mode<'a>(target: &'a Catalog, scope: &str) -> Option<&'a 
 }
 
 impl<'a> Plan<'a> {
-    pub(super) fn new(source: &'a Catalog, target: &'a Catalog) -> Self {
+    /// Compares two registries.
+    pub fn new(source: &'a Catalog, target: &'a Catalog) -> Self {
         let mut plan = Self::default();
         plan.compare_versions(source, target);
         for (context, id) in &source.last_ids {
@@ -275,7 +278,7 @@ impl<'a> Plan<'a> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_admin::registry::Reference;
+    use crate::registry::Reference;
 
     use super::*;
 

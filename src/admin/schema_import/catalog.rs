@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::registry::RegisteredSchema;
 use ottla_state::schemas::names::{context_of, qualify};
 use serde_json::{Map, Value, json};
 
+use crate::registry::RegisteredSchema;
+
 /// The scope whose settings apply to all contexts.
-pub(super) const GLOBAL_SCOPE: &str = ":.__GLOBAL:";
+pub const GLOBAL_SCOPE: &str = ":.__GLOBAL:";
 /// The API cannot set a context's id counter. To raise it, this schema is imported with the highest
 /// id under [`PLACEHOLDER_SUBJECT`], and then deleted permanently.
-pub(super) const PLACEHOLDER_SCHEMA: &str = r#"{"type":"record","name":"ReservedId","fields":[]}"#;
-pub(super) const PLACEHOLDER_SUBJECT: &str = "__ottla_reserved_id";
+pub const PLACEHOLDER_SCHEMA: &str = r#"{"type":"record","name":"ReservedId","fields":[]}"#;
+/// The subject of [`PLACEHOLDER_SCHEMA`].
+pub const PLACEHOLDER_SUBJECT: &str = "__ottla_reserved_id";
 
 /// The fields of a config. Other registries store further fields with them, such as the subject.
 const CONFIG_FIELDS: [&str; 12] = [
@@ -30,32 +32,37 @@ const CONFIG_FIELDS: [&str; 12] = [
 ];
 
 /// A subject with its context, and a version number.
-pub(super) type VersionKey = (String, i32);
-pub(super) type Config = Map<String, Value>;
+pub type VersionKey = (String, i32);
+/// A scope's config, as the REST API returns it.
+pub type Config = Map<String, Value>;
 
 /// A scope is a subject, a context (`:.name:`), or empty for the default context.
 #[derive(Debug, Default, PartialEq, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Catalog {
+pub struct Catalog {
+    /// All versions, including soft-deleted ones.
     #[serde(skip)]
-    pub(super) versions: BTreeMap<VersionKey, RegisteredSchema>,
+    pub versions: BTreeMap<VersionKey, RegisteredSchema>,
     /// The scopes' own configs.
-    pub(super) configs: BTreeMap<String, Config>,
+    pub configs: BTreeMap<String, Config>,
     /// The scopes' own modes.
-    pub(super) modes: BTreeMap<String, String>,
+    pub modes: BTreeMap<String, String>,
     /// The highest id that each context has ever had, even if that schema no longer exists.
-    pub(super) last_ids: BTreeMap<String, i32>,
+    pub last_ids: BTreeMap<String, i32>,
 }
 
 /// Something that cannot be imported.
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
-pub(super) struct Problem {
-    pub(super) what: String,
-    pub(super) reason: String,
+pub struct Problem {
+    /// The version or setting.
+    pub what: String,
+    /// Why it cannot be imported.
+    pub reason: String,
 }
 
 impl Problem {
-    pub(super) fn of_version(version: &RegisteredSchema, reason: String) -> Self {
+    /// Creates a problem with a version.
+    pub fn of_version(version: &RegisteredSchema, reason: String) -> Self {
         let what = format!(
             "version {} of subject {} (id {})",
             version.version, version.subject, version.id
@@ -64,7 +71,7 @@ impl Problem {
     }
 
     /// Creates a problem with a scope's `config` or `mode`.
-    pub(super) fn of_setting(kind: &str, scope: &str, reason: String) -> Self {
+    pub fn of_setting(kind: &str, scope: &str, reason: String) -> Self {
         Self {
             what: format!("the {kind} of {}", describe_scope(scope)),
             reason,
@@ -72,7 +79,8 @@ impl Problem {
     }
 }
 
-pub(super) fn describe_scope(scope: &str) -> String {
+/// Names a scope in a message.
+pub fn describe_scope(scope: &str) -> String {
     match scope {
         "" => "the default context".to_owned(),
         _ if scope == context_scope(scope) => format!("context {}", context_of(scope)),
@@ -81,16 +89,17 @@ pub(super) fn describe_scope(scope: &str) -> String {
 }
 
 /// Returns the scope of the context that a subject is in.
-pub(super) fn context_scope(subject: &str) -> String {
+pub fn context_scope(subject: &str) -> String {
     qualify(context_of(subject), "")
 }
 
-pub(super) fn key_of(version: &RegisteredSchema) -> VersionKey {
+/// Returns a version's key in a [`Catalog`].
+pub fn key_of(version: &RegisteredSchema) -> VersionKey {
     (version.subject.clone(), version.version)
 }
 
 /// Iterates over the versions that a version refers to.
-pub(super) fn referenced(version: &RegisteredSchema) -> impl Iterator<Item = VersionKey> {
+pub fn referenced(version: &RegisteredSchema) -> impl Iterator<Item = VersionKey> {
     let references = version.references.iter().flatten();
     references.map(|it| {
         (
@@ -113,18 +122,20 @@ fn remove_empty(value: &mut Value) {
 }
 
 impl Catalog {
-    pub(super) fn insert(&mut self, version: RegisteredSchema) {
+    /// Adds a version, and records its id as used.
+    pub fn insert(&mut self, version: RegisteredSchema) {
         self.raise_last_id(context_of(&version.subject), version.id);
         self.versions.insert(key_of(&version), version);
     }
 
-    pub(super) fn raise_last_id(&mut self, context: &str, id: i32) {
+    /// Records that a context has used an id.
+    pub fn raise_last_id(&mut self, context: &str, id: i32) {
         let last = self.last_ids.entry(context.to_owned()).or_default();
         *last = id.max(*last);
     }
 
     /// Replaces a scope's config. A config without known fields is removed.
-    pub(super) fn set_config(&mut self, scope: String, mut config: Config) {
+    pub fn set_config(&mut self, scope: String, mut config: Config) {
         if let Some(level) = config.remove("compatibility") {
             config.entry("compatibilityLevel").or_insert(level);
         }
@@ -137,7 +148,7 @@ impl Catalog {
     }
 
     /// Returns the highest id among the versions of each context.
-    pub(super) fn highest_ids(&self) -> BTreeMap<&str, i32> {
+    pub fn highest_ids(&self) -> BTreeMap<&str, i32> {
         let mut highest = BTreeMap::new();
         for version in self.versions.values() {
             let id = highest
@@ -150,7 +161,7 @@ impl Catalog {
 
     /// Returns the versions in the given order, except that each comes after those it refers to.
     /// References that are missing or form a cycle are left for the target to reject.
-    pub(super) fn in_reference_order<'a>(
+    pub fn in_reference_order<'a>(
         &'a self,
         versions: impl IntoIterator<Item = &'a RegisteredSchema>,
     ) -> Vec<&'a RegisteredSchema> {
@@ -179,7 +190,7 @@ impl Catalog {
 
 #[cfg(test)]
 mod tests {
-    use ottla_admin::registry::Reference;
+    use crate::registry::Reference;
 
     use super::*;
 

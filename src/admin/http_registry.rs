@@ -2,15 +2,14 @@
 
 use std::error::Error;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use ottla_admin::registry::{Registry, RegistryError};
-use ottla_admin::registry_command::Retrying;
 use ottla_client::read_secret;
 use ottla_command::connect::Failure;
+use ottla_command::login::RegistryProfile;
 use ottla_command::value;
 use ottla_config::lenient;
 use ottla_net::{BoxFuture, tls_error};
@@ -18,6 +17,9 @@ use ottla_security::tls::client_config;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use reqwest::{Method, Url};
+
+use crate::registry::{Registry, RegistryError};
+use crate::registry_command::Retrying;
 
 const HEADING: &str = "Another schema registry";
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -27,7 +29,7 @@ const UNAVAILABLE: u32 = 503;
 
 /// The credentials for the registry that a command's `registry_url` argument names.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct RegistryLogin {
+pub struct RegistryLogin {
     /// Authenticate to the registry as this user, or with this API key.
     #[arg(long, value_name = "NAME", value_parser = value::name, requires = "registry_url", help_heading = HEADING)]
     registry_user: Option<String>,
@@ -49,7 +51,7 @@ pub(crate) struct RegistryLogin {
 }
 
 /// Parses the URL of a registry, which may have a path.
-pub(crate) fn url(text: &str) -> Result<Url, String> {
+pub fn url(text: &str) -> Result<Url, String> {
     let is_usable = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
             && url.query().is_none()
@@ -66,21 +68,19 @@ enum Authorization {
     Bearer(String),
 }
 
-pub(crate) struct HttpRegistry {
+/// A schema registry that is reached over HTTP.
+pub struct HttpRegistry {
     client: reqwest::Client,
     url: Url,
     authorization: Authorization,
+    is_from_profile: bool,
     /// The environment variable that selects a proxy for the URL's scheme.
     proxy_variable: Option<&'static str>,
 }
 
 impl RegistryLogin {
     /// Reads the credentials, and returns a client for the registry at `url`.
-    pub(crate) fn open(
-        &self,
-        url: &Url,
-        timeout: Duration,
-    ) -> Result<Retrying<HttpRegistry>, Failure> {
+    pub fn open(&self, url: &Url, timeout: Duration) -> Result<Retrying<HttpRegistry>, Failure> {
         let inner = self.registry(url, timeout).map_err(Failure::Usage)?;
         Ok(Retrying { inner, timeout })
     }
@@ -113,7 +113,48 @@ impl RegistryLogin {
             .registry_cert
             .as_deref()
             .zip(self.registry_key.as_deref());
-        let tls = client_config(self.registry_ca.as_deref(), own)?;
+        HttpRegistry::new(
+            url,
+            authorization,
+            self.registry_ca.as_deref(),
+            own,
+            timeout,
+        )
+    }
+}
+
+impl HttpRegistry {
+    /// Opens the registry that a profile names. Performs blocking I/O.
+    pub fn of_profile(profile: &RegistryProfile, timeout: Duration) -> Result<Self, String> {
+        let first = profile.url.split(',').next().unwrap_or_default();
+        let url = url(first).map_err(|why| format!("schema.registry.url: {why}"))?;
+        let authorization = match (&profile.user_info, &profile.token) {
+            (Some(info), _) => {
+                let (user, password) = info
+                    .split_once(':')
+                    .ok_or("basic.auth.user.info must be USER:PASSWORD")?;
+                Authorization::Basic(user.to_owned(), password.to_owned())
+            }
+            (None, token) => token
+                .clone()
+                .map_or(Authorization::None, Authorization::Bearer),
+        };
+        let own = profile.keystore.as_deref().map(|it| (it, it));
+        let registry = Self::new(&url, authorization, profile.ca.as_deref(), own, timeout)?;
+        Ok(Self {
+            is_from_profile: true,
+            ..registry
+        })
+    }
+
+    fn new(
+        url: &Url,
+        authorization: Authorization,
+        ca: Option<&Path>,
+        own: Option<(&Path, &Path)>,
+        timeout: Duration,
+    ) -> Result<Self, String> {
+        let tls = client_config(ca, own)?;
         // A redirect could send the request to a host that the user did not name.
         let builder = reqwest::Client::builder()
             .tls_backend_preconfigured(Arc::unwrap_or_clone(tls))
@@ -132,6 +173,7 @@ impl RegistryLogin {
         Ok(HttpRegistry {
             client: builder.build().map_err(root_cause)?,
             url: url.clone(),
+            is_from_profile: false,
             authorization,
             proxy_variable: proxy_variable(url).filter(|_| !is_loopback),
         })
@@ -152,6 +194,9 @@ impl HttpRegistry {
     /// Explains status 401 with the source of the credentials.
     fn rejection(&self) -> &'static str {
         match self.authorization {
+            _ if self.is_from_profile => {
+                "needs a valid basic.auth.user.info or bearer.auth.token in the profile"
+            }
             Authorization::Basic(..) => {
                 "rejected the credentials from --registry-user and --registry-password-file"
             }

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::registry::{RegisteredSchema, Registry, RegistryError, call, escape};
 use ottla_command::connect::Failure;
-use ottla_command::notice;
 use ottla_command::value::shown;
 use ottla_state::schemas::names::{context_of, qualify};
 use serde_json::{Value, json};
@@ -12,23 +10,34 @@ use serde_json::{Value, json};
 use super::catalog::{
     Catalog, PLACEHOLDER_SCHEMA, PLACEHOLDER_SUBJECT, Problem, describe_scope, key_of,
 };
-use super::common::{if_found, settings_path};
 use super::plan::{IMPORT, Plan, original_mode};
-use crate::progress::Progress;
-use crate::stop::StopSignals;
+use crate::registry::{RegisteredSchema, Registry, RegistryError, call, escape};
+use crate::registry::{if_found, settings_path};
+
+/// Follows an import, and can stop it.
+pub trait Observer: Send {
+    /// Is called between requests, so that no change is in flight if it stops the import.
+    fn next_step(&mut self) -> Result<(), Failure>;
+    /// Receives a message about what a failed import has left behind.
+    fn warn(&mut self, message: &str);
+}
 
 /// What an import has changed.
 #[derive(Debug, Default)]
-pub(super) struct Changes {
-    pub(super) imported: usize,
-    pub(super) soft_deleted: usize,
-    pub(super) configs: usize,
-    pub(super) modes: usize,
+pub struct Changes {
+    /// The number of added versions.
+    pub imported: usize,
+    /// The number of soft-deleted versions.
+    pub soft_deleted: usize,
+    /// The number of changed configs.
+    pub configs: usize,
+    /// The number of changed modes.
+    pub modes: usize,
 }
 
 impl Changes {
     /// Returns what the plan changes if the target accepts everything.
-    pub(super) fn planned(plan: &Plan<'_>, target: &Catalog) -> Self {
+    pub fn planned(plan: &Plan<'_>, target: &Catalog) -> Self {
         let modes = plan
             .final_modes
             .iter()
@@ -43,31 +52,29 @@ impl Changes {
 }
 
 /// Imports into `registry`, whose content is `target`. Adds what it rejects to `problems`.
-pub(super) async fn run(
+pub async fn run(
     registry: &mut dyn Registry,
     plan: &Plan<'_>,
     (source, target): (&Catalog, &Catalog),
     problems: &mut Vec<Problem>,
+    observer: &mut dyn Observer,
 ) -> Result<Changes, Failure> {
-    let steps = plan.additions.len() + plan.deletions.len() + plan.configs.len();
     let mut import = Import {
         registry,
         source,
         target,
         problems,
-        stop: StopSignals::new()?,
-        progress: Progress::count("importing", steps as u64),
+        observer,
         unlocked: BTreeSet::new(),
         changes: Changes::default(),
     };
     let outcome = import.apply(plan).await;
-    import.progress.erase();
     import.restore_modes().await;
     if outcome.is_err() {
         let (done, all) = (import.changes.imported, plan.additions.len());
-        notice!(
-            "ottla: the import is incomplete, with {done} of {all} versions: run it again to continue"
-        );
+        import.observer.warn(&format!(
+            "the import is incomplete, with {done} of {all} versions: run it again to continue"
+        ));
     }
     outcome.map(|()| import.changes)
 }
@@ -77,8 +84,7 @@ struct Import<'a> {
     source: &'a Catalog,
     target: &'a Catalog,
     problems: &'a mut Vec<Problem>,
-    stop: StopSignals,
-    progress: Progress,
+    observer: &'a mut dyn Observer,
     /// The scopes that may be in IMPORT mode because of this import.
     unlocked: BTreeSet<String>,
     changes: Changes,
@@ -112,7 +118,7 @@ impl Import<'_> {
 
         self.import_versions(plan).await?;
         for scope in &plan.configs {
-            self.next_step()?;
+            self.observer.next_step()?;
             match rejection(self.replace_config(scope).await)? {
                 Ok(()) => self.changes.configs += 1,
                 Err(reason) => self
@@ -146,7 +152,7 @@ impl Import<'_> {
 
         let mut failed = BTreeSet::new();
         for version in &plan.additions {
-            self.next_step()?;
+            self.observer.next_step()?;
             if let Err(reason) = rejection(self.register(version).await)? {
                 self.problems.push(Problem::of_version(version, reason));
                 failed.insert(key_of(version));
@@ -168,7 +174,7 @@ impl Import<'_> {
             .iter()
             .filter(|it| !failed.contains(&key_of(it)))
         {
-            self.next_step()?;
+            self.observer.next_step()?;
             let target = format!(
                 "/subjects/{}/versions/{}",
                 escape(&version.subject),
@@ -183,16 +189,6 @@ impl Import<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Signals are checked between requests, so that no change is in flight during the cleanup.
-    fn next_step(&mut self) -> Result<(), Failure> {
-        self.progress.advance(1);
-        if self.stop.is_requested() {
-            Err(Failure::Stopped)
-        } else {
-            Ok(())
-        }
     }
 
     async fn send(
@@ -273,10 +269,8 @@ impl Import<'_> {
                     .into_iter()
                     .chain(&self.unlocked)
                     .map(|it| describe_scope(it));
-                notice!(
-                    "ottla: still in IMPORT mode, which rejects new schemas until the import is repeated: {}: {error}",
-                    shown(&scopes.collect::<Vec<_>>().join(", "))
-                );
+                self.observer.warn(&format!("still in IMPORT mode, which rejects new schemas until the import is repeated: {}: {error}",
+                    shown(&scopes.collect::<Vec<_>>().join(", "))));
                 return;
             }
         }

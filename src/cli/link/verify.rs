@@ -1,0 +1,326 @@
+//! `ottla link verify`: reads both clusters as a consumer. It shares no logic with the fetcher.
+
+mod compare;
+mod reader;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ottla_admin::links::topics::synced_configs;
+use ottla_admin::links::{LinkStatus, MirrorStatus, Patterns};
+use ottla_client::{Client, OffsetSpec, RETRY_PAUSE};
+use ottla_command::connect::{Failure, Format};
+use ottla_command::output::{print_json, print_table};
+use ottla_command::value::shown;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_state::topic_config::Values;
+use reader::{Reader, Verdict};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::common::{Target, pattern};
+use crate::progress::Progress;
+
+/// How often a partition is compared again because retention or a leader change interrupted it.
+const ATTEMPTS: usize = 4;
+
+/// Compare the mirrors with the source, and name the first difference in each topic.
+///
+/// Batches must be equal, as must the outcomes of transactions. In a compacted topic, each key must
+/// have the same latest record. Exits with code 1 if a topic differs or cannot be read.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  ottla link verify old --source-profile old.properties\n  ottla link verify old --source-profile old.properties --topics 'orders.*'"
+)]
+pub(super) struct Args {
+    /// A profile or client properties file of the source, such as the link's own.
+    #[arg(long, value_name = "NAME|FILE")]
+    source_profile: PathBuf,
+    /// The mirrors to compare. Must match whole names. May be repeated.
+    #[arg(long, value_name = "REGEX", value_parser = pattern, default_value = ".*")]
+    topics: Vec<String>,
+    /// How long to wait for a mirror to reach the offset at which the source ended.
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = ottla_command::connect::seconds)]
+    wait: Duration,
+    #[command(flatten)]
+    target: Target,
+}
+
+struct Clusters {
+    source: Client,
+    mirror: Client,
+    wait: Duration,
+    progress: Progress,
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    let (target, wanted) = (
+        &args.target,
+        Patterns::new(&args.topics).map_err(Failure::Usage)?,
+    );
+    let mut mirror = target.connect.client().await?;
+    let link = target.status(&mut mirror).await?;
+    let mut source = target.source(&link, &args.source_profile).await?;
+    let mut results = Vec::from_iter(
+        unmirrored(&mut source, &link)
+            .await?
+            .into_iter()
+            .filter(|it| wanted.matches(it))
+            .map(|it| {
+                (
+                    it,
+                    Err(Verdict::Different(
+                        "the link selects the topic, but has no mirror of it".to_owned(),
+                    )),
+                )
+            }),
+    );
+
+    let mut clusters = Clusters {
+        source,
+        mirror,
+        wait: args.wait,
+        progress: Progress::count("verifying", 0),
+    };
+    for topic in link.mirrors.iter().filter(|it| wanted.matches(&it.topic)) {
+        results.push((
+            topic.topic.clone(),
+            Box::pin(clusters.compare_topic(&link, topic)).await,
+        ));
+    }
+    clusters.progress.erase();
+    if results.is_empty() {
+        return Err(Failure::NotFound(format!(
+            "link {} has no mirror that matches --topics",
+            link.name
+        )));
+    }
+
+    let rows = Vec::from_iter(results.iter().map(|(topic, result)| {
+        let (verdict, detail) = match result {
+            Ok((offsets, 0)) => ("equal", format!("{offsets} offsets")),
+            Ok((offsets, open)) => (
+                "equal",
+                format!("{offsets} offsets; {open} more are behind an open transaction"),
+            ),
+            Err(Verdict::Different(how)) => ("different", how.clone()),
+            Err(Verdict::Behind(how)) => ("behind", how.clone()),
+            Err(Verdict::Unreadable(why)) => ("unreadable", why.to_string()),
+        };
+        [topic.clone(), verdict.to_owned(), detail]
+    }));
+    let printed = match target.format == Format::Json {
+        true => print_json(&rows.iter().map(|[topic, result, detail]| json!({"topic": topic, "result": result, "detail": detail})).collect()),
+        false => print_table(["TOPIC", "RESULT", "DETAIL"], &rows),
+    };
+    match rows.iter().find(|it| it[1] != "equal") {
+        Some([topic, verdict, detail]) => Err(Failure::Rejected(shown(&format!(
+            "topic {topic} is {verdict}: {detail}"
+        )))),
+        None => printed,
+    }
+}
+
+async fn unmirrored(source: &mut Client, link: &LinkStatus) -> Result<Vec<String>, Failure> {
+    let patterns = |it: &Option<Vec<String>>| {
+        Patterns::new(it.as_deref().unwrap_or_default()).map_err(Failure::Rejected)
+    };
+    let (wanted, excluded) = (
+        patterns(&link.settings.topics)?,
+        patterns(&link.settings.exclude)?,
+    );
+    let topics = source
+        .metadata(None, false)
+        .await?
+        .topics
+        .into_iter()
+        .filter(|it| !it.is_internal);
+    let names = topics.filter_map(|it| Some(it.name?.to_string()));
+    Ok(names
+        .filter(|name| {
+            wanted.matches(name)
+                && !excluded.matches(name)
+                && link
+                    .mirrors
+                    .binary_search_by_key(&name, |it| &it.topic)
+                    .is_err()
+        })
+        .collect())
+}
+
+async fn configs_of(client: &mut Client, topic: &str) -> Result<Values, Verdict> {
+    let configs = synced_configs(client, &[topic])
+        .await?
+        .remove(topic)
+        .expect("every topic has a result");
+    configs.map_err(|why| Verdict::Unreadable(Failure::Rejected(why)))
+}
+
+async fn offset(
+    client: &mut Client,
+    topic: &MetadataResponseTopic,
+    partition: i32,
+    what: OffsetSpec,
+    is_stable: bool,
+) -> Result<i64, Verdict> {
+    client.set_reads_committed(is_stable);
+    Ok(client.list_offsets(topic, &[partition], what).await?[&partition].offset)
+}
+
+impl Clusters {
+    async fn metadata(&mut self, topic: &str) -> Result<[MetadataResponseTopic; 2], Verdict> {
+        Ok([
+            self.source.topic(topic, false).await?,
+            self.mirror.topic(topic, false).await?,
+        ])
+    }
+
+    /// Returns the number of compared offsets, and of those that are not stable yet.
+    async fn compare_topic(
+        &mut self,
+        link: &LinkStatus,
+        status: &MirrorStatus,
+    ) -> Result<(i64, i64), Verdict> {
+        let (name, is_promoted) = (&status.topic, !status.promoted_at.is_empty());
+        let mut topics = self.metadata(name).await?;
+        let (count, mirrored) = (
+            topics[0].partitions.len(),
+            if is_promoted {
+                status.promoted_at.len()
+            } else {
+                topics[1].partitions.len()
+            },
+        );
+        if count != mirrored {
+            return Err(Verdict::Different(format!(
+                "the source has {count} partitions, and the mirror {mirrored}"
+            )));
+        }
+        let (theirs, ours) = (
+            configs_of(&mut self.source, name).await?,
+            configs_of(&mut self.mirror, name).await?,
+        );
+        if let Some((config, value)) = theirs
+            .iter()
+            .find(|(config, value)| ours.get(*config) != Some(value))
+            && !is_promoted
+            && link.settings.sync_configs == Some(true)
+        {
+            return Err(Verdict::Different(format!(
+                "{config} is {value} at the source, and {} in the mirror",
+                ours.get(config).map_or("missing", |it| it)
+            )));
+        }
+
+        let (is_compacted, mut total) = (theirs["cleanup.policy"].contains("compact"), (0, 0));
+        for (partition, index) in (0..).zip(0..count) {
+            for attempt in 1.. {
+                match self
+                    .compare_partition(
+                        &topics,
+                        partition,
+                        status.promoted_at.get(index).copied(),
+                        is_compacted,
+                    )
+                    .await
+                {
+                    Ok((offsets, open)) => {
+                        total = (total.0 + offsets, total.1 + open);
+                        break;
+                    }
+                    Err(Verdict::Unreadable(Failure::Client(it)))
+                        if attempt < ATTEMPTS
+                            && (it.is_transient()
+                                || it.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE)) =>
+                    {
+                        sleep(Duration::from_secs(1)).await;
+                        topics = self.metadata(name).await?;
+                    }
+                    Err(Verdict::Different(how)) => {
+                        return Err(Verdict::Different(format!("partition {partition}: {how}")));
+                    }
+                    Err(other) => return Err(other),
+                }
+            }
+        }
+        Ok(total)
+    }
+
+    async fn compare_partition(
+        &mut self,
+        [theirs, ours]: &[MetadataResponseTopic; 2],
+        partition: i32,
+        promoted_at: Option<i64>,
+        is_compacted: bool,
+    ) -> Result<(i64, i64), Verdict> {
+        let Self {
+            source,
+            mirror,
+            wait,
+            progress,
+        } = self;
+        // The mirror follows the source, so it cannot be ahead if it is asked first.
+        let our_start = offset(mirror, ours, partition, OffsetSpec::Start, false).await?;
+        let our_end = offset(mirror, ours, partition, OffsetSpec::End, false).await?;
+        let start = offset(source, theirs, partition, OffsetSpec::Start, false).await?;
+        let stable = offset(source, theirs, partition, OffsetSpec::End, true).await?;
+        let end = offset(source, theirs, partition, OffsetSpec::End, false).await?;
+        match promoted_at {
+            Some(at) if at != end => {
+                return Err(Verdict::Different(format!(
+                    "it was promoted at offset {at}, but the source ends at {end}"
+                )));
+            }
+            None if our_start > start => {
+                return Err(Verdict::Different(format!(
+                    "the source starts at offset {start}, and the mirror at {our_start}"
+                )));
+            }
+            _ => {}
+        }
+
+        let deadline = Instant::now() + *wait;
+        let has_followed = |held: &std::ops::Range<i64>| {
+            promoted_at.is_some() || (held.start >= start && held.end >= end)
+        };
+        let (reached, held) = loop {
+            let reached = offset(mirror, ours, partition, OffsetSpec::End, true).await?;
+            let first = offset(mirror, ours, partition, OffsetSpec::Start, false).await?;
+            let held = first..offset(mirror, ours, partition, OffsetSpec::End, false).await?;
+            if (reached >= stable && has_followed(&held)) || Instant::now() >= deadline {
+                break (reached, held);
+            }
+            sleep(RETRY_PAUSE).await;
+        };
+        let range = start.max(our_start)..stable.min(reached);
+        let offsets = (range.end - range.start).max(0);
+        progress.extend(offsets.unsigned_abs());
+        let readers = [
+            Reader::new(source, theirs, partition, range.clone()),
+            Reader::new(mirror, ours, partition, range.clone()),
+        ];
+        match is_compacted {
+            true => compare::latest_records(readers, range).await?,
+            false => compare::batches(readers).await?,
+        }
+        progress.advance(offsets.unsigned_abs());
+
+        if promoted_at.is_none() && our_end > end {
+            Err(Verdict::Different(format!(
+                "the source ends at offset {end}, and the mirror at {our_end}"
+            )))
+        } else if reached < stable {
+            Err(Verdict::Behind(format!(
+                "partition {partition} is equal up to offset {reached}, but the source ended at {stable}"
+            )))
+        } else if !has_followed(&held) {
+            Err(Verdict::Behind(format!(
+                "partition {partition} spans the offsets {} to {}, but the source spanned {start} to {end}",
+                held.start, held.end
+            )))
+        } else {
+            Ok((offsets, end - stable))
+        }
+    }
+}

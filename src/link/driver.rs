@@ -1,0 +1,204 @@
+//! The controller leader's loop for one link.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::Client;
+use ottla_state::links::{Link, MirrorPhase, SchemaSync};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::environment::{Environment, MirroredTopic};
+use crate::error::Result;
+use crate::promotion;
+use crate::runtime::LinkRuntime;
+use crate::sync::offsets::OffsetSync;
+use crate::sync::{acls, configs, schemas, topics};
+
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// Configs and ACLs rarely change, and are large. They are synced once in this many rounds.
+const SLOW_ROUNDS: u32 = 6;
+const SCHEMA_INTERVAL: Duration = Duration::from_secs(10);
+const PROMOTION_BACKOFF: Duration = Duration::from_millis(250);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+const PROMOTION: &str = "promotion";
+const WATCH: &str = "watch";
+
+struct Driver<'a> {
+    environment: &'a Environment,
+    runtime: &'a LinkRuntime,
+    link: &'a Link,
+    client: Option<Client>,
+    offsets: OffsetSync,
+    /// The number of rounds until configs and ACLs are synced.
+    countdown: u32,
+}
+
+/// Runs until it is canceled, and works while this broker leads the controller.
+pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>, link: Link) {
+    let (environment, runtime, link) = (&*environment, &*runtime, &link);
+    let until_leads = |leads| async move {
+        while environment.context.controller.leads() != leads {
+            sleep(LEADER_POLL_INTERVAL).await;
+        }
+    };
+    runtime.forget(|task| task != PROMOTION);
+    loop {
+        until_leads(true).await;
+        let driver = Driver {
+            environment,
+            runtime,
+            link,
+            client: None,
+            offsets: OffsetSync::default(),
+            countdown: 0,
+        };
+        tokio::select! {
+            biased;
+            () = until_leads(false) => {}
+            () = Box::pin(driver.run()) => {}
+            () = Box::pin(sync_schemas(environment, runtime, link)) => {}
+        }
+        runtime.forget(|_| true);
+    }
+}
+
+async fn sync_schemas(environment: &Environment, runtime: &LinkRuntime, link: &Link) {
+    if link.schemas() == SchemaSync::Off || (link.is_paused && link.schemas() == SchemaSync::On) {
+        return std::future::pending().await;
+    }
+    runtime.expect("schemas");
+    loop {
+        let began = Instant::now();
+        runtime.report(
+            &link.name,
+            "schemas",
+            schemas::sync(environment, link).await,
+        );
+        // A large registry is read less often.
+        sleep(
+            SCHEMA_INTERVAL
+                .max(began.elapsed() * 4)
+                .min(SCHEMA_INTERVAL * 6),
+        )
+        .await;
+    }
+}
+
+impl Driver<'_> {
+    async fn run(mut self) {
+        let mut due = Instant::now();
+        loop {
+            let is_promoting = Box::pin(self.promote()).await;
+            if Instant::now() >= due && !self.link.is_paused {
+                Box::pin(self.sync()).await;
+                due = Instant::now() + SYNC_INTERVAL;
+            }
+            let pause = match self.link.is_paused {
+                _ if is_promoting => PROMOTION_BACKOFF,
+                true => SYNC_INTERVAL,
+                false => due - Instant::now(),
+            };
+            drop(timeout(pause, self.runtime.wake_driver.notified()).await);
+        }
+    }
+
+    fn in_phase(&self, phase: MirrorPhase) -> Vec<MirroredTopic> {
+        self.environment
+            .mirrors(&self.link.name, |it| it.mirror.phase() == phase)
+    }
+
+    fn report(&mut self, task: &'static str, outcome: Result<Vec<String>>) -> bool {
+        let has_succeeded = self.runtime.report(&self.link.name, task, outcome);
+        // The next client reads the profile again.
+        self.client.take_if(|_| !has_succeeded);
+        has_succeeded
+    }
+
+    /// Advances the promotions, and returns whether there were any.
+    async fn promote(&mut self) -> bool {
+        let (environment, link) = (self.environment, self.link);
+        let (decided, sealing) = (
+            self.in_phase(MirrorPhase::Promoting),
+            self.in_phase(MirrorPhase::Sealing),
+        );
+        if decided.is_empty() && sealing.is_empty() {
+            self.runtime.end(PROMOTION);
+            return false;
+        }
+        if !decided.is_empty()
+            && let Err(error) = promotion::finish(environment, link, &decided).await
+        {
+            self.report(PROMOTION, Err(error));
+        }
+        if !sealing.is_empty() {
+            // Offsets that were read earlier must not follow those of the promotion.
+            self.offsets = OffsetSync::default();
+            let decision = async {
+                promotion::decide(
+                    environment,
+                    link,
+                    environment.reuse(link, &mut self.client).await?,
+                    &sealing,
+                )
+                .await
+            };
+            let outcome = decision.await;
+            self.report(PROMOTION, outcome);
+        }
+        true
+    }
+
+    async fn sync(&mut self) {
+        let (environment, link, runtime) = (self.environment, self.link, self.runtime);
+        let (mirrors, promoted) = (
+            self.in_phase(MirrorPhase::Mirroring),
+            self.in_phase(MirrorPhase::Promoted),
+        );
+        runtime.expect("topics");
+        let client = match environment.reuse(link, &mut self.client).await {
+            Ok(client) => client,
+            Err(error) => {
+                self.report("topics", Err(error));
+                return;
+            }
+        };
+        let report = |task, outcome| runtime.report(&link.name, task, outcome);
+
+        let mut is_complete = true;
+        // ACLs come first, so that they protect the first mirrors from the start.
+        if self.countdown == 0 && link.syncs_acls {
+            is_complete &= report("acls", acls::sync(environment, link, client).await);
+        }
+        if self.countdown == 0 && link.syncs_configs {
+            is_complete &= report(
+                "configs",
+                configs::sync(environment, link, client, &mirrors).await,
+            );
+        }
+        self.countdown = if is_complete {
+            self.countdown.checked_sub(1).unwrap_or(SLOW_ROUNDS - 1)
+        } else {
+            0
+        };
+        is_complete &= report("topics", topics::sync(environment, link, client).await);
+        if link.syncs_offsets
+            && let Some(outcome) = self
+                .offsets
+                .step(environment, link, client)
+                .await
+                .transpose()
+        {
+            is_complete &= report("offsets", outcome);
+        }
+        if promoted.is_empty() {
+            runtime.forget(|task| task == WATCH);
+        } else {
+            is_complete &= report(
+                WATCH,
+                promotion::watch(environment, client, &promoted).await,
+            );
+        }
+        self.client.take_if(|_| !is_complete);
+    }
+}

@@ -1,0 +1,339 @@
+//! Turns the source's responses for one partition into the writes of its mirror. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ottla_archive::{fillers, final_fillers};
+use ottla_base::ids::{Offset, Timestamp};
+use ottla_client::{Batches, BatchesError};
+use ottla_protocol::batch::{BatchHeader, MAGIC};
+use ottla_protocol::marker::Marker;
+use ottla_replica::MirrorWrite;
+use ottla_state::mirror::{BatchIdentity, MirrorCommand, MirrorState, MissedOffsets};
+
+use crate::source::truncated;
+use crate::tracker::Fault;
+
+/// A gap takes one filler for each 2^31 offsets, so this bounds the fillers of a whole log.
+const OFFSET_MAX: i64 = 1 << 46;
+/// How often a partition that gets records stores when it was last caught up.
+const CAUGHT_UP_INTERVAL_MS: i64 = 60_000;
+const MAGIC_AT: usize = 16;
+
+/// A partition's part of a Fetch response.
+pub(super) struct Fetched {
+    pub(super) records: Bytes,
+    pub(super) log_start: i64,
+    pub(super) high_watermark: i64,
+    /// When the request was sent.
+    pub(super) asked_at: i64,
+    /// `delete.retention.ms`, if the topic is compacted.
+    pub(super) tombstones_ms: Option<i64>,
+}
+
+/// A mirror as it will be once all writes so far are committed.
+#[derive(Default)]
+pub(super) struct Cursor {
+    log_start: i64,
+    pub(super) end: i64,
+    /// The source's log start offset, if it is above `end`.
+    skip_to: i64,
+    /// The source's epochs of the last batch and of the next one.
+    pub(super) last_epoch: Option<i32>,
+    next_epoch: Option<i32>,
+    /// The batch to fetch again and compare, before any other. Epochs do not suffice: a source that
+    /// starts from old disks uses them again.
+    overlap: Option<BatchIdentity>,
+    /// The producers with an open transaction, each with a time at which the source still had one
+    /// of its records. Compaction keeps the marker for `delete.retention.ms` after that.
+    open: BTreeMap<i64, Option<i64>>,
+    is_stale: bool,
+    pub(super) caught_up_at: Option<i64>,
+    stored_caught_up_at: Option<i64>,
+    /// A high watermark of the source that has not been reached, and its time.
+    target: Option<(i64, i64)>,
+    pub(super) writes: Vec<MirrorWrite>,
+}
+
+impl Cursor {
+    pub(super) fn new(
+        offsets: std::ops::Range<i64>,
+        stored: &MirrorState,
+        open: BTreeSet<i64>,
+    ) -> Self {
+        Self {
+            log_start: offsets.start,
+            end: offsets.end,
+            last_epoch: stored.last_epoch,
+            next_epoch: stored.next_epoch,
+            overlap: stored.last_batch,
+            open: open.into_iter().map(|it| (it, None)).collect(),
+            is_stale: stored.is_stale,
+            caught_up_at: stored.caught_up_at,
+            stored_caught_up_at: stored.caught_up_at,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn fetch_offset(&self) -> i64 {
+        self.overlap
+            .map_or(self.end.max(self.skip_to), |it| it.offset)
+    }
+
+    pub(super) fn command(&mut self, command: MirrorCommand) {
+        self.writes
+            .push(MirrorWrite::Command(Offset(self.end), command));
+    }
+
+    /// Handles OFFSET_OUT_OF_RANGE, given the source's log start offset and high watermark.
+    pub(super) fn reposition(&mut self, start: i64, end: i64) -> Result<(), Fault> {
+        if !(0..=end).contains(&start) {
+            return Err(Fault::waiting("the source's offsets are inconsistent"));
+        }
+        if end < self.end {
+            return Err(truncated(end, self.end));
+        }
+        if start <= self.fetch_offset() {
+            return Err(Fault::waiting(
+                "the source refused an offset within its log",
+            ));
+        }
+        (self.overlap, self.skip_to) = (None, start);
+        Ok(())
+    }
+
+    /// Adds the writes for a response. Those before a fault are valid.
+    pub(super) fn accept(&mut self, fetched: &Fetched) -> Result<(), Fault> {
+        if !(0..=OFFSET_MAX).contains(&fetched.high_watermark) || fetched.log_start > OFFSET_MAX {
+            return Err(Fault::failed(format!(
+                "the source reports the offsets {} to {}, but a mirror's must be from 0 to {OFFSET_MAX}",
+                fetched.log_start, fetched.high_watermark
+            )));
+        }
+        if fetched.log_start > fetched.high_watermark {
+            return Err(Fault::waiting("the source's offsets are inconsistent"));
+        }
+        self.accept_batches(fetched)?;
+        // A log start offset inside a batch must wait for that batch.
+        if self.end < self.skip_to && self.skip_to == fetched.high_watermark {
+            self.skip(self.skip_to, fetched);
+        }
+        let log_start = fetched.log_start.max(self.skip_to).min(self.end);
+        if log_start > self.log_start && self.overlap.is_none() {
+            self.log_start = log_start;
+            self.command(MirrorCommand::LogStart(log_start));
+        }
+
+        let latest = (fetched.high_watermark, fetched.asked_at);
+        for (offset, at) in self.target.into_iter().chain([latest]) {
+            if offset <= self.end && self.overlap.is_none() {
+                (self.caught_up_at, self.target) = (self.caught_up_at.max(Some(at)), None);
+            } else {
+                self.target.get_or_insert((offset, at));
+            }
+        }
+        // An empty mirror stores it once, so that it can tell missed offsets after a restart.
+        let is_first = self.stored_caught_up_at.is_none() && self.caught_up_at.is_some();
+        if is_first || !self.writes.is_empty() {
+            self.store_caught_up(fetched);
+        }
+        Ok(())
+    }
+
+    fn store_caught_up(&mut self, fetched: &Fetched) {
+        let at = *self.caught_up_at.get_or_insert(fetched.asked_at);
+        if self
+            .stored_caught_up_at
+            .is_none_or(|it| at - it >= CAUGHT_UP_INTERVAL_MS)
+        {
+            self.stored_caught_up_at = Some(at);
+            self.command(MirrorCommand::CaughtUp(at));
+        }
+    }
+
+    fn accept_batches(&mut self, fetched: &Fetched) -> Result<(), Fault> {
+        let offset = self.fetch_offset();
+        if let Some(magic) = fetched
+            .records
+            .get(MAGIC_AT)
+            .map(|it| it.cast_signed())
+            .filter(|it| *it != MAGIC)
+        {
+            return Err(invalid(&BatchesError::OldFormat { offset, magic }));
+        }
+        // One response is consistent, so only what was mirrored before it can be outdated.
+        let behind_ms = self
+            .caught_up_at
+            .filter(|_| self.log_start < self.end)
+            .map(|at| fetched.asked_at - at);
+        let is_overdue = behind_ms
+            .zip(fetched.tombstones_ms)
+            .is_some_and(|(behind, kept)| behind > kept);
+        let may_lack_marker = |seen: &Option<i64>| {
+            seen.is_none_or(|at| Some(fetched.asked_at - at) > fetched.tombstones_ms)
+        };
+
+        for batch in ordered_batches(fetched, offset)? {
+            let (header, batch) = batch.map_err(|it| invalid(&it))?;
+            if self.is_mirrored(&header, fetched)? {
+                continue;
+            }
+            if self.end < self.skip_to && self.end < header.base_offset {
+                self.skip(header.base_offset.min(self.skip_to), fetched);
+            }
+
+            let has_gap = self.end < header.base_offset;
+            let is_marker = header.is_transactional()
+                && header.has_producer()
+                && Marker::decode(&batch).is_some();
+            let is_emptied_marker = header.is_control()
+                && header.record_count == 0
+                && self.open.contains_key(&header.producer_id);
+            if is_emptied_marker
+                || (has_gap && is_overdue && self.open.values().any(may_lack_marker))
+            {
+                return Err(Fault::diverged(format!(
+                    "the source may have compacted away the outcome of a transaction that is open at offset {}",
+                    self.end
+                )));
+            }
+            if is_overdue
+                && !self.is_stale
+                && (has_gap || header.record_count <= header.last_offset_delta)
+            {
+                self.is_stale = true;
+                self.command(MirrorCommand::Stale(()));
+            }
+            if is_marker {
+                self.open.remove(&header.producer_id);
+            }
+            self.append(header, batch, is_marker, fetched);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the mirror has a batch already, and fails if it has another in its place.
+    fn is_mirrored(&mut self, header: &BatchHeader, fetched: &Fetched) -> Result<bool, Fault> {
+        let is_same = self
+            .overlap
+            .take()
+            .is_none_or(|last| match fetched.tombstones_ms {
+                // Missing offsets show that the source has compacted in the past.
+                None if header.base_offset <= last.offset
+                    && header.record_count > header.last_offset_delta =>
+                {
+                    (header.base_offset, header.crc) == (last.offset, last.crc)
+                }
+                _ => {
+                    // Another replica of the source may have compacted more, or less.
+                    let is_other = header.record_count == last.record_count
+                        && header.max_timestamp != last.max_timestamp;
+                    header.base_offset > last.offset
+                        || (!is_other
+                            && (header.base_offset, header.producer_id)
+                                == (last.offset, last.producer))
+                }
+            });
+        if !is_same || (header.base_offset < self.end && self.end < header.next_offset()) {
+            return Err(Fault::diverged(format!(
+                "the source has another batch at offset {} than the mirror",
+                header.base_offset
+            )));
+        }
+        Ok(header.base_offset < self.end)
+    }
+
+    fn append(&mut self, header: BatchHeader, batch: Bytes, is_marker: bool, fetched: &Fetched) {
+        self.store_caught_up(fetched);
+        let epoch = Some(header.leader_epoch).filter(|it| *it >= 0);
+        if epoch != self.next_epoch {
+            self.command(MirrorCommand::Epoch(header.leader_epoch));
+        }
+        (self.last_epoch, self.next_epoch) = (epoch, epoch);
+
+        let offsets = self.end..header.next_offset();
+        if is_marker || (header.record_count != 0 && !header.is_control()) {
+            self.fill(fillers(self.end..header.base_offset));
+            self.open.extend(
+                (header.is_transactional() && !is_marker)
+                    .then_some((header.producer_id, Some(fetched.asked_at))),
+            );
+            self.writes.push(MirrorWrite::Batch(header, batch));
+            self.end = offsets.end;
+        } else if offsets.end == fetched.high_watermark {
+            self.fill(final_fillers(offsets, Timestamp(header.max_timestamp)));
+        } else {
+            self.fill(fillers(offsets));
+        }
+    }
+
+    /// Continues the log at `offset`, below which the source has deleted everything.
+    fn skip(&mut self, offset: i64, fetched: &Fetched) {
+        // A mirror misses nothing that was deleted before its first fetch.
+        let end = if self.caught_up_at.is_some() {
+            offset
+        } else {
+            self.end
+        };
+        self.command(MirrorCommand::Overtaken(MissedOffsets {
+            start: self.end,
+            end,
+        }));
+        self.open.clear();
+        (self.log_start, self.last_epoch, self.next_epoch) = (self.end, None, None);
+        self.fill(fillers(self.end..offset));
+        self.store_caught_up(fetched);
+    }
+
+    fn fill(&mut self, batches: Vec<Bytes>) {
+        for batch in batches {
+            let header = BatchHeader::parse(&batch).expect("a newly built batch has a header");
+            self.end = header.next_offset();
+            self.writes.push(MirrorWrite::Batch(header, batch));
+        }
+    }
+}
+
+type ParsedBatch = Result<(BatchHeader, Bytes), BatchesError>;
+
+/// Returns the batches whose offsets can be trusted. The CRC does not cover the base offset, and a
+/// corrupt one looks like a gap until the next batch contradicts it.
+fn ordered_batches(fetched: &Fetched, offset: i64) -> Result<Vec<ParsedBatch>, Fault> {
+    let (mut batches, mut end, mut is_unconfirmed) = (Vec::new(), 0, false);
+    for batch in Batches::new(fetched.records.clone(), offset) {
+        match &batch {
+            Err(error @ BatchesError::Backwards { .. }) => return Err(invalid(error)),
+            Err(_) => is_unconfirmed = false,
+            Ok((header, _))
+                if header.base_offset < end
+                    || header.last_offset_delta < 0
+                    || header.next_offset() > OFFSET_MAX =>
+            {
+                return Err(invalid(&format!(
+                    "a batch after offset {offset} has the impossible offset {}",
+                    header.base_offset
+                )));
+            }
+            // Kafka reads the high watermark before the records. The next response has both.
+            Ok((header, _)) if header.next_offset() > fetched.high_watermark => break,
+            Ok((header, _)) => {
+                is_unconfirmed = !batches.is_empty()
+                    && end < header.base_offset
+                    && header.next_offset() < fetched.high_watermark;
+                end = header.next_offset();
+            }
+        }
+        batches.push(batch);
+    }
+    batches.pop_if(|_| is_unconfirmed);
+    Ok(batches)
+}
+
+pub(super) fn invalid(why: &dyn std::fmt::Display) -> Fault {
+    Fault::failed(format!(
+        "{why}; move the partition's leader at the source, or delete the records up to there"
+    ))
+}
+
+#[cfg(test)]
+mod tests;

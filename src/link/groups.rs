@@ -1,0 +1,198 @@
+//! Commits synced offsets at this broker's group coordinators.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Timestamp};
+use ottla_coordinator::GroupRound;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
+use ottla_rpc::queue_calls::QueueAction;
+use ottla_state::groups::record::{CommittedOffset, Key, Record, decode_key, offset_key};
+use ottla_state::metadata::CoordinatorKind;
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::environment::Environment;
+use crate::error::{Error, Result};
+
+const SCANNED_AT_ONCE: usize = 10_000;
+const RESET_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A group's offsets at the source.
+#[derive(Clone, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct GroupOffsets {
+    pub(crate) group: String,
+    pub(crate) is_share_group: bool,
+    pub(crate) offsets: Vec<GroupOffset>,
+}
+
+#[derive(Clone, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct GroupOffset {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    /// Negative if the source no longer has it.
+    pub(crate) offset: i64,
+    pub(crate) metadata: String,
+}
+
+pub(crate) fn coordinator_of(environment: &Environment, group: &str) -> Result<PartitionId> {
+    environment
+        .read(|it| it.coordinator_for(CoordinatorKind::Group, group))
+        .ok_or_else(|| unavailable(group))
+}
+
+pub(crate) fn unavailable(group: &str) -> Error {
+    Error::unavailable(format!(
+        "this cluster's coordinator of group {group} is unavailable"
+    ))
+}
+
+fn is_synced(value: &[u8]) -> bool {
+    CommittedOffset::decode(value).is_ok_and(|it| it.expires == Some(Timestamp(i64::MAX)))
+}
+
+/// Returns the group, topic and partition of each synced offset at one coordinator.
+pub(crate) async fn list_synced(
+    environment: &Environment,
+    partition: i32,
+) -> Result<Vec<(String, String, i32)>> {
+    let failed = || Error::unavailable("a group coordinator of this cluster is unavailable");
+    let id = environment
+        .context
+        .controller
+        .partition(CoordinatorKind::Group.topic(), partition)
+        .ok_or_else(failed)?;
+    let (mut all, mut after) = (Vec::new(), None::<Vec<u8>>);
+    loop {
+        let scan = environment.context.coordinators.inspect(id, move |round| {
+            let (mut found, mut last) = (Vec::new(), None);
+            for (key, value) in round
+                .committed
+                .after(after.as_deref())
+                .take(SCANNED_AT_ONCE)
+            {
+                if let Ok(Key::Offset(it)) = decode_key(key)
+                    && is_synced(value)
+                {
+                    found.push((it.group.to_string(), it.topic.to_string(), it.partition));
+                }
+                last = Some(key);
+            }
+            (found, last.map(<[u8]>::to_vec))
+        });
+        let (found, last) = scan.await.map_err(|_| failed())?;
+        all.extend(found);
+        after = last;
+        if after.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+/// Returns the topics that were left out, because the group is in use here.
+pub(crate) async fn commit(
+    environment: &Environment,
+    synced: GroupOffsets,
+    dry_run: bool,
+) -> Result<Vec<String>> {
+    if synced.is_share_group {
+        return reset_share_group(environment, synced, dry_run).await;
+    }
+    let (id, at) = (
+        Text::from(synced.group.clone()),
+        Timestamp(environment.now()),
+    );
+    let offsets = Vec::from_iter(synced.offsets.into_iter().map(|it| {
+        let committed = CommittedOffset {
+            offset: Offset(it.offset),
+            leader_epoch: -1,
+            metadata: it.metadata.into(),
+            at,
+            expires: None,
+            topic: None,
+        };
+        (it.topic.into(), PartitionIndex(it.partition), committed)
+    }));
+    let (deleted, offsets): (Vec<(Text, _, _)>, _) =
+        offsets.into_iter().partition(|it| it.2.offset.0 < 0);
+    let (done, skipped) = oneshot::channel();
+    let work = Box::new(move |round: &mut GroupRound<'_>, ticket| {
+        for (topic, partition, _) in deleted {
+            let key = offset_key(&id, &topic, partition);
+            if !dry_run && round.committed.get(&key).is_some_and(is_synced) {
+                round.out.records.push(Record { key, value: None });
+            }
+        }
+        _ = done.send(round.shard.sync_offsets(
+            round.now,
+            &id,
+            offsets,
+            round.committed,
+            (!dry_run).then_some(&mut *round.out),
+        ));
+        round.out.respond(ticket, ErrorCode::NONE);
+    });
+    let coordinator = coordinator_of(environment, &synced.group)?;
+    environment
+        .context
+        .coordinators
+        .call(coordinator, true, work)
+        .await
+        .map_err(|_| unavailable(&synced.group))?;
+    let skipped = skipped.await.map_err(|_| unavailable(&synced.group))?;
+    Ok(skipped.iter().map(ToString::to_string).collect())
+}
+
+async fn reset_share_group(
+    environment: &Environment,
+    synced: GroupOffsets,
+    dry_run: bool,
+) -> Result<Vec<String>> {
+    let (context, group) = (&environment.context, Text::from(synced.group));
+    let id = group.clone();
+    let is_empty =
+        context
+            .coordinators
+            .inspect(coordinator_of(environment, &group)?, move |round| {
+                if dry_run {
+                    let refusal = round.shard.check_share_group_is_empty(&id).err();
+                    return refusal.is_none_or(|it| it.code != ErrorCode::NON_EMPTY_GROUP);
+                }
+                round.shard.create_share_group(round.now, &id, round.out);
+                round.shard.check_share_group_is_empty(&id).is_ok()
+            });
+    if !is_empty.await.map_err(|_| unavailable(&group))? {
+        return Ok(synced.offsets.into_iter().map(|it| it.topic).collect());
+    }
+    if dry_run {
+        return Ok(Vec::new());
+    }
+
+    let starts = Vec::from_iter(synced.offsets.iter().filter_map(|it| {
+        Some((
+            context.controller.partition(&it.topic, it.partition)?,
+            Offset(it.offset),
+        ))
+    }));
+    let topics = BTreeSet::from_iter(starts.iter().map(|(id, _)| id.topic));
+    environment
+        .commit(&|it| Ok(it.decide_subscribe(&group, &topics)?))
+        .await?;
+    let results = context
+        .queues
+        .on_leaders(
+            QueueAction::Reset,
+            &group,
+            starts,
+            Instant::now() + RESET_TIMEOUT,
+        )
+        .await;
+    match results.into_values().find_map(Result::err) {
+        Some(code) => Err(Error::unavailable(format!(
+            "cannot set the start offsets of share group {group}: {code}"
+        ))),
+        None => Ok(Vec::new()),
+    }
+}

@@ -1,0 +1,185 @@
+//! Finds the reasons why a promotion could lose or repeat records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_admin::group_offsets::active_members;
+use ottla_admin::links::MirrorState;
+use ottla_base::ids::PartitionId;
+use ottla_client::Client;
+use ottla_state::links::{Link, Mirror};
+
+use super::steps;
+use crate::environment::{Environment, MirroredTopic};
+use crate::error::{Error, Result, abridged, refuse_any};
+use crate::handover::{PartitionFacts, Step};
+use crate::source::{SourceTopics, log_ends};
+use crate::sync::configs::OVERCOMPACTED;
+use crate::sync::offsets::{self, SourceGroup};
+use crate::tracker::Fault;
+
+/// How long the source must have had no writes before a promotion begins.
+const QUIET_MS: i64 = 10_000;
+/// A higher epoch would leave too few terms.
+const EPOCH_MAX: i32 = 1 << 30;
+
+#[derive(Default)]
+pub(crate) struct Checked {
+    pub(crate) blockers: Vec<String>,
+    /// What could not be checked yet.
+    pub(crate) unknown: Vec<String>,
+    pub(super) partitions: BTreeMap<PartitionId, PartitionFacts>,
+    pub(super) groups: Vec<SourceGroup>,
+}
+
+impl Checked {
+    pub(super) fn passed(mut self) -> Result<Self> {
+        refuse_any(std::mem::take(&mut self.blockers))?;
+        match self.unknown.is_empty() {
+            true => Ok(self),
+            false => Err(Error::unavailable(abridged(self.unknown).join("; "))),
+        }
+    }
+}
+
+/// Checks the topics. With `seals`, it seals them first, so that the mirrors' ends are final.
+pub(crate) async fn run(
+    environment: &Environment,
+    link: &Link,
+    client: &mut Client,
+    topics: &[MirroredTopic],
+    seals: bool,
+) -> Result<Checked> {
+    let (source, mut checked) = (SourceTopics::of(client, topics).await?, Checked::default());
+    let epoch =
+        |topic: &MirroredTopic, id| source.partition(topic, id).map_or(0, |it| it.epoch.max(0));
+    let step = |topic: &MirroredTopic, id| match epoch(topic, id) {
+        epoch @ ..=EPOCH_MAX if seals => Step::Seal(epoch.unsigned_abs()),
+        _ => Step::Inspect,
+    };
+    checked.partitions = steps::run(environment, link, topics, &step).await;
+    if link.syncs_offsets {
+        checked.groups = offsets::read(environment, link, client, topics, true).await?;
+        checked.blockers = active_groups(client, topics, &checked.groups).await?;
+        if !seals {
+            let skipped =
+                Box::pin(offsets::commit(environment, link, &checked.groups, true)).await?;
+            checked.blockers.extend(skipped.blockers(topics));
+        }
+    }
+
+    let last_batches = checked
+        .partitions
+        .iter()
+        .filter_map(|(id, it)| Some((*id, (it.last_epoch?, it.end))))
+        .collect();
+    let ends = log_ends(client, &source, topics, &last_batches).await;
+    for topic in topics {
+        if source
+            .origin_of(topic)
+            .is_ok_and(|it| it.partitions.len() != topic.partitions)
+        {
+            checked.blockers.push(format!(
+                "topic {} has partitions at the source that are not mirrored yet",
+                topic.name
+            ));
+        }
+        let faults = topic.partition_ids().filter_map(|id| {
+            let fault = match (checked.partitions.get(&id), &ends[&id]) {
+                (_, Err(fault)) => fault.clone(),
+                (None, _) => Fault::waiting("its leader in this cluster is not ready"),
+                _ if epoch(topic, id) > EPOCH_MAX => Fault::failed(format!(
+                    "its leader epoch at the source is above {EPOCH_MAX}"
+                )),
+                (Some(facts), Ok(end)) => {
+                    Fault::failed(blocker(&topic.mirror, facts, *end, seals)?)
+                }
+            };
+            Some((fault, id.partition))
+        });
+        if let Some((fault, partition)) =
+            faults.min_by_key(|(it, _)| it.state == MirrorState::Waiting)
+        {
+            let list = if fault.state == MirrorState::Waiting {
+                &mut checked.unknown
+            } else {
+                &mut checked.blockers
+            };
+            list.push(format!(
+                "partition {partition} of topic {}: {}",
+                topic.name, fault.reason
+            ));
+        }
+    }
+    Ok(checked)
+}
+
+fn blocker(
+    mirror: &Mirror,
+    facts: &PartitionFacts,
+    source_end: i64,
+    is_sealed: bool,
+) -> Option<String> {
+    Some(if let Some(fault) = &facts.fault {
+        fault.clone()
+    } else if let Some(why) = facts
+        .incompleteness
+        .as_ref()
+        .filter(|_| !mirror.allows_incomplete)
+    {
+        why.clone()
+    } else if mirror.is_overcompacted && !mirror.allows_incomplete {
+        OVERCOMPACTED.to_owned()
+    } else if facts.end != source_end {
+        format!(
+            "the mirror ends at offset {}, and the source at {source_end}; stop its producers, and let the mirror catch up",
+            facts.end
+        )
+    } else if let Some(first) = facts.open_transaction {
+        format!(
+            "a transaction is open since offset {first}; wait for its end, or abort it at the source"
+        )
+    } else if facts.shares_producer_ids && !mirror.allows_shared_producer_ids {
+        "its producers have ids that this cluster's producers may also have; pass --restart-producers, and restart them before they write here".to_owned()
+    } else if !is_sealed && facts.quiet_ms < QUIET_MS {
+        format!(
+            "the source has not been seen without writes for {} s yet; stop its producers",
+            QUIET_MS / 1000
+        )
+    } else {
+        return None;
+    })
+}
+
+async fn active_groups(
+    client: &mut Client,
+    topics: &[MirroredTopic],
+    groups: &[SourceGroup],
+) -> Result<Vec<String>> {
+    let strict = BTreeSet::from_iter(
+        topics
+            .iter()
+            .filter(|it| !it.mirror.allows_live_consumers)
+            .map(|it| &it.name),
+    );
+    let mut blockers = Vec::new();
+    for SourceGroup {
+        offsets,
+        has_members,
+    } in groups
+    {
+        if !offsets.offsets.iter().any(|it| strict.contains(&it.topic)) {
+            continue;
+        }
+        let has_members = match has_members {
+            Some(known) => *known,
+            None => Box::pin(active_members(client, &offsets.group))
+                .await
+                .map_err(|it| Error::unavailable(it.to_string()))?
+                .is_some(),
+        };
+        if has_members {
+            blockers.push(format!("group {} has members at the source; stop them, or pass --live-consumers if they may read some records twice", offsets.group));
+        }
+    }
+    Ok(blockers)
+}

@@ -1,0 +1,106 @@
+//! Adds up the brokers' reports about a link.
+
+use futures::future::join_all;
+use ottla_admin::links::{LinkStatus, MirrorState, MirrorStatus, Progress, Settings, SyncStatus};
+use ottla_state::links::{Link, SchemaSync};
+
+use crate::environment::{Environment, MirroredTopic};
+use crate::peers::{self, PeerRequest};
+use crate::report::{BrokerReport, show_phase};
+use crate::sync::configs::OVERCOMPACTED;
+
+pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
+    let (topics, controller) = (
+        environment.mirrors(&link.name, |_| true),
+        environment.context.controller.leader(),
+    );
+    let brokers = environment.context.alive();
+    let reports =
+        join_all(brokers.iter().map(|it| {
+            peers::call::<BrokerReport>(environment, *it, &link.name, PeerRequest::Report)
+        }))
+        .await;
+
+    let (mut total, mut syncs) = (BrokerReport::default(), None);
+    for (broker, report) in brokers.into_iter().zip(reports) {
+        let Ok(report) = report else { continue };
+        for (topic, progress) in report.topics {
+            total.topics.entry(topic).or_default().add(&progress);
+        }
+        syncs = syncs.or((controller == Some(broker)).then_some(report.syncs));
+    }
+    let unknown = SyncStatus {
+        problem: Some(
+            "its leader does not respond, so nothing is synced; see `ottla cluster status`"
+                .to_owned(),
+        ),
+        ..Default::default()
+    };
+    let mirrors = topics.into_iter().map(|it| {
+        let progress = total.topics.remove(&it.id.to_string()).unwrap_or_default();
+        of_mirror(link, it, progress)
+    });
+    LinkStatus {
+        name: link.name.clone(),
+        source_cluster: link.source_cluster.clone(),
+        is_paused: link.is_paused,
+        settings: Settings {
+            topics: Some(link.topics.clone()),
+            exclude: Some(link.excluded.clone()),
+            groups: Some(link.groups.clone()),
+            rate: Some(link.rate),
+            sync_configs: Some(link.syncs_configs),
+            sync_offsets: Some(link.syncs_offsets),
+            sync_acls: Some(link.syncs_acls),
+            sync_schemas: Some(link.schemas() != SchemaSync::Off),
+        },
+        mirrors: mirrors.collect(),
+        syncs: syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into()),
+    }
+}
+
+fn of_mirror(
+    link: &Link,
+    MirroredTopic {
+        name,
+        partitions,
+        mirror,
+        ..
+    }: MirroredTopic,
+    mut progress: Progress,
+) -> MirrorStatus {
+    if let silent @ 1.. = partitions.saturating_sub(progress.partitions) {
+        let problem = Some(format!(
+            "no leader in this cluster has reported on {silent} of its partitions"
+        ));
+        progress.add(&Progress {
+            state: MirrorState::Waiting,
+            problem,
+            ..Default::default()
+        });
+    }
+    if mirror.is_overcompacted && mirror.ends.is_empty() {
+        progress.add(&Progress {
+            state: MirrorState::Stale,
+            problem: Some(OVERCOMPACTED.to_owned()),
+            ..Default::default()
+        });
+    }
+    show_phase(&mut progress, mirror.phase(), link.is_paused);
+    if mirror.late_offsets > 0 {
+        progress.problem = Some(format!(
+            "{} offsets were written at the source after the promotion, and are not mirrored; move that producer, and copy its records",
+            mirror.late_offsets
+        ));
+    }
+    MirrorStatus {
+        topic: name,
+        progress: Progress {
+            partitions,
+            ..progress
+        },
+        promoted_at: mirror.ends,
+        late_offsets: mirror.late_offsets,
+        cancellation: Some(mirror.cancellation).filter(|it| !it.is_empty()),
+    }
+}

@@ -1,0 +1,256 @@
+//! Copies the source's ACLs, in an order that never grants more than either state does.
+
+use std::collections::BTreeSet;
+
+use ottla_admin::acls::describe_acls;
+use ottla_client::Client;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_server::handlers::create_acls;
+use ottla_state::access::{
+    AccessChange, Acl, ENTRIES_MAX, Operation, Pattern, Permission, ResourceType,
+};
+use ottla_state::links::{Link, LinkChange};
+use ottla_state::metadata::Record;
+
+use crate::environment::{Environment, check_unchanged};
+use crate::error::{Error, Result, abridged};
+
+const CHANGES_PER_ENTRY: usize = 200;
+
+/// Returns the source's ACLs, and warnings about the unsupported ones.
+pub(crate) async fn read(client: &mut Client) -> Result<(BTreeSet<Acl>, Vec<String>)> {
+    let listed = match describe_acls(client).await {
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Vec::new(),
+        Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+            return Err(Error::refused(
+                "the source does not list its ACLs: allow the link's user to Describe the cluster, or use --sync-acls false",
+            ));
+        }
+        listed => listed?,
+    };
+    let (mut acls, mut warnings) = (BTreeSet::new(), Vec::new());
+    for wire in &listed {
+        let unsupported = |why| {
+            format!(
+                "an ACL of {} on {} cannot be copied ({why})",
+                wire.principal, wire.resource_name
+            )
+        };
+        match create_acls::acl(wire).map_err(unsupported) {
+            Ok(acl) => _ = acls.insert(acl),
+            Err(why) if wire.permission_type == Permission::Allow.code() => warnings.push(why),
+            Err(why) => {
+                return Err(Error::refused(format!(
+                    "{why}, and the others would grant too much without that DENY: replace it, or use --sync-acls false"
+                )));
+            }
+        }
+    }
+    Ok((acls, warnings))
+}
+
+/// The names of a link's topics.
+#[derive(Default)]
+struct Topics {
+    mirrored: BTreeSet<String>,
+    promoted: BTreeSet<String>,
+}
+
+impl Topics {
+    fn covers_promoted(&self, acl: &Acl) -> bool {
+        let candidates = self
+            .promoted
+            .range(acl.name.clone()..)
+            .next()
+            .into_iter()
+            .chain(self.promoted.first());
+        acl.resource_type == ResourceType::Topic && { candidates }
+            .any(|it| acl.matches_resource(it))
+    }
+
+    fn is_fence(&self, acl: &Acl) -> bool {
+        (
+            acl.resource_type,
+            acl.pattern,
+            acl.operation,
+            acl.permission,
+        ) == (
+            ResourceType::Topic,
+            Pattern::Literal,
+            Operation::Write,
+            Permission::Deny,
+        ) && (acl.principal.as_str(), acl.host.as_str()) == ("User:*", "*")
+            && self.mirrored.contains(&acl.name)
+    }
+
+    /// After a promotion, clients that have moved must keep their permissions, whatever is done to
+    /// keep them from the source.
+    fn may_change(&self, acl: &Acl, is_added: bool) -> bool {
+        let restricts = is_added == (acl.permission == Permission::Deny);
+        match acl.resource_type {
+            _ if is_added && self.is_fence(acl) => false,
+            ResourceType::Topic => !self.covers_promoted(acl),
+            _ => self.promoted.is_empty() || (is_added && !restricts),
+        }
+    }
+
+    /// Returns the ACLs to add (`true`) and to remove, with the restrictions first.
+    fn plan(
+        &self,
+        source: &BTreeSet<Acl>,
+        owned: &BTreeSet<Acl>,
+        is_present: impl Fn(&Acl) -> bool,
+    ) -> Vec<(Acl, bool)> {
+        let added = source
+            .iter()
+            .filter(|it| !is_present(it))
+            .map(|it| (it.clone(), true));
+        let removed = owned
+            .difference(source)
+            .filter(|_| !source.is_empty())
+            .map(|it| (it.clone(), false));
+        let mut changes = Vec::from_iter(
+            added
+                .chain(removed)
+                .filter(|(acl, is_added)| self.may_change(acl, *is_added)),
+        );
+        changes.sort_by_key(|(acl, is_added)| *is_added != (acl.permission == Permission::Deny));
+        changes
+    }
+}
+
+pub(crate) async fn sync(
+    environment: &Environment,
+    link: &Link,
+    client: &mut Client,
+) -> Result<Vec<String>> {
+    let (source, mut warnings) = read(client).await?;
+    let mut topics = Topics::default();
+    topics.promoted.extend(link.retired.iter().cloned());
+    for topic in environment.mirrors(&link.name, |_| true) {
+        let names = if topic.follows_source() {
+            &mut topics.mirrored
+        } else {
+            &mut topics.promoted
+        };
+        names.insert(topic.name);
+    }
+    // A topic has no mirror for a moment while it is resynced.
+    let is_selected = super::topics::selector(link)?;
+    topics.mirrored.extend(
+        source
+            .iter()
+            .map(|it| &it.name)
+            .filter(|it| *it != "*" && is_selected(it))
+            .cloned(),
+    );
+    let fences = source
+        .iter()
+        .filter(|it| topics.is_fence(it) && !topics.covers_promoted(it));
+    warnings.extend(fences.map(|it| format!("the source denies all users Write on topic {}; that ACL counts as a fence, and is not copied", it.name)));
+    let owned: BTreeSet<Acl> =
+        environment.read(|it| it.links().acls_of(&link.name).cloned().collect());
+    if source.is_empty() && !owned.is_empty() {
+        warnings.push("the source lists no ACLs, so the copied ones are kept".to_owned());
+    }
+
+    let changes = topics.plan(&source, &owned, |acl| {
+        environment.read(|it| it.access().acls.contains(acl))
+    });
+    for changes in changes.chunks(CHANGES_PER_ENTRY) {
+        environment
+            .commit(&|metadata| {
+                check_unchanged(metadata, link)?;
+                if metadata.access().acls.count() + changes.iter().filter(|it| it.1).count()
+                    > ENTRIES_MAX
+                {
+                    return Err(Error::refused(format!(
+                        "there can be at most {ENTRIES_MAX} ACLs"
+                    )));
+                }
+                let records = changes.iter().flat_map(|(acl, is_added)| {
+                    let change = if *is_added {
+                        AccessChange::AclAdded
+                    } else {
+                        AccessChange::AclRemoved
+                    };
+                    [
+                        Record::Access(change(acl.clone())),
+                        Record::Link(LinkChange::Acl(
+                            link.name.clone(),
+                            acl.clone().into(),
+                            *is_added,
+                        )),
+                    ]
+                });
+                Ok(records.collect())
+            })
+            .await?;
+    }
+    warnings.extend(missing_users(environment, &source));
+    Ok(warnings)
+}
+
+/// Passwords cannot be read from the source.
+pub(crate) fn missing_users(environment: &Environment, acls: &BTreeSet<Acl>) -> Option<String> {
+    if !acls.is_empty() && !environment.read(|it| it.access().is_enforced) {
+        return Some("the source has ACLs, but this cluster does not enforce any: every client can read the mirrors".to_owned());
+    }
+    let mut users = BTreeSet::from_iter(
+        acls.iter()
+            .filter_map(|it| it.principal.strip_prefix("User:")),
+    );
+    users.retain(|user| {
+        *user != "*"
+            && !environment.context.security.has_password_of(user)
+            && !environment.read(|it| it.access().users.contains_key(*user))
+    });
+    let names = abridged(users.iter().map(ToString::to_string).collect()).join(", ");
+    (!users.is_empty()).then(|| format!("these users have ACLs but no password here; `ottla user create` those that need one: {names}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use Permission::{Allow, Deny};
+
+    use super::*;
+
+    fn acl(permission: Permission, user: &str, topic: &str) -> Acl {
+        Acl {
+            resource_type: ResourceType::Topic,
+            name: topic.to_owned(),
+            pattern: Pattern::Literal,
+            principal: format!("User:{user}"),
+            host: "*".to_owned(),
+            operation: Operation::Write,
+            permission,
+        }
+    }
+
+    fn plan(source: &[Acl], owned: &[Acl]) -> Vec<(Acl, bool)> {
+        let topics = Topics {
+            mirrored: ["mirror".to_owned()].into(),
+            promoted: ["moved".to_owned()].into(),
+        };
+        let set = |acls: &[Acl]| acls.iter().cloned().collect();
+        topics.plan(&set(source), &set(owned), |it| owned.contains(it))
+    }
+
+    #[test]
+    fn restrictions_come_before_grants() {
+        let [a, b, c, d] = [(Allow, "a"), (Deny, "b"), (Deny, "c"), (Allow, "d")]
+            .map(|(it, user)| acl(it, user, "mirror"));
+        let changes = plan(&[a.clone(), b.clone()], &[c.clone(), d.clone()]);
+        assert_eq!(changes, [(b, true), (d, false), (a, true), (c, false)]);
+    }
+
+    #[test]
+    fn empty_listings_fences_and_promoted_topics_change_nothing() {
+        assert_eq!(plan(&[], &[acl(Allow, "a", "mirror")]), []);
+        assert_eq!(plan(&[acl(Deny, "*", "mirror")], &[]), []);
+        assert_eq!(
+            plan(&[acl(Deny, "a", "moved")], &[acl(Allow, "a", "*")]),
+            []
+        );
+    }
+}

@@ -1,0 +1,394 @@
+//! Copies the offsets of the source's groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_admin::group_offsets::commits_stable_in;
+use ottla_admin::groups::all_groups;
+use ottla_admin::links::{MirrorState, Patterns};
+use ottla_client::{Client, ClientError};
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::DescribeShareGroupOffsetsRequest;
+use ottla_protocol::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
+use ottla_server::configs::{COORDINATOR_PARTITIONS, COORDINATOR_TOPIC_CONFIGS};
+use ottla_state::links::{Link, MirrorPhase};
+use ottla_state::metadata::names::OFFSETS_TOPIC;
+use tokio::time::Instant;
+
+use super::topics;
+use crate::environment::{Environment, MirroredTopic};
+use crate::error::{Error, Result, refuse_any};
+use crate::groups::{GroupOffset, GroupOffsets, coordinator_of, unavailable};
+use crate::peers::{self, PeerRequest};
+use crate::runtime::millis_since;
+use crate::status;
+
+/// These bound the size of a coordinator's batch and of a call.
+const OFFSETS_PER_COMMIT: usize = 500;
+const COMMITS_PER_CALL: usize = 16;
+const METADATA_BYTES_MAX: usize = 4096;
+
+/// A group at the source.
+pub(crate) struct SourceGroup {
+    pub(crate) offsets: GroupOffsets,
+    /// `None` if the source does not list the states of groups.
+    pub(crate) has_members: Option<bool>,
+}
+
+/// Returns the selected groups that have offsets in `topics`. Share groups are read only for a
+/// promotion, because setting their start offsets resets their delivery state.
+pub(crate) async fn read(
+    environment: &Environment,
+    link: &Link,
+    client: &mut Client,
+    topics: &[MirroredTopic],
+    is_final: bool,
+) -> Result<Vec<SourceGroup>> {
+    let coordinators = client.metadata(Some(&[OFFSETS_TOPIC]), false).await?.topics;
+    if is_final
+        && coordinators
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .any(|it| it.leader_id < 0)
+    {
+        return Err(Error::unavailable(
+            "a group coordinator of the source is offline",
+        ));
+    }
+    let wanted = Patterns::new(&link.groups).map_err(Error::invalid)?;
+    // A listing omits deleted groups, but also those whose coordinator is offline.
+    let mut synced = if is_final {
+        synced_partitions(environment, link, topics).await?
+    } else {
+        BTreeMap::new()
+    };
+    let mut listed = BTreeMap::from_iter(synced.keys().map(|it| (it.clone(), (false, None))));
+    for group in all_groups(client).await? {
+        let has_members = (!group.group_state.is_empty())
+            .then(|| !["Empty", "Dead"].contains(&&*group.group_state));
+        listed.insert(
+            group.group_id.to_string(),
+            (group.group_type.eq_ignore_ascii_case("share"), has_members),
+        );
+    }
+    listed.retain(|group, (is_share_group, _)| {
+        wanted.matches(group) && (is_final || !*is_share_group)
+    });
+
+    // A transaction's offsets may be pending although its records are committed.
+    client.set_reads_committed(is_final);
+    let (counts, mut groups) = (
+        BTreeMap::from_iter(topics.iter().map(|it| (it.name.as_str(), it.partitions))),
+        Vec::new(),
+    );
+    for (group, (is_share_group, has_members)) in listed {
+        let mut offsets = match offsets_of(client, &group, is_share_group, &|it| {
+            counts.contains_key(it)
+        })
+        .await
+        {
+            Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Vec::new(),
+            Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {
+                return Err(Error::refused(format!(
+                    "the source denies access to group {group}: allow the link's user to Describe it, or narrow --groups"
+                )));
+            }
+            offsets => offsets?,
+        };
+        let mut deleted = synced
+            .remove(&group)
+            .filter(|_| !is_share_group)
+            .unwrap_or_default();
+        offsets
+            .iter()
+            .for_each(|it| _ = deleted.remove(&(it.topic.clone(), it.partition)));
+        offsets.extend(deleted.into_iter().map(|(topic, partition)| GroupOffset {
+            topic,
+            partition,
+            offset: -1,
+            metadata: String::new(),
+        }));
+        offsets.retain(|it| {
+            usize::try_from(it.partition)
+                .is_ok_and(|index| counts.get(&*it.topic).is_some_and(|count| index < *count))
+        });
+        if offsets
+            .iter()
+            .any(|it| it.metadata.len() + group.len() > 2 * METADATA_BYTES_MAX)
+        {
+            return Err(Error::refused(format!(
+                "the name or the offset metadata of group {group} is too large: narrow --groups"
+            )));
+        }
+        if !offsets.is_empty() {
+            groups.push(SourceGroup {
+                offsets: GroupOffsets {
+                    group,
+                    is_share_group,
+                    offsets,
+                },
+                has_members,
+            });
+        }
+    }
+    Ok(groups)
+}
+
+/// Returns the partitions of `topics` in which each group has a synced offset.
+async fn synced_partitions(
+    environment: &Environment,
+    link: &Link,
+    topics: &[MirroredTopic],
+) -> Result<BTreeMap<String, BTreeSet<(String, i32)>>> {
+    let (names, mut groups) = (
+        BTreeSet::from_iter(topics.iter().map(|it| &it.name)),
+        BTreeMap::<_, BTreeSet<_>>::new(),
+    );
+    for id in environment.read(|it| it.coordinators(OFFSETS_TOPIC)) {
+        let (broker, _) =
+            environment.context.node.leader(id).ok_or_else(|| {
+                Error::unavailable("a group coordinator of this cluster is offline")
+            })?;
+        let all: Vec<(String, String, i32)> = peers::call(
+            environment,
+            broker,
+            &link.name,
+            PeerRequest::ListSynced(id.partition.0),
+        )
+        .await?;
+        for (group, topic, partition) in all.into_iter().filter(|it| names.contains(&it.1)) {
+            groups.entry(group).or_default().insert((topic, partition));
+        }
+    }
+    Ok(groups)
+}
+
+async fn offsets_of(
+    client: &mut Client,
+    group: &str,
+    is_share_group: bool,
+    is_wanted: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<Vec<GroupOffset>, ClientError> {
+    if !is_share_group {
+        let all = commits_stable_in(client, group, is_wanted)
+            .await?
+            .into_iter();
+        return Ok(all
+            .map(|((topic, partition), (offset, metadata))| GroupOffset {
+                topic,
+                partition,
+                offset,
+                metadata,
+            })
+            .collect());
+    }
+    let groups = vec![DescribeShareGroupOffsetsRequestGroup {
+        group_id: group.into(),
+        topics: None,
+    }];
+    let (coordinator, what, mut offsets) = (
+        client.coordinator(group).await?,
+        format!("describing share group {group}"),
+        Vec::new(),
+    );
+    for group in client
+        .call_broker(coordinator, &DescribeShareGroupOffsetsRequest { groups })
+        .await?
+        .groups
+    {
+        ClientError::check(&what, group.error_code, group.error_message.as_deref())?;
+        for topic in group.topics {
+            for it in topic.partitions {
+                ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
+                offsets.push(GroupOffset {
+                    topic: topic.topic_name.to_string(),
+                    partition: it.partition_index,
+                    offset: it.start_offset,
+                    metadata: String::new(),
+                });
+            }
+        }
+    }
+    offsets.retain(|it| it.offset >= 0);
+    Ok(offsets)
+}
+
+/// The groups and topics that do not get the source's offsets, because the group is in use here.
+#[derive(Default)]
+pub(crate) struct Skipped(BTreeSet<(String, String)>);
+
+impl Skipped {
+    fn describe((group, topic): &(String, String)) -> String {
+        format!(
+            "group {group} has members or commits in this cluster, so it does not get the source's offsets in topic {topic}"
+        )
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.0.iter().map(Self::describe).collect()
+    }
+
+    /// Such a group may skip records, so a promotion needs the operator's consent.
+    pub(crate) fn blockers(&self, topics: &[MirroredTopic]) -> Vec<String> {
+        let strict = topics.iter().filter(|it| !it.mirror.keeps_local_offsets);
+        let strict = BTreeSet::from_iter(strict.map(|it| &it.name));
+        let remedy = "; stop its members and delete its offsets in that topic here, or pass --keep-local-offsets";
+        self.0
+            .iter()
+            .filter(|it| strict.contains(&it.1))
+            .map(|it| Self::describe(it) + remedy)
+            .collect()
+    }
+}
+
+/// Commits the offsets in this cluster.
+pub(crate) async fn commit(
+    environment: &Environment,
+    link: &Link,
+    groups: &[SourceGroup],
+    dry_run: bool,
+) -> Result<Skipped> {
+    let (context, mut all) = (&environment.context, Skipped::default());
+    if !groups.is_empty() && context.controller.topic_id(OFFSETS_TOPIC).is_none() {
+        if dry_run {
+            return Ok(all);
+        }
+        let configs =
+            COORDINATOR_TOPIC_CONFIGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let topic = topics::new_topic(
+            environment,
+            OFFSETS_TOPIC,
+            COORDINATOR_PARTITIONS,
+            configs.into(),
+        );
+        refuse_any(topics::create(environment, link, vec![(topic, None)]).await?)?;
+        let all = environment.read(|it| it.coordinators(OFFSETS_TOPIC));
+        context
+            .controller
+            .wait_served(crate::environment::SOURCE_TIMEOUT, || {
+                all.iter().all(|it| context.leader(*it).is_some())
+            })
+            .await;
+    }
+
+    let mut brokers = BTreeMap::<_, Vec<_>>::new();
+    for SourceGroup {
+        offsets:
+            GroupOffsets {
+                group,
+                is_share_group,
+                offsets,
+            },
+        ..
+    } in groups
+    {
+        let (broker, _) = context
+            .node
+            .leader(coordinator_of(environment, group)?)
+            .ok_or_else(|| unavailable(group))?;
+        let parts = offsets.chunks(OFFSETS_PER_COMMIT).map(|it| GroupOffsets {
+            group: group.clone(),
+            is_share_group: *is_share_group,
+            offsets: it.to_vec(),
+        });
+        brokers.entry(broker).or_default().extend(parts);
+    }
+    for (broker, commits) in brokers {
+        for commits in commits.chunks(COMMITS_PER_CALL) {
+            let skipped: Vec<Vec<String>> = peers::call(
+                environment,
+                broker,
+                &link.name,
+                PeerRequest::Offsets {
+                    groups: commits.to_vec(),
+                    dry_run,
+                },
+            )
+            .await?;
+            for (GroupOffsets { group, .. }, topics) in commits.iter().zip(skipped) {
+                all.0
+                    .extend(topics.into_iter().map(|it| (group.clone(), it)));
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// The offsets that wait until the mirrors have all records that preceded them.
+#[derive(Default)]
+pub(crate) struct OffsetSync(Option<(Instant, Vec<MirroredTopic>, Vec<SourceGroup>)>);
+
+impl OffsetSync {
+    /// Returns `None` if the mirrors are still behind.
+    pub(crate) async fn step(
+        &mut self,
+        environment: &Environment,
+        link: &Link,
+        client: &mut Client,
+    ) -> Result<Option<Vec<String>>> {
+        let mut topics =
+            environment.mirrors(&link.name, |it| it.mirror.phase() == MirrorPhase::Mirroring);
+        let mut warnings = Vec::new();
+        if let Some((read_at, earlier, groups)) = self.0.as_mut().filter(|it| !it.2.is_empty()) {
+            let (age_ms, mut mirrors) = (
+                millis_since(*read_at),
+                status::of(environment, link).await.mirrors,
+            );
+            mirrors.retain(|it| {
+                matches!(
+                    it.progress.state,
+                    MirrorState::Mirroring
+                        | MirrorState::Stale
+                        | MirrorState::Starting
+                        | MirrorState::Waiting
+                )
+            });
+            if mirrors
+                .iter()
+                .any(|it| it.progress.percent().is_none() || it.progress.lag_ms > age_ms)
+            {
+                let waiting = mirrors
+                    .iter()
+                    .find(|it| it.progress.state == MirrorState::Waiting);
+                return waiting.map_or(Ok(None), |it| {
+                    Err(Error::unavailable(format!(
+                        "they are held back until topic {} has caught up",
+                        it.topic
+                    )))
+                });
+            }
+            let running = BTreeSet::from_iter(mirrors.iter().map(|it| &it.topic));
+            let ids = BTreeSet::from_iter(
+                topics
+                    .iter()
+                    .filter(|it| running.contains(&it.name))
+                    .map(|it| it.id),
+            );
+            let names = BTreeSet::from_iter(
+                earlier
+                    .iter()
+                    .filter(|it| ids.contains(&it.id))
+                    .map(|it| &it.name),
+            );
+            groups
+                .iter_mut()
+                .for_each(|it| it.offsets.offsets.retain(|it| names.contains(&it.topic)));
+            warnings = commit(environment, link, groups, false).await?.warnings();
+        }
+        self.0 = None;
+        if !topics.is_empty() {
+            let groups = read(environment, link, client, &topics, false).await?;
+            if !groups.is_empty() {
+                // A new mirror's lag counts from its first fetch, which says nothing about earlier offsets.
+                let mut unknown = status::of(environment, link).await.mirrors;
+                unknown.retain(|it| it.progress.percent().is_none());
+                topics.retain(|topic| {
+                    unknown
+                        .binary_search_by_key(&&topic.name, |it| &it.topic)
+                        .is_err()
+                });
+            }
+            self.0 = Some((Instant::now(), topics, groups));
+        }
+        Ok(Some(warnings))
+    }
+}

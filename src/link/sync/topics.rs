@@ -1,0 +1,260 @@
+//! Creates mirrors for the source's topics, and adds their new partitions.
+
+use std::collections::BTreeSet;
+
+use ottla_admin::links::Patterns;
+use ottla_admin::links::topics::synced_configs;
+use ottla_client::Client;
+use ottla_controller::placement::avoided_brokers;
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_server::configs::default_replication_factor;
+use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase};
+use ottla_state::metadata::names::is_internal;
+use ottla_state::metadata::topics::{NewPartitions, NewTopic, TopicDefaults};
+use ottla_state::metadata::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX, Record};
+use ottla_state::topic_config::Values;
+use tokio::time::Instant;
+
+use super::configs::differences;
+use crate::environment::{Environment, MirroredTopic, SOURCE_TIMEOUT, check_unchanged};
+use crate::error::{Error, Result, refuse_any};
+use crate::source::SourceTopics;
+
+const TOPICS_PER_ENTRY: usize = 100;
+
+/// The source's topics that a link selects and has no mirror of.
+#[derive(Default)]
+pub(crate) struct NewMirrors<'a> {
+    pub(crate) topics: Vec<(&'a str, &'a MetadataResponseTopic, Values)>,
+    /// Why others cannot be mirrored.
+    pub(crate) problems: Vec<String>,
+}
+
+/// Returns a test for the topics that a link selects.
+pub(crate) fn selector(link: &Link) -> Result<impl Fn(&str) -> bool> {
+    let (wanted, excluded) = (
+        Patterns::new(&link.topics).map_err(Error::invalid)?,
+        Patterns::new(&link.excluded).map_err(Error::invalid)?,
+    );
+    let retired = BTreeSet::from_iter(link.retired.iter().map(String::as_str));
+    Ok(move |name: &str| {
+        wanted.matches(name)
+            && !excluded.matches(name)
+            && !retired.contains(name)
+            && !is_internal(name)
+    })
+}
+
+pub(crate) async fn discover<'a>(
+    environment: &Environment,
+    link: &Link,
+    client: &mut Client,
+    source: &'a SourceTopics,
+) -> Result<NewMirrors<'a>> {
+    let (is_selected, mut new, mut names) = (selector(link)?, NewMirrors::default(), Vec::new());
+    for (name, topic) in &source.0 {
+        if topic.is_internal
+            || topic.error_code.is_error()
+            || topic.partitions.is_empty()
+            || !is_selected(name)
+        {
+            continue;
+        }
+        match environment.read(|it| Some(it.links().mirror(it.topic(name)?.id).is_some_and(|it| it.link == link.name))) {
+            None => names.push(name.as_str()),
+            Some(true) => {}
+            Some(false) => new.problems.push(format!("topic {name} already exists in this cluster: stop its clients and delete it here, or leave it out with --exclude")),
+        }
+    }
+    let mut configs = synced_configs(client, &names).await?;
+    for name in names {
+        match configs.remove(name).expect("every topic has a result") {
+            Ok(values) => new.topics.push((name, &source.0[name], values)),
+            Err(why) => new.problems.push(format!(
+                "topic {name}: {why}: allow the link's user to DescribeConfigs"
+            )),
+        }
+    }
+    Ok(new)
+}
+
+pub(crate) async fn sync(
+    environment: &Environment,
+    link: &Link,
+    client: &mut Client,
+) -> Result<Vec<String>> {
+    let source = SourceTopics::all(client).await?;
+    let NewMirrors {
+        topics,
+        mut problems,
+    } = discover(environment, link, client, &source).await?;
+    let (mut entry, mut partitions) = (Vec::new(), 0);
+    for (name, topic, configs) in topics {
+        let count = topic.partitions.len().min(PARTITIONS_PER_REQUEST_MAX);
+        if entry.len() == TOPICS_PER_ENTRY || partitions + count > PARTITIONS_PER_REQUEST_MAX {
+            problems.extend(create(environment, link, std::mem::take(&mut entry)).await?);
+            partitions = 0;
+        }
+        partitions += count;
+        entry.push(new_mirror(environment, link, name, topic, &configs));
+    }
+    problems.extend(create(environment, link, entry).await?);
+
+    for mirror in environment.mirrors(&link.name, |it| it.mirror.phase() == MirrorPhase::Mirroring)
+    {
+        if let Ok(topic) = source.origin_of(&mirror)
+            && topic.partitions.len() > mirror.partitions
+            && let Err(why) = grow(environment, &mirror, topic.partitions.len()).await
+        {
+            problems.push(format!(
+                "cannot add partitions to topic {}: {why}",
+                mirror.name
+            ));
+        }
+    }
+    refuse_any(problems).map(|()| Vec::new())
+}
+
+pub(crate) fn new_mirror(
+    environment: &Environment,
+    link: &Link,
+    name: &str,
+    source: &MetadataResponseTopic,
+    configs: &Values,
+) -> (NewTopic, Option<Mirror>) {
+    let count = source.partitions.len().min(PARTITIONS_PER_REQUEST_MAX);
+    let configs = environment.read(|it| differences(environment, it, &Values::new(), configs));
+    let mirror = Mirror {
+        link: link.name.clone(),
+        source_topic: source.topic_id.0.into(),
+        ..Default::default()
+    };
+    let count = count.try_into().expect("it is limited");
+    (new_topic(environment, name, count, configs), Some(mirror))
+}
+
+pub(super) fn new_topic(
+    environment: &Environment,
+    name: &str,
+    partitions: i32,
+    configs: Values,
+) -> NewTopic {
+    NewTopic {
+        name: name.to_owned(),
+        partitions,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        configs: configs
+            .into_iter()
+            .map(|(name, value)| (name, Some(value)))
+            .collect(),
+        id: environment.context.draw_topic_id(),
+        start: environment.context.draw_start(),
+    }
+}
+
+/// Creates topics in one entry with their marks as mirrors. Returns why some were refused.
+pub(super) async fn create(
+    environment: &Environment,
+    link: &Link,
+    topics: Vec<(NewTopic, Option<Mirror>)>,
+) -> Result<Vec<String>> {
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    let context = &environment.context;
+    context
+        .formation
+        .wait(&context.controller, Some(Instant::now() + SOURCE_TIMEOUT))
+        .await
+        .map_err(Error::unavailable)?;
+    let creation = creation(environment, topics, false);
+    let decide =
+        |metadata: &ClusterMetadata| check_unchanged(metadata, link).map(|()| creation(metadata));
+    Ok(Box::pin(context.controller.change(decide)).await?)
+}
+
+/// Returns a decision with the records that create the topics, and why some are refused. With
+/// `replaces`, the caller deletes the topics of the same names earlier in the entry.
+pub(crate) fn creation(
+    environment: &Environment,
+    topics: Vec<(NewTopic, Option<Mirror>)>,
+    replaces: bool,
+) -> impl Fn(&ClusterMetadata) -> (Vec<Record>, Vec<String>) + Send + Sync + use<> {
+    let context = std::sync::Arc::clone(&environment.context);
+    let (mut topics, mirrors): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
+    let names = Vec::from_iter(topics.iter().map(|it| it.name.clone()));
+    if replaces {
+        // The names are still taken while the replicas are placed.
+        topics
+            .iter_mut()
+            .for_each(|it| it.name = format!("mirror-{:x}", u128::from_be_bytes(it.id.0)));
+    }
+    let alive = context.alive();
+    let avoided = avoided_brokers(&context.node, &alive);
+
+    move |metadata| {
+        let automatic = default_replication_factor(metadata);
+        let replication_factor = match context.topics.replication_factor {
+            Some(2) if context.topics.rounds_up_replication_factor => automatic.max(2),
+            configured => configured.unwrap_or(automatic),
+        };
+        let defaults = TopicDefaults {
+            partitions: 1,
+            replication_factor,
+        };
+        let decided = metadata.decide_create_topics_avoiding(
+            &topics,
+            defaults,
+            &|it| alive.contains(&it),
+            &avoided,
+        );
+        let (mut records, mut problems) = (Vec::new(), Vec::new());
+        for (((topic, name), mirror), decided) in
+            topics.iter().zip(&names).zip(&mirrors).zip(decided)
+        {
+            match decided {
+                Ok(mut created) => {
+                    if let Record::TopicCreated(it) = &mut created.record {
+                        it.name = name.as_str().into();
+                    }
+                    records.push(created.record);
+                    records.extend(
+                        mirror
+                            .clone()
+                            .map(|it| Record::Link(LinkChange::Mirror(topic.id, it.into()))),
+                    );
+                }
+                Err(why) => problems.push(format!("cannot create topic {name}: {why}")),
+            }
+        }
+        (records, problems)
+    }
+}
+
+async fn grow(environment: &Environment, topic: &MirroredTopic, count: usize) -> Result<()> {
+    let (context, count) = (
+        &environment.context,
+        count.min(topic.partitions + PARTITIONS_PER_REQUEST_MAX),
+    );
+    let more = NewPartitions {
+        name: topic.name.clone(),
+        count: count.try_into().expect("it is limited"),
+        assignments: None,
+        start: context.draw_start(),
+    };
+    let alive = context.alive();
+    let avoided = avoided_brokers(&context.node, &alive);
+    environment
+        .commit(
+            &|it| match MirroredTopic::read(it, topic.id).as_ref() == Some(topic) {
+                true => Ok(vec![it.decide_grow_mirror(
+                    &more,
+                    &|it| alive.contains(&it),
+                    &avoided,
+                )?]),
+                false => Ok(Vec::new()),
+            },
+        )
+        .await
+}

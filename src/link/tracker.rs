@@ -1,0 +1,192 @@
+//! The progress of the mirrors that this broker leads. An idle mirror needs no update.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use ottla_admin::links::{MirrorState, Progress};
+use ottla_base::ids::PartitionId;
+use ottla_base::sync::Mutex;
+use ottla_replica::Replica;
+
+use crate::error::Error;
+
+/// A leader change on either side is no problem unless it takes longer than this.
+const WAITING_GRACE_MS: i64 = 5_000;
+/// A read from a cold tier may return nothing for a while.
+const STARVED_AFTER_MS: i64 = 60_000;
+pub(crate) const RESYNC: &str =
+    "export what you need from the mirror, then copy it again with `ottla link resync`";
+
+/// Why a partition is not being fetched.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Fault {
+    pub(crate) state: MirrorState,
+    pub(crate) reason: String,
+}
+
+impl Fault {
+    pub(crate) fn new(state: MirrorState, reason: impl Into<String>) -> Self {
+        Self {
+            state,
+            reason: reason.into(),
+        }
+    }
+
+    pub(crate) fn waiting(reason: impl Into<String>) -> Self {
+        Self::new(MirrorState::Waiting, reason)
+    }
+
+    pub(crate) fn failed(reason: impl Into<String>) -> Self {
+        Self::new(MirrorState::Failed, reason)
+    }
+
+    pub(crate) fn diverged(reason: impl Into<String>) -> Self {
+        Self::new(MirrorState::Diverged, reason)
+    }
+}
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Self {
+        if error.is_transient() {
+            Self::waiting(error.message)
+        } else {
+            Self::failed(error.message)
+        }
+    }
+}
+
+/// What the fetcher knows about a partition. Times are milliseconds since the Unix epoch.
+#[derive(Clone, Default)]
+pub(crate) struct Tracked {
+    pub(crate) source_end: Option<i64>,
+    pub(crate) caught_up_at: Option<i64>,
+    /// While the partition is at the source's end, when its session last found nothing new.
+    pub(crate) idle_in: Option<Arc<AtomicI64>>,
+    /// While it is behind: its end, when it got there, and when its session last had a response
+    /// with space for more records.
+    pub(crate) behind_in: Option<(i64, i64, Arc<AtomicI64>)>,
+    /// When the source's end last moved, or this broker began to watch it.
+    pub(crate) changed_at: i64,
+    /// A recent time, and the lag then.
+    pub(crate) baseline: Option<(i64, i64)>,
+    /// The fault, and since when the partition has had one.
+    pub(crate) fault: Option<(Fault, i64)>,
+}
+
+impl Tracked {
+    /// Stops following the session's time, and returns when the partition was last caught up.
+    pub(crate) fn settle(&mut self) -> Option<i64> {
+        let confirmed = self.idle_in.take().map(|it| it.load(Ordering::SeqCst));
+        self.caught_up_at = self.caught_up_at.max(confirmed);
+        self.caught_up_at
+    }
+
+    pub(crate) fn progress(&self, replica: &Replica, now: i64) -> Progress {
+        let (marks, stored) = (replica.watermarks(), replica.mirror_state());
+        let lag_offsets = self
+            .source_end
+            .map_or(0, |end| (end - marks.high_watermark.0).max(0));
+        let caught_up_at = self
+            .caught_up_at
+            .max(stored.caught_up_at)
+            .unwrap_or(self.changed_at);
+        let fault = self.fault.as_ref().filter(|(it, since)| {
+            it.state != MirrorState::Waiting || now - since >= WAITING_GRACE_MS
+        });
+        let is_starved = self
+            .behind_in
+            .as_ref()
+            .is_some_and(|(_, since, drained_at)| {
+                drained_at.load(Ordering::SeqCst) - since > STARVED_AFTER_MS
+            });
+        let (state, problem) = match (&stored.divergence, fault) {
+            (Some(how), _) => (MirrorState::Diverged, Some(format!("{how}; {RESYNC}"))),
+            (_, Some((fault, _))) => (fault.state, Some(fault.reason.clone())),
+            _ if is_starved => (
+                MirrorState::Failed,
+                Some(format!(
+                    "the source returns no records from offset {} on; check its storage, or write a record there if compaction has emptied the end of its log",
+                    marks.high_watermark
+                )),
+            ),
+            _ if stored.is_stale => (MirrorState::Stale, incompleteness(&stored)),
+            _ if self.source_end.is_none() => (MirrorState::Starting, None),
+            _ => (MirrorState::Mirroring, incompleteness(&stored)),
+        };
+        let rate =
+            |(at, lag): (i64, i64)| (lag - lag_offsets).saturating_mul(1000) / (now - at).max(1);
+        Progress {
+            state,
+            problem: problem.map(|it| format!("partition {}: {it}", replica.id().partition)),
+            partitions: 1,
+            mirrored_offsets: marks.high_watermark.0 - marks.log_start.0,
+            lag_offsets,
+            lag_ms: (now - caught_up_at).max(0),
+            catch_up_rate: self.baseline.map_or(0, rate),
+            missed_offsets: stored.missed_offsets,
+        }
+    }
+}
+
+/// Describes what the source removed before it was mirrored.
+pub(crate) fn incompleteness(stored: &ottla_state::mirror::MirrorState) -> Option<String> {
+    let what = match stored.missed_offsets {
+        _ if stored.is_stale => {
+            "it was behind for longer than delete.retention.ms, and may have missed tombstones"
+                .to_owned()
+        }
+        0 => return None,
+        missed => format!("the source deleted {missed} offsets before they were mirrored"),
+    };
+    Some(format!(
+        "{what}; use `ottla link resync`, or promote with --accept-incomplete if `ottla link verify` passes"
+    ))
+}
+
+#[derive(Default)]
+pub(crate) struct Tracker {
+    partitions: Mutex<BTreeMap<PartitionId, Tracked>>,
+    pub(crate) fetched_bytes: AtomicI64,
+}
+
+impl Tracker {
+    pub(crate) fn add(&self, id: PartitionId, now: i64) {
+        self.partitions
+            .lock()
+            .entry(id)
+            .or_insert(Tracked {
+                changed_at: now,
+                ..Default::default()
+            })
+            .settle();
+    }
+
+    pub(crate) fn ids_in(&self, scope: &ottla_state::metadata::PartitionScope) -> Vec<PartitionId> {
+        scope
+            .of(&self.partitions.lock())
+            .map(|(id, _)| id)
+            .collect()
+    }
+
+    pub(crate) fn remove(&self, id: PartitionId) {
+        self.partitions.lock().remove(&id);
+    }
+
+    pub(crate) fn update<T>(
+        &self,
+        id: PartitionId,
+        change: impl FnOnce(&mut Tracked) -> T,
+    ) -> Option<T> {
+        self.partitions.lock().get_mut(&id).map(change)
+    }
+
+    /// Returns a settled copy of each partition. It is settled under the lock, because a session's
+    /// time advances as soon as its partitions with new records have been updated.
+    pub(crate) fn all(&self) -> BTreeMap<PartitionId, Tracked> {
+        let partitions = self.partitions.lock();
+        let mut all = partitions.clone();
+        all.values_mut().for_each(|it| _ = it.settle());
+        all
+    }
+}

@@ -1,0 +1,7 @@
+//! The controller's state about cluster links (decision 43). Requires cluster version 16.
+
+mod records;
+mod registry;
+
+pub use records::{Link, LinkChange, Mirror, MirrorPhase, ProducerIdRange, SchemaSync};
+pub use registry::LinkRegistry;

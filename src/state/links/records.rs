@@ -1,0 +1,218 @@
+//! The stored form of links and mirrors, and the changes to them.
+
+use ottla_base::ids::{ProducerId, TopicId};
+use prost::{Enumeration, Message};
+
+use crate::access::{AccessChange, Acl};
+use crate::extensions::read_extensions;
+use crate::state_codec::{Reader, StateError, Writer};
+
+// These tags are persisted and must never be reused.
+const SET: u8 = 1;
+const REMOVED: u8 = 2;
+const MIRROR: u8 = 3;
+const ACL: u8 = 4;
+const PRODUCER_IDS: u8 = 5;
+
+/// A cluster link. The source's addresses and credentials are in a file with the link's name.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Link {
+    /// The link's name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The source's cluster id.
+    #[prost(string, tag = "2")]
+    pub source_cluster: String,
+    /// The regular expressions that select new topics.
+    #[prost(string, repeated, tag = "3")]
+    pub topics: Vec<String>,
+    /// The regular expressions that exclude new topics.
+    #[prost(string, repeated, tag = "4")]
+    pub excluded: Vec<String>,
+    /// The regular expressions that select groups.
+    #[prost(string, repeated, tag = "5")]
+    pub groups: Vec<String>,
+    /// The bytes per second that each broker may fetch, or 0 for no limit.
+    #[prost(uint64, tag = "6")]
+    pub rate: u64,
+    /// Whether fetching and syncing are paused.
+    #[prost(bool, tag = "7")]
+    pub is_paused: bool,
+    /// Whether changes of topic configs are synced.
+    #[prost(bool, tag = "8")]
+    pub syncs_configs: bool,
+    /// Whether group offsets are synced.
+    #[prost(bool, tag = "9")]
+    pub syncs_offsets: bool,
+    /// Whether ACLs are synced.
+    #[prost(bool, tag = "10")]
+    pub syncs_acls: bool,
+    /// Whether schemas are synced.
+    #[prost(enumeration = "SchemaSync", tag = "11")]
+    pub schemas: i32,
+    /// The promoted topics that were deleted, and must not be mirrored again.
+    #[prost(string, repeated, tag = "12")]
+    pub retired: Vec<String>,
+}
+
+/// The state of a link's schema sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+pub enum SchemaSync {
+    /// The link leaves the registry alone.
+    Off = 0,
+    /// The registry follows the source's, and is read-only.
+    On = 1,
+    /// The registry becomes writable after one more complete sync.
+    Promoting = 2,
+    /// The registry becomes writable without another sync.
+    Releasing = 3,
+}
+
+/// How far a mirrored topic's promotion has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+pub enum MirrorPhase {
+    /// The topic follows its source.
+    Mirroring = 0,
+    /// A promotion has begun, and can still be canceled.
+    Sealing = 1,
+    /// The promotion is decided. Some partitions may accept writes.
+    Promoting = 2,
+    /// All partitions accept writes.
+    Promoted = 3,
+}
+
+/// A topic that a link has created.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Mirror {
+    /// The link's name.
+    #[prost(string, tag = "1")]
+    pub link: String,
+    /// The topic's id at the source. All zeros if the source has no topic ids.
+    #[prost(bytes = "vec", tag = "2")]
+    pub source_topic: Vec<u8>,
+    /// How far the promotion has come.
+    #[prost(enumeration = "MirrorPhase", tag = "3")]
+    pub phase: i32,
+    /// The number of canceled promotions.
+    #[prost(uint64, tag = "4")]
+    pub attempt: u64,
+    /// Why the last promotion was canceled.
+    #[prost(string, tag = "5")]
+    pub cancellation: String,
+    /// Whether the promotion allows groups with members at the source.
+    #[prost(bool, tag = "6")]
+    pub allows_live_consumers: bool,
+    /// Whether the operator will restart the source's producers.
+    #[prost(bool, tag = "7")]
+    pub allows_shared_producer_ids: bool,
+    /// Whether the promotion allows missed offsets and tombstones.
+    #[prost(bool, tag = "8")]
+    pub allows_incomplete: bool,
+    /// The offsets at which the partitions are promoted.
+    #[prost(int64, repeated, tag = "9")]
+    pub ends: Vec<i64>,
+    /// The number of offsets that were written at the source after the promotion.
+    #[prost(int64, tag = "10")]
+    pub late_offsets: i64,
+    /// Whether the source stopped compacting before the mirror did.
+    #[prost(bool, tag = "11")]
+    pub is_overcompacted: bool,
+    /// Whether the promotion allows groups that cannot get the source's offsets.
+    #[prost(bool, tag = "12")]
+    pub keeps_local_offsets: bool,
+}
+
+/// Consecutive producer ids.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct ProducerIdRange {
+    /// The first id.
+    #[prost(int64, tag = "1")]
+    pub start: i64,
+    /// The id after the last one.
+    #[prost(int64, tag = "2")]
+    pub end: i64,
+}
+
+impl ProducerIdRange {
+    /// Returns whether the range has this id.
+    #[must_use]
+    pub fn contains(self, id: ProducerId) -> bool {
+        (self.start..self.end).contains(&id.0)
+    }
+}
+
+/// A change to the cluster links.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LinkChange {
+    /// A link was created or changed.
+    Set(Box<Link>),
+    /// A link was deleted. Its promoted topics and its ACLs stay.
+    Removed(String),
+    /// A mirror was created or changed.
+    Mirror(TopicId, Box<Mirror>),
+    /// A link has added (`true`) or removed an ACL.
+    Acl(String, Box<Acl>, bool),
+    /// No producer id below this one is issued any more.
+    ProducerIds(ProducerId),
+}
+
+pub(super) fn write_message(out: &mut Writer, message: &impl Message) {
+    out.count(message.encoded_len());
+    out.raw(&message.encode_to_vec());
+}
+
+pub(super) fn read_message<M: Message + Default>(from: &mut Reader<'_>) -> Result<M, StateError> {
+    read_extensions(Reader::new(from.bytes("link")?))
+}
+
+impl LinkChange {
+    pub(crate) fn write(&self, out: &mut Writer) {
+        match self {
+            Self::Set(link) => {
+                out.u8(SET);
+                write_message(out, link);
+            }
+            Self::Removed(name) => {
+                out.u8(REMOVED);
+                out.text(name);
+            }
+            Self::Mirror(topic, mirror) => {
+                out.u8(MIRROR);
+                out.raw(&topic.0);
+                write_message(out, mirror);
+            }
+            Self::Acl(link, acl, is_added) => {
+                out.u8(ACL);
+                out.text(link);
+                match is_added {
+                    true => AccessChange::AclAdded(Acl::clone(acl)).write(out),
+                    false => AccessChange::AclRemoved(Acl::clone(acl)).write(out),
+                }
+            }
+            Self::ProducerIds(first) => {
+                out.u8(PRODUCER_IDS);
+                out.i64(first.0);
+            }
+        }
+    }
+
+    pub(crate) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
+        Ok(match from.u8("link change")? {
+            SET => Self::Set(read_message(from)?),
+            REMOVED => Self::Removed(from.text("link")?.to_owned()),
+            MIRROR => Self::Mirror(TopicId(from.array("topic id")?), read_message(from)?),
+            ACL => match (from.text("link")?.to_owned(), AccessChange::read(from)?) {
+                (link, AccessChange::AclAdded(acl)) => Self::Acl(link, acl.into(), true),
+                (link, AccessChange::AclRemoved(acl)) => Self::Acl(link, acl.into(), false),
+                _ => return Err(StateError::Invalid("ACL of a link")),
+            },
+            PRODUCER_IDS => Self::ProducerIds(ProducerId(from.i64("producer id")?)),
+            tag => {
+                return Err(StateError::Newer {
+                    what: "link change",
+                    number: tag.into(),
+                });
+            }
+        })
+    }
+}

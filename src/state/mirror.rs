@@ -1,0 +1,191 @@
+//! The replicated state of a mirrored partition (decision 43). Requires cluster version 16.
+
+use ottla_base::ids::{Offset, ProducerId, Term};
+use ottla_protocol::batch::BatchHeader;
+use prost::{Message, Oneof};
+
+use crate::extensions::read_extensions;
+use crate::links::ProducerIdRange;
+use crate::state_codec::{Reader, StateError, Writer};
+
+/// What a partition knows about its source, and how far its promotion has come.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct MirrorState {
+    /// The source's leader epoch of the last batch, if it is known.
+    #[prost(int32, optional, tag = "1")]
+    pub last_epoch: Option<i32>,
+    /// The source's leader epoch of the batches that follow.
+    #[prost(int32, optional, tag = "2")]
+    pub next_epoch: Option<i32>,
+    /// The last batch with records.
+    #[prost(message, optional, tag = "3")]
+    pub last_batch: Option<BatchIdentity>,
+    /// A time at which the mirror had all of the source's records, or at which it was empty.
+    #[prost(int64, optional, tag = "4")]
+    pub caught_up_at: Option<i64>,
+    /// The number of offsets that the source deleted before they were mirrored.
+    #[prost(int64, tag = "5")]
+    pub missed_offsets: i64,
+    /// The end of those offsets.
+    #[prost(int64, tag = "6")]
+    pub missed_until: i64,
+    /// Whether the source may have removed tombstones or markers before they were mirrored.
+    #[prost(bool, tag = "7")]
+    pub is_stale: bool,
+    /// How the source's log differs, once it no longer continues this one.
+    #[prost(string, optional, tag = "8")]
+    pub divergence: Option<String>,
+    /// The latest promotion attempt that has sealed the partition.
+    #[prost(uint64, optional, tag = "9")]
+    pub sealed: Option<u64>,
+    /// The term in which the partition was promoted, or 0.
+    #[prost(uint64, tag = "10")]
+    promoted_term: u64,
+    #[prost(int64, tag = "11")]
+    promoted_offset: i64,
+}
+
+/// Recognizes a batch when it is fetched again.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct BatchIdentity {
+    /// The base offset.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// The CRC, which compaction may change.
+    #[prost(fixed32, tag = "2")]
+    pub crc: u32,
+    /// The producer id, which compaction keeps.
+    #[prost(int64, tag = "3")]
+    pub producer: i64,
+    /// The number of records, which compaction may reduce.
+    #[prost(int32, tag = "4")]
+    pub record_count: i32,
+    /// The highest timestamp, which changes only with the number of records.
+    #[prost(int64, tag = "5")]
+    pub max_timestamp: i64,
+}
+
+/// The end of mirroring.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Promotion {
+    /// The first offset that a client writes.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// The ids that may also belong to other producers than the source's.
+    #[prost(message, repeated, tag = "2")]
+    pub ambiguous_ids: Vec<ProducerIdRange>,
+}
+
+impl Promotion {
+    pub(crate) fn forgets(&self, producer: ProducerId) -> bool {
+        self.ambiguous_ids.iter().any(|it| it.contains(producer))
+    }
+}
+
+/// Offsets that the source deleted before they were mirrored.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct MissedOffsets {
+    /// The mirror's log end offset.
+    #[prost(int64, tag = "1")]
+    pub start: i64,
+    /// The source's log start offset.
+    #[prost(int64, tag = "2")]
+    pub end: i64,
+}
+
+/// A change to a mirrored partition.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum MirrorCommand {
+    /// The following batches have this leader epoch at the source, or an unknown one if negative.
+    #[prost(int32, tag = "1")]
+    Epoch(i32),
+    /// Sets [`MirrorState::caught_up_at`].
+    #[prost(int64, tag = "2")]
+    CaughtUp(i64),
+    /// The source has deleted the records below this offset.
+    #[prost(int64, tag = "3")]
+    LogStart(i64),
+    /// The source has deleted all mirrored records, and some more.
+    #[prost(message, tag = "4")]
+    Overtaken(MissedOffsets),
+    /// Sets [`MirrorState::is_stale`].
+    #[prost(message, tag = "5")]
+    Stale(()),
+    /// Sets [`MirrorState::divergence`].
+    #[prost(string, tag = "6")]
+    Diverged(String),
+    /// Refuses the link's writes for this promotion attempt and all earlier ones.
+    #[prost(uint64, tag = "7")]
+    Seal(u64),
+    /// Makes the partition writable.
+    #[prost(message, tag = "8")]
+    Promote(Promotion),
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct StoredCommand {
+    #[prost(oneof = "MirrorCommand", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    command: Option<MirrorCommand>,
+}
+
+impl MirrorCommand {
+    pub(crate) fn write(&self, out: &mut Writer) {
+        out.raw(
+            &StoredCommand {
+                command: Some(self.clone()),
+            }
+            .encode_to_vec(),
+        );
+    }
+
+    pub(crate) fn read(from: Reader<'_>) -> Result<Self, StateError> {
+        let stored: StoredCommand = read_extensions(from)?;
+        stored.command.ok_or(StateError::Invalid("mirror command"))
+    }
+}
+
+impl MirrorState {
+    /// Returns the term and the offset of the promotion.
+    #[must_use]
+    pub fn promotion(&self) -> Option<(Term, Offset)> {
+        (self.promoted_term > 0).then_some((Term(self.promoted_term), Offset(self.promoted_offset)))
+    }
+
+    /// Returns whether a fetcher that knows of this promotion attempt may write.
+    #[must_use]
+    pub fn is_open_for(&self, attempt: u64) -> bool {
+        self.promotion().is_none() && self.divergence.is_none() && self.sealed < Some(attempt)
+    }
+
+    pub(crate) fn apply_batch(&mut self, header: &BatchHeader) {
+        self.last_epoch = self.next_epoch;
+        if header.record_count > 0 && !header.is_control() {
+            self.last_batch = Some(BatchIdentity {
+                offset: header.base_offset,
+                crc: header.crc,
+                producer: header.producer_id,
+                record_count: header.record_count,
+                max_timestamp: header.max_timestamp,
+            });
+        }
+    }
+
+    pub(crate) fn apply(&mut self, command: &MirrorCommand, term: Term) {
+        match command {
+            MirrorCommand::Epoch(epoch) => self.next_epoch = Some(*epoch).filter(|it| *it >= 0),
+            MirrorCommand::CaughtUp(at) => self.caught_up_at = Some(*at),
+            MirrorCommand::LogStart(_) => {}
+            MirrorCommand::Overtaken(missed) => {
+                self.missed_offsets += (missed.end - missed.start.max(self.missed_until)).max(0);
+                self.missed_until = self.missed_until.max(missed.end);
+                (self.last_epoch, self.next_epoch, self.last_batch) = (None, None, None);
+            }
+            MirrorCommand::Stale(()) => self.is_stale = true,
+            MirrorCommand::Diverged(how) => self.divergence = Some(how.clone()),
+            MirrorCommand::Seal(attempt) => self.sealed = self.sealed.max(Some(*attempt)),
+            MirrorCommand::Promote(it) => {
+                (self.promoted_term, self.promoted_offset) = (term.0, it.offset)
+            }
+        }
+    }
+}

@@ -1,0 +1,433 @@
+//! `ottla link` between two real brokers.
+
+use std::fs;
+
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::MetadataRequest;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::security::site::first_release;
+use crate::support::cli::{ottla, output_text};
+use crate::support::cluster::eventually;
+use crate::support::process::Process;
+
+struct Pair {
+    source: Process,
+    target: Process,
+    profiles: TempDir,
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+#[track_caller]
+fn run(broker: &Process, line: &str) -> String {
+    feed(broker, line, "")
+}
+
+#[track_caller]
+fn feed(broker: &Process, line: &str, input: &str) -> String {
+    output_text(broker.address(), &words(line), input.as_bytes())
+}
+
+fn attempt(broker: &Process, line: &str, input: &str) -> (Option<i32>, String) {
+    let output = ottla(broker.address(), &words(line), input.as_bytes());
+    (
+        output.status.code(),
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    )
+}
+
+#[track_caller]
+fn assert_fails(broker: &Process, line: &str, code: i32, message: &str) {
+    let (exit, text) = attempt(broker, line, "");
+    assert!(
+        exit == Some(code) && text.contains(message),
+        "{line}: {exit:?}: {text}"
+    );
+}
+
+#[track_caller]
+fn await_output(broker: &Process, line: &str, part: &str) {
+    eventually(part, || attempt(broker, line, "").1, |it| it.contains(part));
+}
+
+fn values(broker: &Process, topic: &str) -> String {
+    run(broker, &format!("consume {topic} --offset start --exit"))
+}
+
+impl Pair {
+    /// The source has the topic `orders`, with the records a, b and c.
+    fn start() -> Self {
+        let profiles = tempfile::tempdir().unwrap();
+        let pair = Self {
+            source: Process::start(&[("REGISTRY_LISTEN", "127.0.0.1:0")]),
+            target: Process::start(&[("LINKS_PROFILES_DIR", profiles.path().to_str().unwrap())]),
+            profiles,
+        };
+        pair.point_at(&pair.source, "");
+        run(&pair.source, "topic create orders --partitions 1");
+        feed(&pair.source, "produce orders", "a\nb\nc\n");
+        pair
+    }
+
+    fn profile(&self) -> String {
+        format!("{}/old.properties", self.profiles.path().display())
+    }
+
+    fn point_at(&self, source: &Process, more: &str) {
+        fs::write(
+            self.profile(),
+            format!("bootstrap.servers={}\n{more}", source.address()),
+        )
+        .unwrap();
+    }
+
+    fn verify(&self) -> String {
+        format!("link verify old --source-profile {}", self.profile())
+    }
+
+    #[track_caller]
+    fn await_equal(&self) {
+        eventually(
+            "the clusters are equal",
+            || attempt(&self.target, &self.verify(), ""),
+            |it| it.0 == Some(0),
+        );
+    }
+}
+
+#[test]
+fn a_mirror_follows_its_source_and_continues_its_offsets_after_a_promotion() {
+    let mut pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(source, "topic trim orders --before 1");
+    run(source, "group reset billing --topics orders --to 2 --apply");
+    run(source, "group reset retired --topics orders --to 3 --apply");
+    run(source, "topic create other --partitions 1");
+    run(
+        source,
+        "topic create orders-state --partitions 1 --config cleanup.policy=compact",
+    );
+    for lines in ["a:1\nb:1\n", "c:1\n", "a:2\nc:2\n"] {
+        feed(source, "produce orders-state -K :", lines);
+    }
+    run(source, "topic compact orders-state");
+
+    assert!(run(target, "link create old --topics orders.* --dry-run").contains("2 new mirrors"));
+    assert_fails(target, "link describe old", 4, "does not exist");
+    run(target, "link create old --topics orders.*");
+    pair.await_equal();
+    assert_eq!(values(target, "orders"), "b\nc\n");
+    assert_eq!(
+        target.connect().try_produce("orders", 0, 1, 1),
+        Err(ErrorCode::POLICY_VIOLATION)
+    );
+    assert_fails(
+        target,
+        "topic add-partitions orders --add 1",
+        1,
+        "read-only mirror",
+    );
+    assert_fails(target, "topic trim orders --before end", 1, "");
+    assert_fails(target, "link delete old", 1, "still has mirrors");
+    assert_fails(target, "topic describe other", 4, "");
+
+    feed(source, "produce orders-state -K :", "b:2\n");
+    run(source, "topic compact orders-state");
+    run(source, "topic add-partitions orders --add 1");
+    run(source, "topic alter orders --set retention.ms=-1");
+    run(source, "topic create orders-new --partitions 2");
+    pair.target.kill_and_restart();
+    let Pair { source, target, .. } = &pair;
+    pair.await_equal();
+
+    run(source, "group reset audit --topics orders --to end --apply");
+    await_output(target, "group export retired", "orders");
+    run(source, "group delete retired");
+    run(target, "link promote old --all --apply --wait 120");
+    assert!(
+        !attempt(target, "group export retired", "")
+            .1
+            .contains("orders")
+    );
+    for group in ["billing", "audit"] {
+        let offsets = |broker| {
+            serde_json::from_str::<Value>(&run(broker, &format!("group export {group}"))).unwrap()
+        };
+        assert_eq!(offsets(target), offsets(source));
+    }
+    let topics = target.connect().ask(&MetadataRequest::default()).topics;
+    let mut partitions = topics
+        .iter()
+        .filter(|it| !it.is_internal)
+        .flat_map(|it| &it.partitions);
+    assert!(partitions.all(|it| it.leader_epoch > 1_000));
+    pair.target.kill_and_restart();
+    let Pair { source, target, .. } = &pair;
+    assert_eq!(target.connect().produce("orders", 0, 1, 1), 3);
+    pair.await_equal();
+
+    source.connect().produce("orders", 0, 2, 1);
+    await_output(
+        target,
+        "link describe old",
+        "2 offsets were written at the source",
+    );
+    assert_fails(
+        target,
+        &pair.verify(),
+        1,
+        "promoted at offset 3, but the source ends at 5",
+    );
+    run(source, "topic delete orders-state");
+    run(source, "topic create orders-state --partitions 1");
+    feed(source, "produce orders-state", "1\n2\n3\n");
+    await_output(target, "link describe old", "3 offsets were written");
+    run(target, "topic create orders-both --partitions 1");
+    run(source, "topic create orders-both --partitions 1");
+    assert_fails(target, "link promote old --all", 1, "already exists");
+    run(target, "link delete old");
+    assert_eq!(target.connect().produce("orders", 0, 1, 1), 4);
+}
+
+#[test]
+fn a_source_that_is_replaced_or_loses_a_topic_takes_no_record_from_the_mirror() {
+    let mut pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+
+    run(source, "topic delete orders");
+    await_output(target, "link describe old", "source-deleted");
+    assert_fails(
+        target,
+        "link resync old --topics orders --apply",
+        1,
+        "could not be copied again",
+    );
+    run(source, "topic create orders --partitions 1");
+    feed(source, "produce orders", "x\nb\nc\nd\n");
+    await_output(target, "link describe old", "re-created");
+    assert_fails(target, "link promote old --all", 1, "re-created");
+    assert_fails(
+        target,
+        &(pair.verify() + " --wait 1"),
+        1,
+        "offset 0 differ in their value",
+    );
+    run(target, "link resync old --topics orders");
+    assert_eq!(values(target, "orders"), "a\nb\nc\n");
+
+    run(target, "link resync old --topics orders --apply");
+    assert_fails(target, "topic create orders", 1, "already exists");
+    pair.await_equal();
+    let stranger = Process::start(&[]);
+    pair.point_at(&stranger, "");
+    pair.target.kill_and_restart();
+    await_output(&pair.target, "link describe old", "belongs to cluster");
+    assert_eq!(values(&pair.target, "orders"), "x\nb\nc\nd\n");
+}
+
+#[test]
+fn a_source_that_has_lost_its_tail_stops_the_mirror_for_good() {
+    let mut pair = Pair::start();
+    run(&pair.target, "link create old --topics .*");
+    pair.source.kill();
+    let restored = Process::start_on_copy(&pair.source.data_dir(), &[]);
+    pair.source.kill_and_restart();
+    feed(&pair.source, "produce orders", "lost\n");
+    pair.await_equal();
+
+    run(&pair.target, "link pause old");
+    pair.source.kill();
+    pair.point_at(&restored, "");
+    run(&pair.target, "link resume old");
+    await_output(&pair.target, "link describe old", "diverged");
+    feed(&restored, "produce orders", "d\ne\n");
+    pair.target.kill_and_restart();
+    await_output(&pair.target, "link describe old", "truncated to offset 3");
+    assert_fails(&pair.target, "link promote old --all", 1, "truncated");
+    assert_eq!(values(&pair.target, "orders"), "a\nb\nc\nlost\n");
+}
+
+#[test]
+fn missed_offsets_and_shared_producer_ids_need_the_operators_consent() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(target, "topic create local --partitions 1");
+    feed(target, "produce local", "this takes a producer id\n");
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(target, "link pause old");
+    assert_fails(target, "link promote old --all", 1, "paused");
+    feed(source, "produce orders", "d\ne\n");
+    run(source, "topic trim orders --before end");
+    feed(source, "produce orders", "f\n");
+    run(target, "link resume old");
+    pair.await_equal();
+
+    assert_fails(target, "link promote old --all", 1, "deleted 2 offsets");
+    assert_fails(
+        target,
+        "link promote old --all --accept-incomplete",
+        1,
+        "--restart-producers",
+    );
+    run(
+        target,
+        "link promote old --all --accept-incomplete --restart-producers --apply --wait 120",
+    );
+    feed(target, "produce orders", "g\n");
+    assert_eq!(values(target, "orders"), "f\ng\n");
+}
+
+#[test]
+fn schemas_keep_their_ids_and_the_registry_opens_with_its_promotion() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    let register = |broker, name: &str| {
+        let (code, text) = attempt(
+            broker,
+            &format!("schema register {name} --type avro --format json"),
+            &format!("\"{name}\""),
+        );
+        (code == Some(0)).then(|| serde_json::from_str::<Value>(&text).unwrap()["id"].clone())
+    };
+    register(source, "int").unwrap();
+    pair.point_at(
+        source,
+        &format!(
+            "schema.registry.url=http://{}",
+            source.port("registry").unwrap()
+        ),
+    );
+    run(target, "link create old --topics .*");
+    await_output(target, "schema config", "READONLY");
+    assert_eq!(
+        (register(target, "int"), register(target, "long")),
+        (Some(json!(1)), None)
+    );
+
+    register(source, "string").unwrap();
+    run(target, "link promote old --schemas --apply");
+    assert_eq!(
+        ["long", "string"].map(|it| register(target, it).unwrap()),
+        [json!(3), json!(2)]
+    );
+}
+
+#[test]
+fn a_link_that_cannot_work_is_refused_with_the_cause() {
+    let pair = Pair::start();
+    let target = &pair.target;
+    assert_fails(
+        target,
+        "link create ../old --topics .*",
+        2,
+        "letters, digits",
+    );
+    assert_fails(
+        target,
+        "link create old --topics (",
+        2,
+        "regular expression",
+    );
+    assert_fails(target, "link create old --topics .* --rate 50", 2, "unit");
+    assert_fails(target, "link create old --topics order", 1, "whole name");
+    assert_fails(target, "link create new --topics .*", 1, "new.properties");
+    assert_fails(
+        &pair.source,
+        "link create old --topics .*",
+        1,
+        "links.profiles_dir",
+    );
+    run(target, "topic create orders --partitions 1");
+    assert_fails(
+        target,
+        "link create old --topics .*",
+        1,
+        "already exists in this cluster",
+    );
+    pair.point_at(target, "");
+    assert_fails(
+        target,
+        "link create old --topics .*",
+        1,
+        "this cluster itself",
+    );
+    assert_eq!(run(target, "link list --format json").trim(), "[]");
+
+    let outdated = Process::start_on_copy(&first_release(), &[]);
+    assert_fails(
+        &outdated,
+        "link create old --topics .*",
+        1,
+        "ottla cluster upgrade",
+    );
+}
+
+#[test]
+fn a_group_that_would_skip_records_blocks_the_promotion() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(target, "group reset billing --topics orders --to 3 --apply");
+    run(source, "group reset billing --topics orders --to 1 --apply");
+    assert_fails(target, "link promote old --all", 1, "--keep-local-offsets");
+    run(
+        target,
+        "link promote old --all --keep-local-offsets --apply --wait 120",
+    );
+}
+
+#[test]
+fn a_mirror_is_not_silently_compacted_more_than_its_source() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(
+        source,
+        "topic create state --partitions 1 --config cleanup.policy=compact",
+    );
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    assert_fails(
+        target,
+        "topic alter orders --set cleanup.policy=compact",
+        1,
+        "read-only mirror",
+    );
+
+    run(target, "link pause old");
+    run(source, "topic trim orders --before 2");
+    assert_fails(target, &(pair.verify() + " --wait 1"), 1, "spanned 2 to 3");
+    run(source, "topic alter state --set cleanup.policy=delete");
+    run(target, "link resume old");
+    await_output(target, "link describe old", "stopped compacting");
+    await_output(target, "link promote old --all", "stopped compacting");
+}
+
+#[test]
+fn a_compacted_source_that_starts_from_old_disks_is_a_divergence() {
+    let mut pair = Pair::start();
+    run(
+        &pair.source,
+        "topic create state --partitions 1 --config cleanup.policy=compact",
+    );
+    pair.source.kill();
+    let restored = Process::start_on_copy(&pair.source.data_dir(), &[]);
+    pair.source.kill_and_restart();
+    feed(&pair.source, "produce state -K :", "a:old\n");
+    run(&pair.target, "link create old --topics state");
+    pair.await_equal();
+
+    run(&pair.target, "link pause old");
+    pair.source.kill();
+    feed(&restored, "produce state -K :", "a:new\n");
+    pair.point_at(&restored, "");
+    run(&pair.target, "link resume old");
+    await_output(&pair.target, "link describe old", "diverged");
+}
