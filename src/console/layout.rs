@@ -39,6 +39,7 @@ const NAVIGATION: [(&str, &[Section]); 4] = [
         section("Partitions", &["/partitions"], "M2 3h12v10H2zM6 3v10M10 3v10"),
         section("Transactions", &["/transactions"], "M2 5h11M11 2l3 3-3 3M14 11H3M5 8l-3 3 3 3"),
         section("Backups", &["/backups"], "M2 3h12v3H2zM3 6v7h10V6M6.5 9h3"),
+        section("Cluster links", &["/links"], "M6 5H4.5a3 3 0 0 0 0 6H6M10 5h1.5a3 3 0 0 1 0 6H10M5.5 8h5"),
         section("Slow requests", &["/slow"], "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 5v3l2 2"),
     ]),
     ("Security", &[

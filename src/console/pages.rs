@@ -6,6 +6,7 @@ mod config_table;
 pub(super) mod configs;
 pub(super) mod group;
 pub(super) mod groups;
+pub(super) mod links;
 pub(super) mod message;
 mod message_list;
 pub(super) mod messages;

@@ -6,7 +6,7 @@ use ottla_client::Client;
 use crate::confirmation::PlanResult;
 use crate::page_request::{PageRequest, PageResult};
 use crate::pages::{
-    acls, backups, configs, group, groups, message, messages, overview, partitions, produce,
+    acls, backups, configs, group, groups, links, message, messages, overview, partitions, produce,
     queue_create, queues, quotas, reset, slow, subject, subjects, topic, topics, transactions,
     users,
 };
@@ -75,6 +75,8 @@ static PAGES: &[Route] = &[
     route!("/broker", configs::of_broker),
     // The store's location and errors are as private as the broker configs.
     route!("/backups", backups::show),
+    // A link's problems name the source's addresses, users and ACLs.
+    route!("/links", links::show),
     route!("/messages", messages::show),
     route!("/message", message::show),
     route!("/message/value", message::download),

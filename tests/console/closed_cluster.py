@@ -106,7 +106,7 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         ann.page.keyboard.press("Escape")
         ann.follow("Messages")
         expect("the values", [row[4] for row in ann.rows("Messages")], ["for all"])
-        for path in ("/messages", "/topic", "/topic/configs", "/users", "/acls", "/quotas"):
+        for path in ("/messages", "/topic", "/topic/configs", "/users", "/acls", "/quotas", "/links"):
             expect(f"the status of {path}", ann.open(path, topic="salaries"), 403)
             expect(f"{path} has the secret", SECRET in ann.page.content(), False)
         ann.draw("ann-refused")

@@ -191,6 +191,8 @@ def pages_work_without_scripts(visitor: Visitor, dev: Dev) -> None:
         for section in ("Groups", "Schemas", "Partitions", "Transactions", "Backups", "Users", "ACLs", "Quotas", "Slow requests"):
             plain.follow(section)
             see(plain.page.get_by_role("heading", level=1)).to_have_text(section)
+        plain.follow("Cluster links")
+        plain.sees("There are no cluster links")
 
 
 def a_group_and_a_topic_are_deleted(visitor: Visitor, dev: Dev) -> None:
