@@ -700,3 +700,99 @@ tests:
         exp_samples:
           - {labels: '{job="ottla"}', value: 1}
           - {labels: '{job="ottla-other"}', value: 1}
+
+  - name: "OttlaMirrorStopped: fires while any fault lasts, but not for a short outage or a pause"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_link_partitions{job="ottla", instance="a", link="old", state="waiting"}', values: 1x2 stale}
+      - {series: 'ottla_link_partitions{job="ottla", instance="a", link="old", state="failed"}', values: _ _ _ 1x9}
+      - {series: 'ottla_link_partitions{job="ottla", instance="a", link="deleted", state="source-deleted"}', values: 1x9}
+      - {series: 'ottla_link_partitions{job="ottla", instance="a", link="diverged", state="diverged"}', values: 1x9}
+      - {series: 'ottla_link_partitions{job="ottla", instance="a", link="brief", state="waiting"}', values: 1x2 stale}
+      - {series: 'ottla_link_partitions{job="ottla", instance="a", link="paused", state="paused"}', values: 1x9}
+    promql_expr_test:
+      - expr: &firing group by (job, link) (ALERTS{alertname="OttlaMirrorStopped", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla", link="old"}', value: 1}
+          - {labels: '{job="ottla", link="deleted"}', value: 1}
+          - {labels: '{job="ottla", link="diverged"}', value: 1}
+
+  - name: "OttlaMirrorStale: fires for a stale mirror, but not for a healthy one"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_link_partitions{job="ottla", instance="a", link="old", state="stale"}', values: 1x9}
+      - {series: 'ottla_link_partitions{job="ottla", instance="a", link="healthy", state="mirroring"}', values: 1x9}
+    promql_expr_test:
+      - expr: &firing group by (job, link) (ALERTS{alertname="OttlaMirrorStale", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{job="ottla", link="old"}', value: 1}
+
+  - name: "OttlaMirrorLagging: fires above five minutes, but not if the mirror catches up"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_link_lag_seconds{job="ottla", instance="a", link="old"}', values: 301x20}
+      - {series: 'ottla_link_lag_seconds{job="ottla", instance="a", link="near"}', values: 300x20}
+      - {series: 'ottla_link_lag_seconds{job="ottla", instance="a", link="recovered"}', values: 600x10 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job, link) (ALERTS{alertname="OttlaMirrorLagging", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{job="ottla", link="old"}', value: 1}
+
+  - name: "OttlaMirrorMissedOffsets: fires for any missed offset"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_link_missed_offsets{job="ottla", instance="a", link="old"}', values: 1x9}
+      - {series: 'ottla_link_missed_offsets{job="ottla", instance="a", link="healthy"}', values: 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job, link) (ALERTS{alertname="OttlaMirrorMissedOffsets", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{job="ottla", link="old"}', value: 1}
+
+  - name: "OttlaLinkSyncFailing: fires while a sync keeps failing, but not if it also succeeds, or only waits"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_link_sync_age_seconds{job="ottla", instance="a", link="old", kind="acls"}', values: 60+60x20}
+      - {series: 'ottla_link_errors_total{job="ottla", instance="a", link="old", kind="acls"}', values: 1+12x20}
+      - {series: 'ottla_link_sync_age_seconds{job="ottla", instance="a", link="flaky", kind="acls"}', values: 10x20}
+      - {series: 'ottla_link_errors_total{job="ottla", instance="a", link="flaky", kind="acls"}', values: 1+1x20}
+      - {series: 'ottla_link_sync_age_seconds{job="ottla", instance="a", link="copying", kind="offsets"}', values: 60+60x20}
+      - {series: 'ottla_link_errors_total{job="ottla", instance="a", link="copying", kind="offsets"}', values: 1x20}
+      - {series: 'ottla_link_errors_total{job="ottla", instance="a", link="copying", kind="fetch"}', values: 1+1x20}
+    promql_expr_test:
+      - expr: &firing group by (job, link) (ALERTS{alertname="OttlaLinkSyncFailing", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{job="ottla", link="old"}', value: 1}
+
+  - name: "OttlaSourceWritesAfterPromotion: fires for the first write"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_link_source_writes_after_promotion{job="ottla", instance="a", link="old"}', values: 0 1x9}
+      - {series: 'ottla_link_source_writes_after_promotion{job="ottla", instance="a", link="healthy"}', values: 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job, link) (ALERTS{alertname="OttlaSourceWritesAfterPromotion", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{job="ottla", link="old"}', value: 1}

@@ -393,6 +393,63 @@ groups:
           description: A restore may lack the records, group offsets and metadata that were written since that time.
           action: Run `ottla cluster backup`, which reports what it is waiting for.
 
+  - name: ottla-links
+    rules:
+      - alert: OttlaMirrorStopped
+        expr: sum by (job, link) (ottla_link_partitions{state=~"waiting|failed|source-deleted|diverged"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanize }} partitions of link {{ $labels.link }} of {{ $labels.job }} are not being mirrored"
+          description: The source is unavailable or refuses the link, or its topic was deleted or truncated. Its retention may delete records before they are mirrored.
+          action: Run `ottla link describe {{ $labels.link }}` to see the cause and the fix.
+
+      - alert: OttlaMirrorStale
+        expr: sum by (job, link) (ottla_link_partitions{state="stale"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} partitions of link {{ $labels.link }} of {{ $labels.job }} may have missed tombstones"
+          description: A compacted mirror was behind for longer than `delete.retention.ms`, so it may keep keys that the source has deleted.
+          action: Run `ottla link describe {{ $labels.link }}` to see the topics. Check them with `ottla link verify`, or copy them again with `ottla link resync`.
+
+      - alert: OttlaMirrorLagging
+        expr: max by (job, link) (ottla_link_lag_seconds) > 300
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A mirror of link {{ $labels.link }} of {{ $labels.job }} was last caught up {{ $value | humanizeDuration }} ago"
+          description: The mirror lacks recent records, and the sync of group offsets may be waiting for it. This is expected during the initial copy and a pause.
+          action: Run `ottla link describe {{ $labels.link }}`. If the lag does not shrink, check the link's `--rate`, the source's quotas and the network.
+
+      - alert: OttlaMirrorMissedOffsets
+        expr: sum by (job, link) (ottla_link_missed_offsets) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The mirrors of link {{ $labels.link }} of {{ $labels.job }} have missed {{ $value | humanize }} offsets"
+          description: The source deleted records before they were mirrored.
+          action: Run `ottla link describe {{ $labels.link }}` to see the topics, and raise their retention at the source or the link's `--rate`. Then use `ottla link resync`, or promote with `--accept-incomplete`.
+
+      - alert: OttlaLinkSyncFailing
+        # The age alone is no failure, because group offsets wait until the mirrors have caught up.
+        expr: max by (job, link, kind) (ottla_link_sync_age_seconds > 60 and increase(ottla_link_errors_total[5m]) > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} task of link {{ $labels.link }} of {{ $labels.job }} keeps failing"
+          description: Changes of the source's topics, configs, group offsets, ACLs or schemas do not reach this cluster, or a promotion cannot finish or be watched.
+          action: Run `ottla link describe {{ $labels.link }}` to see the error.
+
+      - alert: OttlaSourceWritesAfterPromotion
+        # Every broker reports the same value.
+        expr: max by (job, link) (ottla_link_source_writes_after_promotion) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanize }} offsets were written at the source of link {{ $labels.link }} of {{ $labels.job }} after a promotion"
+          description: A producer has written to the source of a promoted topic. Those records are not mirrored, so consumers of this cluster do not see them.
+          action: Run `ottla link describe {{ $labels.link }}` to see the topics. Move the producer to this cluster, and copy its records.
+
   - name: ottla-security
     rules:
       - alert: OttlaCertificateExpires

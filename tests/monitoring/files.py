@@ -12,13 +12,13 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from harness.brokers import ROOT, Ottla, free_port
+from harness.brokers import ROOT, Ottla, free_port, ottla_binary
 from harness.cluster import Cluster
 from harness.prometheus import MONITORING, Prometheus, documented, program
 from harness.table import eventually, expect
 from harness.wire import Wire
 
-from .samples import PATIENCE_SECONDS, RECORDS, create_queue, fill, scrape, text_of, write
+from .samples import PATIENCE_SECONDS, RECORDS, TOPIC, create_queue, fill, scrape, text_of, write
 
 FIRST_PORT = 25000
 NAME = re.compile(r"\b(?:ottla|process)_[a-z_]+")
@@ -44,6 +44,18 @@ def store_in(home: Path) -> str:
     return (home / "store").as_uri()
 
 
+def create_link(broker: Ottla, source: Ottla, profiles: Path) -> None:
+    """A broker without a cluster link exports no link metrics."""
+    fill(source.bootstrap, 1)
+    profile = profiles / "old.properties"
+    profile.touch(mode=0o600)
+    profile.write_text(f"bootstrap.servers={source.bootstrap}\n")
+    create = ["link", "create", "old", "--topics", TOPIC, "--timeout", "60", "--brokers", broker.bootstrap]
+    done = subprocess.run([ottla_binary(), *create], capture_output=True, text=True, check=False)
+    expect(f"link create: {done.stderr}", done.returncode, 0)
+    eventually("the link's metrics", lambda: "ottla_link_partitions{" in text_of(broker), True, PATIENCE_SECONDS)
+
+
 def promtool_passes_config_rules_and_their_tests(_home: Path) -> None:
     promtool("check", "config", "--lint-fatal", "prometheus.yml")
     promtool("test", "rules", "alerts-test.yml")
@@ -53,13 +65,17 @@ def promtool_passes_config_rules_and_their_tests(_home: Path) -> None:
 
 
 def each_metric_that_is_named_exists_and_each_is_documented(home: Path) -> None:
-    broker = Ottla(home / "data", storage_url=store_in(home))
+    broker = Ottla(home / "data", storage_url=store_in(home), links_profiles_dir=str(home))
+    source = Ottla(home / "source")
     try:
         broker.start()
+        source.start()
+        create_link(broker, source, home)
         cause_an_error(broker.bootstrap)
         families = re.findall(r"^# TYPE (\w+) (\w+)$", text_of(broker), re.MULTILINE)
     finally:
         broker.remove()
+        source.remove()
     there = {name + part for name, kind in families for part in PARTS[kind]}
     reference = ROOT / "docs/reference/metrics.md"
     for file in (*MONITORING.iterdir(), ROOT / "docs/guides/monitoring.md", reference):
