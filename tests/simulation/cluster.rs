@@ -12,7 +12,7 @@ mod compaction;
 mod degraded;
 mod evidence;
 mod fault_injector;
-mod fleet;
+pub mod fleet;
 mod groups;
 mod healthy_leaders;
 mod idle_leases;

@@ -5,6 +5,7 @@
 //! catch planted bugs. `OTTLA_SIM_SEEDS` sets the seeds of random runs. `groups` adds consumer
 //! groups, `cluster` runs three brokers, and `transactions` and `queues` run transactional clients
 //! and share groups against three brokers. `storage` gives three brokers an object store.
+//! `links` mirrors a topic from one cluster to another.
 
 #[macro_use]
 mod own_process;
@@ -15,6 +16,7 @@ mod cluster;
 mod deterministic_thread;
 mod groups;
 mod history;
+mod links;
 mod network;
 mod panics;
 mod queues;

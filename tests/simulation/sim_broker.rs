@@ -11,14 +11,15 @@ use ottla_archive::restore_request::{RestoreOptions, restore_cluster};
 use ottla_archive::topic_copy::{CopyRequest, copy_topic, find_source};
 use ottla_base::clock::{Clock, SystemClock};
 use ottla_base::flaws::{Flaw, Flaws};
-use ottla_base::ids::{ReplicaId, Timestamp};
+use ottla_base::ids::{PartitionId, ReplicaId, Term, Timestamp};
 use ottla_broker::{Broker, Env, Tuning};
 use ottla_config::{Config, Durability};
 use ottla_controller::leadership::{Transfer, hand_over_when_drained};
 use ottla_coordinator::CoordinatorFaultHook;
+use ottla_link::{Profiles, SourceProfile};
 use ottla_log::disk::mem_disk::MemDisk;
 use ottla_log::disk::{Disk, Job, Lane, Open};
-use ottla_net::Network;
+use ottla_net::{BoxFuture, Network};
 use ottla_server::Context;
 use ottla_state::access::{AccessChange, Acl, Operation, Pattern, Permission, ResourceType};
 use ottla_state::groups::shard::GroupShard;
@@ -72,6 +73,8 @@ pub enum BrokerAction {
     DrainAndTransfer,
     /// Stops the Raft cores of the partitions that the broker leads.
     StopCores,
+    /// Raises the term of a partition that the broker leads.
+    RaiseTerm(PartitionId, Term),
     /// Restores the cluster from its object store.
     RestoreCluster { take_over: bool },
     /// Copies the first topic to the second, up to a time.
@@ -90,6 +93,11 @@ impl BrokerAction {
                 Self::Transfer(to) => return Self::end_leaderships(running, Some(to)).await,
                 Self::DrainAndTransfer => return Self::drain_and_transfer(running).await,
                 Self::StopCores => return Self::end_leaderships(running, None).await,
+                Self::RaiseTerm(id, term) => {
+                    let replica = running.replicas.get(id).expect("it is open");
+                    replica.group().raise_term(term).await;
+                    None
+                }
                 Self::AllowOnly(topic) => return Self::allow_only(running, topic).await,
                 Self::RestoreCluster { take_over } => {
                     let options = RestoreOptions {
@@ -244,6 +252,8 @@ struct State {
     /// The ids of the clusters that the broker has belonged to.
     clusters: BTreeSet<String>,
     store: Option<Arc<dyn ObjectStore>>,
+    /// The source of every cluster link. Without one, the broker runs no links.
+    link_source: Option<FixedProfile>,
     disk: MemDisk,
     /// An earlier copy of the disk.
     old_disk: Option<MemDisk>,
@@ -271,6 +281,15 @@ struct State {
     stop: Arc<Notify>,
     has_stopped: bool,
     deeds: Arc<Deeds>,
+}
+
+#[derive(Clone)]
+struct FixedProfile(SourceProfile);
+
+impl Profiles for FixedProfile {
+    fn load(&self, _: &str) -> BoxFuture<'static, Result<SourceProfile, String>> {
+        Box::pin(std::future::ready(Ok(self.0.clone())))
+    }
 }
 
 /// A fault that delays disk jobs. Calls outside a job, such as a small append, cannot block, because
@@ -343,6 +362,7 @@ impl SimBroker {
             running: None,
             clusters: BTreeSet::new(),
             store: None,
+            link_source: None,
             disk: device.empty_disk(seed),
             old_disk: None,
             at_restart: None,
@@ -385,6 +405,11 @@ impl SimBroker {
     /// Gives every later process an object store.
     pub fn set_store(&self, store: Arc<dyn ObjectStore>) {
         self.lock().store = Some(store);
+    }
+
+    /// Makes every later process run cluster links, which all lead to this source.
+    pub fn set_link_source(&self, source: SourceProfile) {
+        self.lock().link_source = Some(FixedProfile(source));
     }
 
     /// Plants a bug in the disk or configuration of every later broker process.
@@ -606,6 +631,7 @@ impl SimBroker {
         };
         activity.watch_disk(&self.disk());
         let store = self.lock().store.clone();
+        let (source, network) = (self.lock().link_source.clone(), Arc::clone(&env.network));
         match Broker::start_with_store(config, env, tuning, store).await {
             Ok(broker) => {
                 {
@@ -615,13 +641,15 @@ impl SimBroker {
                 }
                 let (deeds, running) =
                     (Arc::clone(&self.lock().deeds), Arc::clone(broker.context()));
+                let links =
+                    source.map(|it| ottla_link::Links::start(&running, network, Box::new(it)));
                 tokio::select! {
                     biased;
                     () = stop.notified() => {}
                     () = deeds.run(&running) => {}
                     () = activity.watch_replicas(&running), if is_polled => {}
                 }
-                drop(running);
+                drop((links, running));
                 let stopped = broker.stop().await;
                 let mut state = self.lock();
                 state.has_stopped = true;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,7 +25,7 @@ use crate::switch::Switch;
 use crate::tuning::{self, Activity};
 
 /// The inter-broker port.
-const CLUSTER_PORT: u16 = 9192;
+pub const CLUSTER_PORT: u16 = 9192;
 /// The host name of the clients.
 pub const CLIENTS: &str = "clients";
 /// The maximum age of the last acknowledgment, and of the last Metadata response with a leader, at
@@ -44,8 +45,8 @@ pub struct SimCluster {
     pub switch: Option<Switch>,
     /// The number of brokers that belong to the cluster now. They come first in `brokers`.
     size: Arc<AtomicUsize>,
-    /// The broker that the clients of this handle use, if each broker is a cluster of its own.
-    only: Option<usize>,
+    /// The brokers that the clients of this handle use, if there are several clusters.
+    only: Option<Range<usize>>,
     begins: Arc<AtomicBool>,
     over: Arc<AtomicBool>,
     /// Whether a step that waits for the clients may begin.
@@ -165,14 +166,19 @@ impl SimCluster {
     }
 
     /// Returns the brokers that clients use.
-    pub fn members(&self) -> std::ops::Range<usize> {
-        self.only.map_or(0..self.size(), |it| it..it + 1)
+    pub fn members(&self) -> Range<usize> {
+        self.only.clone().unwrap_or(0..self.size())
     }
 
     /// Returns a handle whose clients use only one broker.
     pub fn with_only(&self, broker: usize) -> Self {
+        self.with_members(broker..broker + 1)
+    }
+
+    /// Returns a handle whose clients use only these brokers.
+    pub fn with_members(&self, brokers: Range<usize>) -> Self {
         Self {
-            only: Some(broker),
+            only: Some(brokers),
             ..self.clone()
         }
     }

@@ -119,8 +119,7 @@ impl Connections {
         }
         loop {
             let (host, clients) = (self.find(target).await, &self.context.clients);
-            if let Ok(client) = Client::connect_to(&clients.history, &host, clients.patience).await
-            {
+            if let Ok(client) = clients.connect(&host).await {
                 return client;
             }
         }
@@ -151,7 +150,7 @@ impl Connections {
         (topic.error_code == ErrorCode::NONE).then_some(topic.topic_id)
     }
 
-    async fn metadata(&self, topic: &str) -> Option<MetadataResponse> {
+    pub async fn metadata(&self, topic: &str) -> Option<MetadataResponse> {
         let topics = Some(vec![MetadataRequestTopic {
             name: Some(topic.into()),
             ..Default::default()
