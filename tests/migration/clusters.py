@@ -27,6 +27,12 @@ def install() -> None:
     subprocess.run([programs.KAFKA, "classpath"], check=True, stdout=subprocess.DEVNULL, env=environment)
 
 
+def select_kafka() -> None:
+    os.environ["KAFKA_VERSION"] = KAFKA_VERSION
+    # benches/kafka chooses the garbage collector.
+    os.environ["JDK_JAVA_OPTIONS"] = " ".join(option for option in programs.QUICK_JVM if "GC" not in option)
+
+
 def password(user: str) -> str:
     return f"{user}-secret"
 
@@ -38,21 +44,22 @@ def java_login(user: str) -> str:
     )
 
 
-def blocks(heading: str, language: str = "sh") -> list[str]:
-    """The code blocks in a section of the guide."""
-    section = GUIDE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def blocks(heading: str, language: str = "sh", guide: Path = GUIDE) -> list[str]:
+    """The code blocks in a section of a guide."""
+    section = guide.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     found = re.findall(rf"^ *```{language}\n(.*?)^ *```$", section, re.DOTALL | re.MULTILINE)
     return [textwrap.dedent(block) for block in found]
 
 
 @dataclass
-class Clusters:
+class Shell:
+    """Runs commands in `home`, whose `bin` has the binary under test."""
+
     home: Path
-    kafka: Kafka
-    """Its own port is unauthenticated and has a super user's permissions, to set the cluster up."""
-    ottla: Ottla
-    addresses: dict[str, str]
-    """The SASL listeners of `kafka` and `ottla`."""
+
+    def __post_init__(self) -> None:
+        (self.home / "bin").mkdir()
+        (self.home / "bin" / "ottla").symlink_to(ottla_binary().resolve())
 
     def environment(self) -> dict[str, str]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
@@ -70,6 +77,15 @@ class Clusters:
 
     def json(self, command: str, code: int | None = 0) -> dict:
         return json.loads(self.sh(f"{command.strip()} --format json", code))
+
+
+@dataclass
+class Clusters(Shell):
+    kafka: Kafka
+    """Its own port is unauthenticated and has a super user's permissions, to set the cluster up."""
+    ottla: Ottla
+    addresses: dict[str, str]
+    """The SASL listeners of `kafka` and `ottla`."""
 
     def write_profile(self, name: str, cluster: str, user: str) -> None:
         (self.home / f"{name}.properties").write_text(f"bootstrap.servers={self.addresses[cluster]}\n{java_login(user)}")
@@ -119,13 +135,10 @@ def secured_kafka(sasl_port: int) -> Kafka:
 
 @contextlib.contextmanager
 def running() -> Iterator[Clusters]:
-    os.environ["KAFKA_VERSION"] = KAFKA_VERSION
-    # benches/kafka chooses the garbage collector.
-    os.environ["JDK_JAVA_OPTIONS"] = " ".join(option for option in programs.QUICK_JVM if "GC" not in option)
+    select_kafka()
     with contextlib.ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-migration-")))
-        (home / "bin").mkdir()
-        (home / "bin" / "ottla").symlink_to(ottla_binary().resolve())
+        (home / "links").mkdir()
         for user in ("admin", "shop", "auditor"):
             (home / f"{user}.password").write_text(password(user))
 
@@ -134,6 +147,7 @@ def running() -> Iterator[Clusters]:
             kafka_protocol="SASL_PLAINTEXT",
             security_admin_password=f"file:{home}/admin.password",
             groups_initial_rebalance_delay_ms="0",
+            links_profiles_dir=str(home / "links"),
         )
         stack.callback(ottla.remove)
         ottla.start()

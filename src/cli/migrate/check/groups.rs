@@ -17,17 +17,17 @@ pub(super) fn check(inventory: &Inventory, findings: &mut Findings) {
                 findings.note(Check::StreamsGroups, message, fix)
             }
             "share" => {
-                let message = "Ottla supports share groups, but their start offsets and delivery \
-                               state cannot be copied.";
-                let fix = "Let them finish every record in Kafka. After the copy and before \
-                           producers start, run `ottla queue reset GROUP --topic TOPIC --to end --apply`.";
+                let message = "Ottla supports share groups, but their delivery state cannot be \
+                               copied. Only a cluster link copies their start offsets.";
+                let fix = "Let them finish every record in Kafka. Without a link, before producers \
+                           start, run `ottla queue reset GROUP --topic TOPIC --to end --apply`.";
                 findings.difference(Check::ShareGroups, message, fix)
             }
             _ => {
-                let message = "Records may get other offsets in the copy. `ottla topic import` \
-                               and MirrorMaker 2 translate the committed offsets of these groups.";
-                let fix = "Find the applications that store offsets elsewhere, such as in a \
-                           database or a Flink savepoint, and reposition them by timestamp.";
+                let message = "A cluster link keeps every offset. `ottla topic import` and \
+                               MirrorMaker 2 may change them, and translate those of these groups.";
+                let fix = "Without a link, find the applications that store offsets elsewhere, such \
+                           as in a database or a Flink savepoint, and reposition them by timestamp.";
                 findings.note(Check::ConsumerGroups, message, fix)
             }
         };

@@ -27,9 +27,9 @@ pub(super) fn check(inventory: &Inventory, findings: &mut Findings) {
         }
         if name.ends_with("-changelog") {
             let message = "These look like Kafka Streams changelogs. The checkpoints of local \
-                           state stores hold their offsets, which change in the copy.";
-            let fix = "Delete each instance's state.dir before it starts on Ottla, so that it \
-                       restores its state from the changelog.";
+                           state stores hold their offsets, which only a cluster link keeps.";
+            let fix = "Use `ottla link create`. With any other copy, delete each instance's \
+                       state.dir before it starts on Ottla.";
             findings
                 .difference(Check::StreamsState, message, fix)
                 .insert(name.clone());
@@ -60,8 +60,8 @@ fn check_size(inventory: &Inventory, findings: &mut Findings) {
         in_units(on_disk),
         largest.join(", ")
     );
-    let fix = "If the applications can stop while this much is copied, use `ottla topic export` \
-               and `ottla topic import`. Otherwise use MirrorMaker 2.";
+    let fix = "Use `ottla link create` to mirror them with their offsets while the applications \
+               run. If those can stop, `ottla topic export` and `ottla topic import` also work.";
     findings.note(Check::Data, message, fix);
 }
 
