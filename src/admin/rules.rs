@@ -5,7 +5,6 @@ use ottla_command::connect::{Failure, Format};
 use ottla_command::output::{print_json, print_table};
 use ottla_command::value;
 use ottla_config::lenient;
-use ottla_protocol::messages::DescribeAclsRequest;
 use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_protocol::messages::delete_acls::DeleteAclsFilter;
 use ottla_state::access::{Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceType};
@@ -13,8 +12,6 @@ use serde_json::{Value, json};
 
 /// The wildcard that matches any resource name or host.
 pub const ALL: &str = "*";
-/// The filter code that matches any value.
-const ANY: i8 = 1;
 
 /// The command-line options that select ACL resources.
 #[derive(Debug, clap::Args)]
@@ -112,35 +109,20 @@ pub fn host(text: &str) -> Result<String, String> {
 /// Returns all ACLs of the cluster, sorted by principal. Skips ACLs with a resource type, pattern,
 /// operation or permission that this version does not know.
 pub async fn fetch(client: &mut Client) -> Result<Vec<Acl>, ClientError> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = client.call_any(&request).await?;
-    ClientError::check(
-        "listing ACLs",
-        response.error_code,
-        response.error_message.as_deref(),
-    )?;
-
-    let all = response.resources.iter().flat_map(|resource| {
-        resource.acls.iter().filter_map(|acl| {
+    let all = crate::acls::describe_acls(client)
+        .await?
+        .into_iter()
+        .filter_map(|acl| {
             Some(Acl {
-                resource_type: ResourceType::from_code(resource.resource_type)?,
-                name: resource.resource_name.to_string(),
-                pattern: Pattern::from_code(resource.pattern_type)?,
+                resource_type: ResourceType::from_code(acl.resource_type)?,
+                name: acl.resource_name.to_string(),
+                pattern: Pattern::from_code(acl.resource_pattern_type)?,
                 principal: acl.principal.to_string(),
                 host: acl.host.to_string(),
                 operation: Operation::from_code(acl.operation)?,
                 permission: Permission::from_code(acl.permission_type)?,
             })
-        })
-    });
+        });
     let mut all: Vec<Acl> = all.collect();
     all.sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
     Ok(all)
