@@ -8,6 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use ottla_client::read_secret;
+use ottla_command::login::{Login, Profile};
 use ottla_config::{ConfigEntry, Problem, Secret, ValueOrigin, entries, lenient};
 
 use super::redact::{REDACTED, server_of};
@@ -113,6 +114,23 @@ impl Configuration {
                 &config.delegation_tokens.secret,
             ];
             found.extend(places.into_iter().flatten().filter_map(read));
+            let profiles = config
+                .links
+                .profiles_dir
+                .iter()
+                .flat_map(std::fs::read_dir)
+                .flatten()
+                .flatten();
+            for file in profiles.map(|it| it.path()).filter(|it| it.is_file()) {
+                let registry = Profile::read(&file).ok().and_then(|it| it.registry);
+                found.extend(Login::for_other_cluster(Some(file)).secrets());
+                found.extend(
+                    registry
+                        .into_iter()
+                        .flat_map(|it| [it.user_info, it.token])
+                        .flatten(),
+                );
+            }
         }
 
         let variables = broker.environment.iter();
