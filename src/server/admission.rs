@@ -334,8 +334,10 @@ async fn handle_unauthenticated_request(
 
     let call = Call::new(context, header, (connection.peer, 0), session);
     if call.header.api == ApiKey::ApiVersions && !sign_in.is_in_progress() {
-        let response = api_versions::handle(&call, decode_request(body, call.version())?).await;
-        return write(connection, call.reply(&response)).await;
+        let request = decode_request(body, call.version())?;
+        let is_last = api_versions::expects_link_source(&call, &request);
+        let response = api_versions::handle(&call, request).await;
+        return Ok(write(connection, call.reply(&response)).await? && !is_last);
     }
     if !write(connection, sign_in.handle(&call, body).await?).await? {
         return Ok(false);

@@ -35,7 +35,7 @@ use crate::handlers::{
     write_txn_markers,
 };
 use crate::memory::MemoryPermit;
-use crate::reply::{ConnectionError, ReplySlot};
+use crate::reply::{ConnectionError, Reply, ReplySlot};
 use crate::session::Session;
 
 /// The per-connection state that handlers need.
@@ -138,7 +138,7 @@ async fn handle(
         ApiKey::DescribeGroups => run_handler(call, body, describe_groups::handle).await,
         ApiKey::ListGroups => run_handler(call, body, list_groups::handle).await,
         ApiKey::SaslHandshake => run_handler(call, body, sasl_handshake::handle).await,
-        ApiKey::ApiVersions => run_handler(call, body, api_versions::handle).await,
+        ApiKey::ApiVersions => Box::pin(run_api_versions(call, body)).await,
         ApiKey::CreateTopics => run_handler(call, body, create_topics::handle).await,
         ApiKey::DeleteTopics => run_handler(call, body, delete_topics::handle).await,
         ApiKey::DeleteRecords => run_handler(call, body, delete_records::handle).await,
@@ -258,6 +258,17 @@ async fn run_handler<R: Request>(
         Ok(ReplySlot::Ready(call.respond(response)))
     });
     poll_fn(|task| poll_without_inlining(handling.as_mut(), task)).await
+}
+
+async fn run_api_versions(call: &Call, body: Bytes) -> Result<ReplySlot, ConnectionError> {
+    let request = decode_request(body, call.version())?;
+    let is_last = api_versions::expects_link_source(call, &request);
+    Ok(ReplySlot::Ready(
+        match call.respond(api_versions::handle(call, request).await) {
+            Reply::Frame(slices) if is_last => Reply::Last(slices),
+            reply => reply,
+        },
+    ))
 }
 
 /// Polls a handler without inlining it into the caller. With all handlers inlined into one

@@ -152,6 +152,16 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     }
 }
 
+/// Returns whether the client means to reach a link's source. Its connection is closed after the
+/// response, because Java 4.4 would keep waiting on it if it leads to a group coordinator.
+pub(crate) fn expects_link_source(call: &Call, request: &ApiVersionsRequest) -> bool {
+    request.cluster_id.as_deref().is_some_and(|cluster| {
+        call.context
+            .controller
+            .read(|it| it.links().iter().any(|link| link.source_cluster == cluster))
+    })
+}
+
 /// Checks that the client has reached the intended cluster and broker, if the request specifies
 /// them (KIP-1242).
 fn check_destination(call: &Call, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
