@@ -43,6 +43,9 @@ pub struct MirrorState {
     promoted_term: u64,
     #[prost(int64, tag = "11")]
     promoted_offset: i64,
+    /// The source's lowest `delete.retention.ms` since the mirror was caught up, if it compacts.
+    #[prost(int64, optional, tag = "12")]
+    pub tombstones_ms: Option<i64>,
 }
 
 /// Recognizes a batch when it is fetched again.
@@ -120,11 +123,14 @@ pub enum MirrorCommand {
     /// Makes the partition writable.
     #[prost(message, tag = "8")]
     Promote(Promotion),
+    /// Sets [`MirrorState::tombstones_ms`], or clears it if negative.
+    #[prost(int64, tag = "9")]
+    TombstonesMs(i64),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
 struct StoredCommand {
-    #[prost(oneof = "MirrorCommand", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "MirrorCommand", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     command: Option<MirrorCommand>,
 }
 
@@ -175,6 +181,7 @@ impl MirrorState {
             MirrorCommand::Epoch(epoch) => self.next_epoch = Some(*epoch).filter(|it| *it >= 0),
             MirrorCommand::CaughtUp(at) => self.caught_up_at = Some(*at),
             MirrorCommand::LogStart(_) => {}
+            MirrorCommand::TombstonesMs(ms) => self.tombstones_ms = Some(*ms).filter(|it| *it >= 0),
             MirrorCommand::Overtaken(missed) => {
                 self.missed_offsets += (missed.end - missed.start.max(self.missed_until)).max(0);
                 self.missed_until = self.missed_until.max(missed.end);

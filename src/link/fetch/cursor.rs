@@ -18,6 +18,8 @@ use crate::tracker::Fault;
 const OFFSET_MAX: i64 = 1 << 46;
 /// How often a partition that gets records stores when it was last caught up.
 const CAUGHT_UP_INTERVAL_MS: i64 = 60_000;
+/// What is assumed of a source that began to compact while the mirror did not see its configs.
+const UNSEEN_TOMBSTONES_MS: i64 = 60_000;
 const MAGIC_AT: usize = 16;
 
 /// A partition's part of a Fetch response.
@@ -48,6 +50,9 @@ pub(super) struct Cursor {
     /// of its records. Compaction keeps the marker for `delete.retention.ms` after that.
     open: BTreeMap<i64, Option<i64>>,
     is_stale: bool,
+    tombstones_ms: Option<i64>,
+    /// Whether the source deletes only the records that its application has finished with.
+    pub(super) is_purged: bool,
     pub(super) caught_up_at: Option<i64>,
     stored_caught_up_at: Option<i64>,
     /// A high watermark of the source that has not been reached, and its time.
@@ -69,6 +74,7 @@ impl Cursor {
             overlap: stored.last_batch,
             open: open.into_iter().map(|it| (it, None)).collect(),
             is_stale: stored.is_stale,
+            tombstones_ms: stored.tombstones_ms,
             caught_up_at: stored.caught_up_at,
             stored_caught_up_at: stored.caught_up_at,
             ..Self::default()
@@ -113,6 +119,18 @@ impl Cursor {
         if fetched.log_start > fetched.high_watermark {
             return Err(Fault::waiting("the source's offsets are inconsistent"));
         }
+        // Raising the config does not bring back the tombstones that are gone.
+        let unseen = fetched
+            .tombstones_ms
+            .filter(|_| self.log_start < self.end)
+            .and(Some(UNSEEN_TOMBSTONES_MS));
+        let lowest = self
+            .tombstones_ms
+            .or(unseen)
+            .into_iter()
+            .chain(fetched.tombstones_ms)
+            .min();
+        self.store_tombstones_ms(lowest);
         self.accept_batches(fetched)?;
         // A log start offset inside a batch must wait for that batch.
         if self.end < self.skip_to && self.skip_to == fetched.high_watermark {
@@ -128,6 +146,7 @@ impl Cursor {
         for (offset, at) in self.target.into_iter().chain([latest]) {
             if offset <= self.end && self.overlap.is_none() {
                 (self.caught_up_at, self.target) = (self.caught_up_at.max(Some(at)), None);
+                self.store_tombstones_ms(fetched.tombstones_ms);
             } else {
                 self.target.get_or_insert((offset, at));
             }
@@ -138,6 +157,12 @@ impl Cursor {
             self.store_caught_up(fetched);
         }
         Ok(())
+    }
+
+    fn store_tombstones_ms(&mut self, ms: Option<i64>) {
+        if std::mem::replace(&mut self.tombstones_ms, ms) != ms {
+            self.command(MirrorCommand::TombstonesMs(ms.unwrap_or(-1)));
+        }
     }
 
     fn store_caught_up(&mut self, fetched: &Fetched) {
@@ -166,16 +191,16 @@ impl Cursor {
             .caught_up_at
             .filter(|_| self.log_start < self.end)
             .map(|at| fetched.asked_at - at);
+        let tombstones_ms = self.tombstones_ms;
         let is_overdue = behind_ms
-            .zip(fetched.tombstones_ms)
+            .zip(tombstones_ms)
             .is_some_and(|(behind, kept)| behind > kept);
-        let may_lack_marker = |seen: &Option<i64>| {
-            seen.is_none_or(|at| Some(fetched.asked_at - at) > fetched.tombstones_ms)
-        };
+        let may_lack_marker =
+            |seen: &Option<i64>| seen.is_none_or(|at| Some(fetched.asked_at - at) > tombstones_ms);
 
         for batch in ordered_batches(fetched, offset)? {
             let (header, batch) = batch.map_err(|it| invalid(&it))?;
-            if self.is_mirrored(&header, fetched)? {
+            if self.is_mirrored(&header)? {
                 continue;
             }
             if self.end < self.skip_to && self.end < header.base_offset {
@@ -213,11 +238,11 @@ impl Cursor {
     }
 
     /// Returns whether the mirror has a batch already, and fails if it has another in its place.
-    fn is_mirrored(&mut self, header: &BatchHeader, fetched: &Fetched) -> Result<bool, Fault> {
+    fn is_mirrored(&mut self, header: &BatchHeader) -> Result<bool, Fault> {
         let is_same = self
             .overlap
             .take()
-            .is_none_or(|last| match fetched.tombstones_ms {
+            .is_none_or(|last| match self.tombstones_ms {
                 // Missing offsets show that the source has compacted in the past.
                 None if header.base_offset <= last.offset
                     && header.record_count > header.last_offset_delta =>
@@ -270,7 +295,7 @@ impl Cursor {
     /// Continues the log at `offset`, below which the source has deleted everything.
     fn skip(&mut self, offset: i64, fetched: &Fetched) {
         // A mirror misses nothing that was deleted before its first fetch.
-        let end = if self.caught_up_at.is_some() {
+        let end = if self.caught_up_at.is_some() && !self.is_purged {
             offset
         } else {
             self.end

@@ -304,6 +304,12 @@ impl Session<'_> {
                 .compact
                 .then_some(config.compaction.delete_retention_ms);
             fetched.tombstones_ms = local.into_iter().chain(assignment.tombstones_ms).min();
+            // Kafka Streams deletes these records as soon as it has processed them.
+            cursor.is_purged = assignment.source.topic.ends_with("-repartition")
+                && [config.retention_ms, config.retention_bytes]
+                    .into_iter()
+                    .flatten()
+                    .all(|it| it < 0);
             bytes += fetched.records.len();
             match code {
                 ErrorCode::NONE => {

@@ -320,3 +320,44 @@ fn a_long_copy_trusts_the_marker_of_a_transaction_that_it_has_just_seen() {
     mirror.fetch(0..9, &[marker(8)]).unwrap();
     assert_eq!((mirror.end, mirror.open_transaction()), (9, None));
 }
+
+#[test]
+fn a_config_that_changes_during_an_absence_does_not_hide_missed_tombstones() {
+    for (before, after) in [
+        (Some(DAY_MS), Some(9 * DAY_MS)),
+        (Some(DAY_MS), None),
+        (None, Some(9 * DAY_MS)),
+    ] {
+        let mut mirror = Mirror {
+            tombstones_ms: before,
+            ..Default::default()
+        };
+        mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
+        mirror.cursor = Cursor::new(0..3, mirror.stored(), BTreeSet::new());
+        (mirror.now, mirror.tombstones_ms) = (2 * DAY_MS, after);
+        mirror.fetch(0..6, &[records(5..6, false)]).unwrap();
+        assert_eq!(
+            (mirror.stored().is_stale, mirror.stored().tombstones_ms),
+            (true, after)
+        );
+    }
+}
+
+#[test]
+fn a_last_batch_that_the_source_once_compacted_is_no_divergence() {
+    let mut mirror = Mirror::default();
+    mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
+    mirror.cursor = Cursor::new(0..3, mirror.stored(), BTreeSet::new());
+    let compacted = edit(&records(0..2, false), |it| it.last_offset_delta = 2);
+    assert_eq!(mirror.fetch(0..3, &[compacted]), Ok(()));
+}
+
+#[test]
+fn records_that_their_application_has_purged_are_not_missed() {
+    let mut mirror = Mirror::default();
+    mirror.cursor.is_purged = true;
+    mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
+    mirror.cursor.reposition(9, 9).unwrap();
+    mirror.fetch(9..9, &[]).unwrap();
+    assert_eq!((mirror.end, mirror.stored().missed_offsets), (9, 0));
+}
