@@ -50,7 +50,7 @@ pub(crate) fn unavailable(group: &str) -> Error {
 }
 
 fn is_synced(value: &[u8]) -> bool {
-    CommittedOffset::decode(value).is_ok_and(|it| it.expires == Some(Timestamp(i64::MAX)))
+    CommittedOffset::decode(value).is_ok_and(|it| it.is_synced())
 }
 
 /// Returns the group, topic and partition of each synced offset at one coordinator.
@@ -111,7 +111,7 @@ pub(crate) async fn commit(
             metadata: it.metadata.into(),
             at,
             expires: None,
-            topic: None,
+            topic: environment.context.controller.topic_id(&it.topic),
         };
         (it.topic.into(), PartitionIndex(it.partition), committed)
     }));

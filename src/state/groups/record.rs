@@ -345,7 +345,18 @@ pub struct CommittedOffset {
     pub topic: Option<TopicId>,
 }
 
+/// The stored leader epoch of an offset that a cluster link has synced. The value version with an
+/// expiry time has no topic id, so this stands for [`SYNCED_EXPIRY`].
+pub(super) const SYNCED_EPOCH: i32 = i32::MIN;
+const SYNCED_EXPIRY: Timestamp = Timestamp(i64::MAX);
+
 impl CommittedOffset {
+    /// Returns whether a cluster link has committed the offset.
+    #[must_use]
+    pub fn is_synced(&self) -> bool {
+        self.expires == Some(SYNCED_EXPIRY)
+    }
+
     /// Encodes the record's value.
     #[must_use]
     pub fn encode(&self) -> Bytes {
@@ -375,7 +386,10 @@ impl CommittedOffset {
     /// Returns an error if the value is corrupt or was written by a newer release.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (version, mut reader) = versioned(bytes)?;
-        let value = OffsetValue::read(&mut reader, wire_context(version, OFFSET_VALUE))?;
+        let mut value = OffsetValue::read(&mut reader, wire_context(version, OFFSET_VALUE))?;
+        if value.leader_epoch == SYNCED_EPOCH {
+            (value.leader_epoch, value.expire_timestamp) = (-1, SYNCED_EXPIRY.0);
+        }
         Ok(Self {
             offset: Offset(value.offset),
             leader_epoch: value.leader_epoch,

@@ -395,15 +395,8 @@ impl GroupShard {
         match self.consumers(id) {
             Ok(group) => group.check_heartbeat(&heartbeat, &limits)?,
             Err(refusal) if !heartbeat.joins() => {
-                return Err(match self.groups.get(id) {
-                    // A cluster link creates such groups. Members that come from its source join
-                    // again after this error, whereas GROUP_ID_NOT_FOUND is fatal to them.
-                    Some(Group::Classic(it)) if it.protocol_type().is_none() => GroupError {
-                        code: ErrorCode::UNKNOWN_MEMBER_ID,
-                        message: format!("Group {id} has offsets, but no members."),
-                    },
-                    _ => refusal,
-                });
+                self.check_had_members(id)?;
+                return Err(refusal);
             }
             Err(_) => self.create_or_migrate(now, id, &heartbeat, out)?,
         }

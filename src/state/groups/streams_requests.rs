@@ -31,6 +31,7 @@ impl GroupShard {
             matches!(group, Group::Classic(_) | Group::Consumer(_)) && group.is_empty()
         });
         if !is_convertible || !heartbeat.joins() {
+            self.check_had_members(id)?;
             return self.with_streams_group(id, |group, topics| {
                 group.heartbeat(now, &limits, heartbeat, topics, out)
             })?;

@@ -1,21 +1,32 @@
 //! Commits the offsets that a cluster link has read from its source.
 
-use ottla_base::ids::{PartitionIndex, Timestamp};
+use ottla_base::ids::PartitionIndex;
+use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 
 use super::classic;
+use super::consumer::GroupError;
 use super::group::Group;
-use super::record::{CommittedOffset, Record, offset_key};
+use super::record::{CommittedOffset, Record, SYNCED_EPOCH, offset_key};
 use super::response::Effects;
 use super::shard::GroupShard;
 use crate::last_values::LastValues;
 use crate::shard::Now;
 
-/// The expiry time of a synced offset, which distinguishes it from a client's commit.
-const NEVER: Option<Timestamp> = Some(Timestamp(i64::MAX));
-
 impl GroupShard {
-    /// Commits the offsets that have changed, unless the group has members or a client has
+    /// Fails for a group that a link may have created. Members that come from its source join again
+    /// after this error, whereas GROUP_ID_NOT_FOUND is fatal to them.
+    pub(super) fn check_had_members(&self, id: &Text) -> Result<(), GroupError> {
+        match self.groups.get(id) {
+            Some(Group::Classic(it)) if it.protocol_type().is_none() => Err(GroupError {
+                code: ErrorCode::UNKNOWN_MEMBER_ID,
+                message: format!("Group {id} has offsets, but no members."),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Commits the offsets that have changed, unless a member reads the topic or a client has
     /// committed the partition. Returns the topics in which an offset still differs. `values` must
     /// include all earlier commits. Without `out`, nothing changes.
     pub fn sync_offsets(
@@ -29,30 +40,38 @@ impl GroupShard {
         if out.is_some() && !self.groups.contains_key(id) {
             self.put(id, Group::Classic(classic::Group::new(id.clone(), now)));
         }
-        let is_in_use = self
-            .groups
-            .get(id)
-            .is_some_and(|it| matches!(it, Group::Share(_)) || !it.is_empty());
+        let is_read: Box<dyn Fn(&Text) -> bool> = match self.groups.get(id) {
+            Some(Group::Share(_)) => Box::new(|_| true),
+            Some(group) if group.is_empty() => Box::new(|_| false),
+            Some(Group::Classic(group)) => {
+                let topics = group.subscribed();
+                Box::new(move |topic| topics.as_ref().is_none_or(|it| it.contains(topic)))
+            }
+            Some(Group::Consumer(group)) => Box::new(|topic| group.is_subscribed(topic)),
+            Some(Group::Streams(group)) => Box::new(|topic| group.is_subscribed(topic)),
+            None => Box::new(|_| false),
+        };
 
         let mut skipped = Vec::new();
         for (topic, partition, mut synced) in offsets {
             let key = offset_key(id, &topic, partition);
             let present = values
                 .get(&key)
-                .and_then(|it| CommittedOffset::decode(it).ok());
+                .and_then(|it| CommittedOffset::decode(it).ok())
+                .filter(|it| it.topic.is_none() || it.topic == synced.topic);
             if present
                 .as_ref()
                 .is_some_and(|it| it.offset == synced.offset && it.metadata == synced.metadata)
             {
                 continue;
             }
-            if is_in_use
+            if is_read(&topic)
                 || self.pending.has_any(&key)
-                || present.is_some_and(|it| it.expires != NEVER)
+                || present.is_some_and(|it| !it.is_synced())
             {
                 skipped.push(topic);
             } else if let Some(out) = &mut out {
-                synced.expires = NEVER;
+                synced.leader_epoch = SYNCED_EPOCH;
                 out.records.push(Record {
                     key,
                     value: Some(synced.encode()),
