@@ -90,14 +90,17 @@ impl Driver<'_> {
         let mut due = Instant::now();
         loop {
             let is_promoting = Box::pin(self.promote()).await;
-            if Instant::now() >= due && !self.link.is_paused {
-                Box::pin(self.sync()).await;
+            if Instant::now() >= due {
+                if !self.link.is_paused {
+                    Box::pin(self.sync()).await;
+                }
+                Box::pin(self.watch()).await;
                 due = Instant::now() + SYNC_INTERVAL;
             }
-            let pause = match self.link.is_paused {
-                _ if is_promoting => PROMOTION_BACKOFF,
-                true => SYNC_INTERVAL,
-                false => due - Instant::now(),
+            let pause = if is_promoting {
+                PROMOTION_BACKOFF
+            } else {
+                due - Instant::now()
             };
             drop(timeout(pause, self.runtime.wake_driver.notified()).await);
         }
@@ -151,10 +154,7 @@ impl Driver<'_> {
 
     async fn sync(&mut self) {
         let (environment, link, runtime) = (self.environment, self.link, self.runtime);
-        let (mirrors, promoted) = (
-            self.in_phase(MirrorPhase::Mirroring),
-            self.in_phase(MirrorPhase::Promoted),
-        );
+        let mirrors = self.in_phase(MirrorPhase::Mirroring);
         runtime.expect("topics");
         let client = match environment.reuse(link, &mut self.client).await {
             Ok(client) => client,
@@ -166,11 +166,10 @@ impl Driver<'_> {
         let report = |task, outcome| runtime.report(&link.name, task, outcome);
 
         let mut is_complete = true;
-        // ACLs come first, so that they protect the first mirrors from the start.
         if self.countdown == 0 && link.syncs_acls {
             is_complete &= report("acls", acls::sync(environment, link, client).await);
         }
-        if self.countdown == 0 && link.syncs_configs {
+        if self.countdown == 0 {
             is_complete &= report(
                 "configs",
                 configs::sync(environment, link, client, &mirrors).await,
@@ -191,14 +190,23 @@ impl Driver<'_> {
         {
             is_complete &= report("offsets", outcome);
         }
-        if promoted.is_empty() {
-            runtime.forget(|task| task == WATCH);
-        } else {
-            is_complete &= report(
-                WATCH,
-                promotion::watch(environment, client, &promoted).await,
-            );
-        }
         self.client.take_if(|_| !is_complete);
+    }
+
+    /// Looks for forgotten producers, also during a pause.
+    async fn watch(&mut self) {
+        let (environment, link) = (self.environment, self.link);
+        let promoted = self.in_phase(MirrorPhase::Promoted);
+        if promoted.is_empty() {
+            return self.runtime.forget(|task| task == WATCH);
+        }
+        let outcome = match environment.reuse(link, &mut self.client).await {
+            Ok(client) => promotion::watch(environment, client, &promoted).await,
+            Err(error) if link.is_paused => {
+                Ok(vec![format!("promoted topics cannot be watched: {error}")])
+            }
+            Err(error) => Err(error),
+        };
+        self.report(WATCH, outcome);
     }
 }

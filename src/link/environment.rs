@@ -1,9 +1,10 @@
 //! What all tasks of the links share: the broker, the network and the profiles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin::links::Patterns;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
 use ottla_base::sync::Mutex;
@@ -12,6 +13,7 @@ use ottla_net::Network;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_server::Context;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase};
+use ottla_state::metadata::names::is_internal;
 use ottla_state::metadata::{ClusterMetadata, Record};
 
 use crate::error::{Error, Result};
@@ -86,6 +88,21 @@ pub(crate) fn find_link<'a>(metadata: &'a ClusterMetadata, name: &str) -> Result
         )
     };
     metadata.links().get(name).ok_or_else(missing)
+}
+
+/// Returns a test for the topics that a link selects.
+pub(crate) fn selector(link: &Link) -> Result<impl Fn(&str) -> bool> {
+    let (wanted, excluded) = (
+        Patterns::new(&link.topics).map_err(Error::invalid)?,
+        Patterns::new(&link.excluded).map_err(Error::invalid)?,
+    );
+    let retired = BTreeSet::from_iter(link.retired.iter().map(String::as_str));
+    Ok(move |name: &str| {
+        wanted.matches(name)
+            && !excluded.matches(name)
+            && !retired.contains(name)
+            && !is_internal(name)
+    })
 }
 
 /// Keeps a sync that began before a pause, a change or a deletion of its link from taking effect.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{PartitionId, PartitionIndex, Term, TopicId};
+use ottla_base::ids::{PartitionId, PartitionIndex, ProducerId, Term, TopicId};
 use ottla_controller::leadership::AT_ONCE;
 use ottla_replica::{MirrorGuard, MirrorWrite, Replica};
 use ottla_state::mirror::{MirrorCommand, Promotion};
@@ -164,9 +164,12 @@ fn facts(environment: &Environment, link: &str, replica: &Replica) -> Option<Par
             .source_end
             .map_or(0, |_| environment.now() - tracked.changed_at),
         highest_producer_id: producers.iter().map(|(id, _)| id.0).max().unwrap_or(0),
+        // Every cluster starts at id 0, and a running producer may have no state in the partition.
         shares_producer_ids: producers
             .iter()
-            .any(|(id, _)| others.iter().any(|it| it.contains(*id))),
+            .map(|it| it.0)
+            .chain([ProducerId(0)])
+            .any(|id| others.iter().any(|it| it.contains(id))),
         incompleteness: incompleteness(&stored),
         fault: stored.divergence.or(tracked
             .fault

@@ -17,6 +17,7 @@ mod requests;
 mod runtime;
 mod service;
 mod source;
+mod source_links;
 mod status;
 mod sync;
 mod tracker;

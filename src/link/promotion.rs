@@ -49,9 +49,7 @@ async fn try_decide(
     let sealed = checks::run(environment, link, client, topics, true)
         .await?
         .passed()?;
-    if link.syncs_configs {
-        configs::sync(environment, link, client, topics).await?;
-    }
+    configs::sync(environment, link, client, topics).await?;
     if link.syncs_acls {
         acls::sync(environment, link, client).await?;
     }

@@ -10,11 +10,12 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase, SchemaSync};
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
 
-use crate::environment::{Environment, MirroredTopic, check_unchanged, find_link};
+use crate::environment::{Environment, MirroredTopic, check_unchanged, find_link, selector};
 use crate::error::{Error, Result, abridged, refuse_any};
 use crate::peers::{self, PeerRequest, Probed};
 use crate::promotion::{self, checks};
 use crate::source::SourceTopics;
+use crate::source_links::SourceLinks;
 use crate::status;
 use crate::sync::{acls, schemas, topics};
 
@@ -73,7 +74,7 @@ fn set_link(link: &Link) -> Record {
 fn with_settings(mut link: Link, settings: Settings) -> Result<Link> {
     link.set_schemas(match (settings.sync_schemas, link.schemas()) {
         (Some(true), _) => SchemaSync::On,
-        (Some(false), SchemaSync::On | SchemaSync::Promoting) => SchemaSync::Releasing,
+        (Some(false), SchemaSync::On | SchemaSync::Promoting) => SchemaSync::Abandoning,
         (_, present) => present,
     });
     let link = Link {
@@ -193,7 +194,7 @@ async fn survey(environment: &Environment, link: &Link) -> Result<Outcome> {
             .extend(acls::missing_users(environment, &acls));
     }
     if link.schemas() == SchemaSync::On {
-        Box::pin(schemas::check(environment, link)).await?;
+        Box::pin(schemas::check(environment, link, false)).await?;
         outcome.warnings.push(
             "this cluster's schema registry is read-only until `ottla link promote --schemas`"
                 .to_owned(),
@@ -216,7 +217,7 @@ async fn alter(
         Outcome::default()
     };
     {
-        let is_selected = topics::selector(&link)?;
+        let is_selected = selector(&link)?;
         let kept = environment.mirrors(&link.name, |it| {
             it.follows_source() && !is_selected(&it.name)
         });
@@ -348,6 +349,12 @@ async fn promote(
         };
     }
     let promotes_schemas = options.schemas && link.schemas() == SchemaSync::On;
+    if promotes_schemas {
+        let others = environment.mirrors(&link.name, |it| {
+            it.follows_source() && !wanted.matches(&it.name)
+        });
+        outcome.blockers.extend(others.first().map(|it| format!("topic {} still needs the source's new schemas; promote all topics before the registry", it.name)));
+    }
     if !topics.is_empty() || promotes_schemas {
         let blockers = Box::pin(find_blockers(environment, &link, &topics, &wanted)).await;
         outcome
@@ -392,7 +399,7 @@ async fn find_blockers(
     wanted: &Patterns,
 ) -> Result<Vec<String>> {
     if link.schemas() == SchemaSync::On {
-        Box::pin(schemas::check(environment, link)).await?;
+        Box::pin(schemas::check(environment, link, true)).await?;
     }
     if mirrors.is_empty() {
         return Ok(Vec::new());
@@ -403,7 +410,10 @@ async fn find_blockers(
     }
     let unmirrored = unmirrored(environment, link, &mut client, wanted).await?;
     let checked = checks::run(environment, link, &mut client, mirrors, false).await?;
-    Ok([unmirrored, checked.blockers, checked.unknown].concat())
+    let upstream = SourceLinks::read(&mut client).await?;
+    let chained = mirrors.iter().filter(|it| upstream.is_mirror(&it.name));
+    let chained = chained.map(|it| format!("the source's topic {} is itself a mirror, and may lack records; promote it there first", it.name)).collect();
+    Ok([chained, unmirrored, checked.blockers, checked.unknown].concat())
 }
 
 /// Describes the wanted topics that the link selects, but has no mirror of.
@@ -444,7 +454,7 @@ async fn resync(
     }
     let mut client = environment.connect(&link).await?;
     let source = SourceTopics::of(&mut client, &mirrors).await?;
-    let is_selected = topics::selector(&link)?;
+    let is_selected = selector(&link)?;
     let lost = names.iter().filter(|name| {
         !is_selected(name)
             || source
@@ -462,13 +472,20 @@ async fn resync(
         let configs = configs[name]
             .as_ref()
             .map_err(|why| Error::refused(format!("topic {name}: {why}")))?;
-        new.push(topics::new_mirror(
-            environment,
-            &link,
-            name,
-            &source.0[name],
-            configs,
-        ));
+        let (mut topic, mirror) =
+            topics::new_mirror(environment, &link, name, &source.0[name], configs);
+        if let Some(old) = environment.read(|it| it.topic(name).cloned()) {
+            let replicas = old.partitions.iter().map(Vec::len).min();
+            topic.replication_factor = replicas.and_then(|it| it.try_into().ok()).unwrap_or(-1);
+            let is_local = |name: &String| {
+                !configs.contains_key(name) && !name.ends_with(".throttled.replicas")
+            };
+            let local = old.configs.iter().filter(|it| is_local(it.0));
+            topic
+                .configs
+                .extend(local.map(|(name, value)| (name.clone(), Some(value.clone()))));
+        }
+        new.push((topic, mirror));
     }
     let creation = topics::creation(environment, new, true);
 

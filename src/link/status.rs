@@ -55,6 +55,7 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
             sync_schemas: Some(link.schemas() != SchemaSync::Off),
         },
         mirrors: mirrors.collect(),
+        retired: link.retired.clone(),
         syncs: syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into()),
     }
 }

@@ -13,6 +13,8 @@ use crate::error::Error;
 
 /// A leader change on either side is no problem unless it takes longer than this.
 const WAITING_GRACE_MS: i64 = 5_000;
+/// A source answers each Fetch within a second, also if it has nothing new.
+const SILENT_AFTER_MS: i64 = 15_000;
 /// A read from a cold tier may return nothing for a while.
 const STARVED_AFTER_MS: i64 = 60_000;
 pub(crate) const RESYNC: &str =
@@ -110,6 +112,15 @@ impl Tracked {
                     marks.high_watermark
                 )),
             ),
+            _ if self.source_end.is_some()
+                && lag_offsets == 0
+                && now - caught_up_at.max(self.changed_at) > SILENT_AFTER_MS =>
+            {
+                (
+                    MirrorState::Waiting,
+                    Some("the source does not respond, or throttles the link".to_owned()),
+                )
+            }
             _ if stored.is_stale => (MirrorState::Stale, incompleteness(&stored)),
             _ if self.source_end.is_none() => (MirrorState::Starting, None),
             _ => (MirrorState::Mirroring, incompleteness(&stored)),

@@ -139,11 +139,15 @@ fn a_mirror_follows_its_source_and_continues_its_offsets_after_a_promotion() {
     run(source, "topic compact orders-state");
     run(source, "topic add-partitions orders --add 1");
     run(source, "topic alter orders --set retention.ms=-1");
-    run(source, "topic create orders-new --partitions 2");
+    run(
+        source,
+        "topic create orders-new --partitions 2 --config ottla.retention.wait.for.queues=true",
+    );
     pair.target.kill_and_restart();
     let Pair { source, target, .. } = &pair;
     pair.await_equal();
 
+    assert!(run(target, "topic describe orders-new").contains("wait.for.queues"));
     run(source, "group reset audit --topics orders --to end --apply");
     await_output(target, "group export retired", "orders");
     run(source, "group delete retired");
@@ -170,6 +174,9 @@ fn a_mirror_follows_its_source_and_continues_its_offsets_after_a_promotion() {
     assert_eq!(target.connect().produce("orders", 0, 1, 1), 3);
     pair.await_equal();
 
+    run(target, "topic delete orders-new");
+    pair.await_equal();
+    run(target, "link pause old");
     source.connect().produce("orders", 0, 2, 1);
     await_output(
         target,
@@ -182,6 +189,7 @@ fn a_mirror_follows_its_source_and_continues_its_offsets_after_a_promotion() {
         1,
         "promoted at offset 3, but the source ends at 5",
     );
+    run(target, "link resume old");
     run(source, "topic delete orders-state");
     run(source, "topic create orders-state --partitions 1");
     feed(source, "produce orders-state", "1\n2\n3\n");
@@ -191,6 +199,14 @@ fn a_mirror_follows_its_source_and_continues_its_offsets_after_a_promotion() {
     assert_fails(target, "link promote old --all", 1, "already exists");
     run(target, "link delete old");
     assert_eq!(target.connect().produce("orders", 0, 1, 1), 4);
+
+    run(target, "topic delete orders");
+    run(target, "topic create orders");
+    assert!(
+        !attempt(target, "group export billing", "")
+            .1
+            .contains("orders")
+    );
 }
 
 #[test]
@@ -221,7 +237,12 @@ fn a_source_that_is_replaced_or_loses_a_topic_takes_no_record_from_the_mirror() 
     run(target, "link resync old --topics orders");
     assert_eq!(values(target, "orders"), "a\nb\nc\n");
 
+    run(
+        target,
+        "topic alter orders --set local.retention.bytes=123456",
+    );
     run(target, "link resync old --topics orders --apply");
+    assert!(run(target, "topic describe orders --format json").contains("123456"));
     assert_fails(target, "topic create orders", 1, "already exists");
     pair.await_equal();
     let stranger = Process::start(&[]);
@@ -265,7 +286,7 @@ fn missed_offsets_and_shared_producer_ids_need_the_operators_consent() {
     assert_fails(target, "link promote old --all", 1, "paused");
     feed(source, "produce orders", "d\ne\n");
     run(source, "topic trim orders --before end");
-    feed(source, "produce orders", "f\n");
+    feed(source, "produce orders --no-idempotence", "f\n");
     run(target, "link resume old");
     pair.await_equal();
 
@@ -311,12 +332,30 @@ fn schemas_keep_their_ids_and_the_registry_opens_with_its_promotion() {
         (Some(json!(1)), None)
     );
 
+    let schema = "\"long\"";
+    assert_eq!(
+        attempt(target, "schema register :.new:long --type avro", schema).0,
+        Some(1)
+    );
+
+    run(source, "schema delete int");
+    run(source, "schema delete int --permanent");
+    feed(source, "schema register int --type avro", "\"float\"");
     register(source, "string").unwrap();
-    run(target, "link promote old --schemas --apply");
+    assert_fails(
+        target,
+        "link promote old --schemas",
+        1,
+        "promote all topics before",
+    );
+    run(target, "link promote old --all --apply --wait 120");
     assert_eq!(
         ["long", "string"].map(|it| register(target, it).unwrap()),
-        [json!(3), json!(2)]
+        [json!(4), json!(3)]
     );
+    assert!(run(target, "schema get int").contains("float"));
+    assert!(run(target, "schema get --id 1").contains("int"));
+    feed(target, "schema register :.new:long --type avro", schema);
 }
 
 #[test]
@@ -392,7 +431,7 @@ fn a_mirror_is_not_silently_compacted_more_than_its_source() {
         source,
         "topic create state --partitions 1 --config cleanup.policy=compact",
     );
-    run(target, "link create old --topics .*");
+    run(target, "link create old --topics .* --sync-configs false");
     pair.await_equal();
     assert_fails(
         target,
@@ -430,4 +469,17 @@ fn a_compacted_source_that_starts_from_old_disks_is_a_divergence() {
     pair.point_at(&restored, "");
     run(&pair.target, "link resume old");
     await_output(&pair.target, "link describe old", "diverged");
+}
+
+#[test]
+fn a_chain_of_links_is_promoted_from_its_head() {
+    let pair = Pair::start();
+    run(&pair.target, "link create old --topics .*");
+    pair.await_equal();
+    let directory = pair.profiles.path();
+    let last = Process::start(&[("LINKS_PROFILES_DIR", directory.to_str().unwrap())]);
+    let profile = format!("bootstrap.servers={}", pair.target.address());
+    fs::write(directory.join("middle.properties"), profile).unwrap();
+    run(&last, "link create middle --topics .*");
+    await_output(&last, "link promote middle --all", "is itself a mirror");
 }

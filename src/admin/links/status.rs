@@ -111,7 +111,12 @@ impl Progress {
     #[must_use]
     pub fn row(&self) -> [String; 6] {
         let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-        let has_lag = !matches!(self.state, MirrorState::Promoted | MirrorState::Starting);
+        let has_lag = match self.state {
+            MirrorState::Promoted | MirrorState::Starting => false,
+            // Without a leader, no broker knows the lag.
+            MirrorState::Waiting => self.lag_ms > 0,
+            _ => true,
+        };
         [
             self.state.name().to_owned(),
             self.partitions.to_string(),
@@ -176,11 +181,20 @@ pub struct LinkStatus {
     pub settings: Settings,
     /// Its mirrors, ordered by name.
     pub mirrors: Vec<MirrorStatus>,
+    /// The promoted topics that were deleted, and are not mirrored again.
+    pub retired: Vec<String>,
     /// Its tasks by name.
     pub syncs: BTreeMap<String, SyncStatus>,
 }
 
 impl LinkStatus {
+    /// Returns the mirror of a topic.
+    #[must_use]
+    pub fn mirror(&self, topic: &str) -> Option<&MirrorStatus> {
+        let at = self.mirrors.binary_search_by_key(&topic, |it| &it.topic);
+        at.ok().map(|at| &self.mirrors[at])
+    }
+
     /// Returns the sum of all mirrors.
     #[must_use]
     pub fn progress(&self) -> Progress {

@@ -1,19 +1,21 @@
-//! The topic configs that a mirror shares with its source.
+//! The configs that a mirror shares with its source topic, and the ACL that fences that topic.
 
 use std::collections::BTreeMap;
 
 use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
+use ottla_state::access::{Acl, Operation, Pattern, Permission, ResourceType};
 use ottla_state::topic_config::{self, Values};
 
 /// What applications depend on. Replication, tiering and durability stay local.
-const SYNCED: [&str; 16] = [
+const SYNCED: [&str; 18] = [
     "cleanup.policy",
     "compression.gzip.level",
     "compression.type",
     "compression.zstd.level",
     "delete.retention.ms",
+    "errors.deadletterqueue.group.enable",
     "max.compaction.lag.ms",
     "max.message.bytes",
     "message.timestamp.after.max.ms",
@@ -21,6 +23,7 @@ const SYNCED: [&str; 16] = [
     "message.timestamp.type",
     "min.cleanable.dirty.ratio",
     "min.compaction.lag.ms",
+    "ottla.retention.wait.for.queues",
     "retention.bytes",
     "retention.ms",
     "segment.bytes",
@@ -70,4 +73,18 @@ pub async fn synced_configs(
 fn is_synced(name: &str, value: &str) -> bool {
     let is_valid = || topic_config::find(name).is_some_and(|it| it.check(value).is_ok());
     SYNCED.contains(&name) && (!name.starts_with("segment.") || is_valid())
+}
+
+/// Returns the ACL that denies all users Write on a topic.
+#[must_use]
+pub fn fence_of(topic: &str) -> Acl {
+    Acl {
+        resource_type: ResourceType::Topic,
+        name: topic.to_owned(),
+        pattern: Pattern::Literal,
+        principal: "User:*".to_owned(),
+        host: "*".to_owned(),
+        operation: Operation::Write,
+        permission: Permission::Deny,
+    }
 }

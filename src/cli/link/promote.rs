@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_admin::consent::Consent;
 use ottla_admin::impact::counted;
+use ottla_admin::links::topics::fence_of;
 use ottla_admin::links::{Action, MirrorState, Outcome, PromoteOptions};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
@@ -14,7 +15,7 @@ use ottla_command::notice;
 use ottla_command::value::shown;
 use ottla_protocol::messages::CreateAclsRequest;
 use ottla_protocol::messages::create_acls::AclCreation;
-use ottla_state::access::{Operation, Pattern, Permission, ResourceType};
+use ottla_state::access::{Pattern, ResourceType};
 use tokio::time::{Instant, sleep};
 
 use super::common::{Target, pattern};
@@ -163,15 +164,9 @@ async fn fence(source: &mut Client, topics: &[String]) -> Result<(), Failure> {
         )));
     }
 
-    let creations = topics.iter().map(|topic| AclCreation {
-        resource_type: ResourceType::Topic.code(),
-        resource_name: topic.as_str().into(),
-        resource_pattern_type: Pattern::Literal.code(),
-        principal: "User:*".into(),
-        host: "*".into(),
-        operation: Operation::Write.code(),
-        permission_type: Permission::Deny.code(),
-    });
+    let creations = topics
+        .iter()
+        .map(|it| ottla_admin::rules::creation(&fence_of(it)));
     let request = CreateAclsRequest {
         creations: creations.collect(),
     };

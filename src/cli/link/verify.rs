@@ -141,10 +141,8 @@ async fn unmirrored(source: &mut Client, link: &LinkStatus) -> Result<Vec<String
         .filter(|name| {
             wanted.matches(name)
                 && !excluded.matches(name)
-                && link
-                    .mirrors
-                    .binary_search_by_key(&name, |it| &it.topic)
-                    .is_err()
+                && !link.retired.contains(name)
+                && link.mirror(name).is_none()
         })
         .collect())
 }
@@ -264,8 +262,10 @@ impl Clusters {
         let our_start = offset(mirror, ours, partition, OffsetSpec::Start, false).await?;
         let our_end = offset(mirror, ours, partition, OffsetSpec::End, false).await?;
         let start = offset(source, theirs, partition, OffsetSpec::Start, false).await?;
-        let stable = offset(source, theirs, partition, OffsetSpec::End, true).await?;
         let end = offset(source, theirs, partition, OffsetSpec::End, false).await?;
+        let stable = offset(source, theirs, partition, OffsetSpec::End, true)
+            .await?
+            .min(end);
         match promoted_at {
             Some(at) if at != end => {
                 return Err(Verdict::Different(format!(

@@ -139,7 +139,7 @@ fn blocker(
             "a transaction is open since offset {first}; wait for its end, or abort it at the source"
         )
     } else if facts.shares_producer_ids && !mirror.allows_shared_producer_ids {
-        "its producers have ids that this cluster's producers may also have; pass --restart-producers, and restart them before they write here".to_owned()
+        "its producers may have the same ids as this cluster's producers; pass --restart-producers, and restart them before they write here".to_owned()
     } else if !is_sealed && facts.quiet_ms < QUIET_MS {
         format!(
             "the source has not been seen without writes for {} s yet; stop its producers",

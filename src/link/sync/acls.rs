@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 
 use ottla_admin::acls::describe_acls;
+use ottla_admin::links::topics::fence_of;
 use ottla_client::Client;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_server::handlers::create_acls;
-use ottla_state::access::{
-    AccessChange, Acl, ENTRIES_MAX, Operation, Pattern, Permission, ResourceType,
-};
+use ottla_state::access::{AccessChange, Acl, ENTRIES_MAX, Permission, ResourceType};
 use ottla_state::links::{Link, LinkChange};
-use ottla_state::metadata::Record;
+use ottla_state::metadata::{ClusterMetadata, Record};
 
-use crate::environment::{Environment, check_unchanged};
+use crate::environment::{Environment, check_unchanged, selector};
 use crate::error::{Error, Result, abridged};
 
 const CHANGES_PER_ENTRY: usize = 200;
@@ -49,10 +48,13 @@ pub(crate) async fn read(client: &mut Client) -> Result<(BTreeSet<Acl>, Vec<Stri
     Ok((acls, warnings))
 }
 
+fn is_fence(acl: &Acl) -> bool {
+    acl.name != "*" && *acl == fence_of(&acl.name)
+}
+
 /// The names of a link's topics.
 #[derive(Default)]
 struct Topics {
-    mirrored: BTreeSet<String>,
     promoted: BTreeSet<String>,
 }
 
@@ -68,27 +70,12 @@ impl Topics {
             .any(|it| acl.matches_resource(it))
     }
 
-    fn is_fence(&self, acl: &Acl) -> bool {
-        (
-            acl.resource_type,
-            acl.pattern,
-            acl.operation,
-            acl.permission,
-        ) == (
-            ResourceType::Topic,
-            Pattern::Literal,
-            Operation::Write,
-            Permission::Deny,
-        ) && (acl.principal.as_str(), acl.host.as_str()) == ("User:*", "*")
-            && self.mirrored.contains(&acl.name)
-    }
-
     /// After a promotion, clients that have moved must keep their permissions, whatever is done to
     /// keep them from the source.
     fn may_change(&self, acl: &Acl, is_added: bool) -> bool {
         let restricts = is_added == (acl.permission == Permission::Deny);
         match acl.resource_type {
-            _ if is_added && self.is_fence(acl) => false,
+            _ if is_added && is_fence(acl) => false,
             ResourceType::Topic => !self.covers_promoted(acl),
             _ => self.promoted.is_empty() || (is_added && !restricts),
         }
@@ -127,26 +114,14 @@ pub(crate) async fn sync(
     let (source, mut warnings) = read(client).await?;
     let mut topics = Topics::default();
     topics.promoted.extend(link.retired.iter().cloned());
-    for topic in environment.mirrors(&link.name, |_| true) {
-        let names = if topic.follows_source() {
-            &mut topics.mirrored
-        } else {
-            &mut topics.promoted
-        };
-        names.insert(topic.name);
-    }
-    // A topic has no mirror for a moment while it is resynced.
-    let is_selected = super::topics::selector(link)?;
-    topics.mirrored.extend(
-        source
-            .iter()
-            .map(|it| &it.name)
-            .filter(|it| *it != "*" && is_selected(it))
-            .cloned(),
-    );
+    let promoted = environment.mirrors(&link.name, |it| !it.follows_source());
+    topics
+        .promoted
+        .extend(promoted.into_iter().map(|it| it.name));
+    let is_selected = selector(link)?;
     let fences = source
         .iter()
-        .filter(|it| topics.is_fence(it) && !topics.covers_promoted(it));
+        .filter(|it| is_fence(it) && is_selected(&it.name) && !topics.covers_promoted(it));
     warnings.extend(fences.map(|it| format!("the source denies all users Write on topic {}; that ACL counts as a fence, and is not copied", it.name)));
     let owned: BTreeSet<Acl> =
         environment.read(|it| it.links().acls_of(&link.name).cloned().collect());
@@ -154,9 +129,21 @@ pub(crate) async fn sync(
         warnings.push("the source lists no ACLs, so the copied ones are kept".to_owned());
     }
 
-    let changes = topics.plan(&source, &owned, |acl| {
-        environment.read(|it| it.access().acls.contains(acl))
-    });
+    // An ACL that several links have stays until the last one removes it.
+    let is_shared = |metadata: &ClusterMetadata, acl: &Acl| {
+        metadata.links().owners_of(acl).any(|it| it != link.name)
+    };
+    let is_present = |acl: &Acl| {
+        environment.read(|it| {
+            it.access().acls.contains(acl) && (owned.contains(acl) || !is_shared(it, acl))
+        })
+    };
+    let changes = topics.plan(&source, &owned, is_present);
+    let withheld = Topics::default()
+        .plan(&source, &owned, is_present)
+        .len()
+        .saturating_sub(changes.len());
+    warnings.extend((withheld > 0).then(|| format!("{withheld} of the source's ACL changes are not copied, because they could affect the clients of promoted topics")));
     for changes in changes.chunks(CHANGES_PER_ENTRY) {
         environment
             .commit(&|metadata| {
@@ -174,14 +161,13 @@ pub(crate) async fn sync(
                     } else {
                         AccessChange::AclRemoved
                     };
-                    [
-                        Record::Access(change(acl.clone())),
-                        Record::Link(LinkChange::Acl(
-                            link.name.clone(),
-                            acl.clone().into(),
-                            *is_added,
-                        )),
-                    ]
+                    let access = (*is_added || !is_shared(metadata, acl))
+                        .then(|| Record::Access(change(acl.clone())));
+                    access.into_iter().chain([Record::Link(LinkChange::Acl(
+                        link.name.clone(),
+                        acl.clone().into(),
+                        *is_added,
+                    ))])
                 });
                 Ok(records.collect())
             })
@@ -212,6 +198,7 @@ pub(crate) fn missing_users(environment: &Environment, acls: &BTreeSet<Acl>) -> 
 #[cfg(test)]
 mod tests {
     use Permission::{Allow, Deny};
+    use ottla_state::access::{Operation, Pattern};
 
     use super::*;
 
@@ -229,7 +216,6 @@ mod tests {
 
     fn plan(source: &[Acl], owned: &[Acl]) -> Vec<(Acl, bool)> {
         let topics = Topics {
-            mirrored: ["mirror".to_owned()].into(),
             promoted: ["moved".to_owned()].into(),
         };
         let set = |acls: &[Acl]| acls.iter().cloned().collect();
@@ -247,7 +233,7 @@ mod tests {
     #[test]
     fn empty_listings_fences_and_promoted_topics_change_nothing() {
         assert_eq!(plan(&[], &[acl(Allow, "a", "mirror")]), []);
-        assert_eq!(plan(&[acl(Deny, "*", "mirror")], &[]), []);
+        assert_eq!(plan(&[acl(Deny, "*", "unselected")], &[]), []);
         assert_eq!(
             plan(&[acl(Deny, "a", "moved")], &[acl(Allow, "a", "*")]),
             []

@@ -79,7 +79,9 @@ async fn apply(
                 .and(metadata.topic_by_id(topic.id));
             let changes = present
                 .into_iter()
-                .flat_map(|it| differences(environment, metadata, &it.configs, wanted));
+                .flat_map(|it| differences(environment, metadata, &it.configs, wanted))
+                // A mirror must never compact what its source keeps.
+                .filter(|(name, _)| link.syncs_configs || name == "cleanup.policy");
             let changes =
                 Vec::from_iter(changes.map(|(name, value)| (name, ConfigOp::Set(Some(value)))));
             if changes.is_empty() {

@@ -1,22 +1,18 @@
 //! Creates mirrors for the source's topics, and adds their new partitions.
 
-use std::collections::BTreeSet;
-
-use ottla_admin::links::Patterns;
 use ottla_admin::links::topics::synced_configs;
 use ottla_client::Client;
 use ottla_controller::placement::avoided_brokers;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_server::configs::default_replication_factor;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase};
-use ottla_state::metadata::names::is_internal;
 use ottla_state::metadata::topics::{NewPartitions, NewTopic, TopicDefaults};
 use ottla_state::metadata::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX, Record};
 use ottla_state::topic_config::Values;
 use tokio::time::Instant;
 
 use super::configs::differences;
-use crate::environment::{Environment, MirroredTopic, SOURCE_TIMEOUT, check_unchanged};
+use crate::environment::{Environment, MirroredTopic, SOURCE_TIMEOUT, check_unchanged, selector};
 use crate::error::{Error, Result, refuse_any};
 use crate::source::SourceTopics;
 
@@ -28,21 +24,6 @@ pub(crate) struct NewMirrors<'a> {
     pub(crate) topics: Vec<(&'a str, &'a MetadataResponseTopic, Values)>,
     /// Why others cannot be mirrored.
     pub(crate) problems: Vec<String>,
-}
-
-/// Returns a test for the topics that a link selects.
-pub(crate) fn selector(link: &Link) -> Result<impl Fn(&str) -> bool> {
-    let (wanted, excluded) = (
-        Patterns::new(&link.topics).map_err(Error::invalid)?,
-        Patterns::new(&link.excluded).map_err(Error::invalid)?,
-    );
-    let retired = BTreeSet::from_iter(link.retired.iter().map(String::as_str));
-    Ok(move |name: &str| {
-        wanted.matches(name)
-            && !excluded.matches(name)
-            && !retired.contains(name)
-            && !is_internal(name)
-    })
 }
 
 pub(crate) async fn discover<'a>(
@@ -88,6 +69,10 @@ pub(crate) async fn sync(
         topics,
         mut problems,
     } = discover(environment, link, client, &source).await?;
+    // A mirror must not be readable before its DENY ACLs are here.
+    if link.syncs_acls && !topics.is_empty() {
+        super::acls::sync(environment, link, client).await?;
+    }
     let (mut entry, mut partitions) = (Vec::new(), 0);
     for (name, topic, configs) in topics {
         let count = topic.partitions.len().min(PARTITIONS_PER_REQUEST_MAX);
@@ -112,7 +97,9 @@ pub(crate) async fn sync(
             ));
         }
     }
-    refuse_any(problems).map(|()| Vec::new())
+    let retired = link.retired.iter().filter(|it| source.0.contains_key(*it));
+    let warnings = retired.map(|it| format!("topic {it} was deleted here after its promotion, so its source is neither mirrored nor watched"));
+    refuse_any(problems).map(|()| warnings.collect())
 }
 
 pub(crate) fn new_mirror(

@@ -66,6 +66,8 @@ pub enum SchemaSync {
     Promoting = 2,
     /// The registry becomes writable without another sync.
     Releasing = 3,
+    /// The registry skips the ids that the source may have issued, and is then released.
+    Abandoning = 4,
 }
 
 /// How far a mirrored topic's promotion has come.

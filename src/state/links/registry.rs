@@ -69,6 +69,14 @@ impl LinkRegistry {
         self.acls.get(link).into_iter().flatten()
     }
 
+    /// Iterates over the links that have added an ACL.
+    pub fn owners_of(&self, acl: &Acl) -> impl Iterator<Item = &str> {
+        self.acls
+            .iter()
+            .filter(|it| it.1.contains(acl))
+            .map(|it| it.0.as_str())
+    }
+
     /// Returns the lowest producer id that may still be issued.
     #[must_use]
     pub const fn first_producer_id(&self) -> ProducerId {

@@ -1,0 +1,44 @@
+//! The links of a source that is an Ottla cluster.
+
+use ottla_admin::links::{self, LinkStatus, MirrorState};
+use ottla_client::Client;
+use ottla_command::connect::Failure;
+use ottla_protocol::api::ApiKey;
+use ottla_protocol::error_code::ErrorCode;
+
+use crate::environment::SOURCE_TIMEOUT;
+use crate::error::{Error, Result};
+
+#[derive(Default)]
+pub(crate) struct SourceLinks(Vec<LinkStatus>);
+
+impl SourceLinks {
+    /// Finds none if the link's user may not describe the source cluster.
+    pub(crate) async fn read(client: &mut Client) -> Result<Self> {
+        if client.any().await?.version(ApiKey::OttlaLink).is_err() {
+            return Ok(Self::default());
+        }
+        match tokio::time::timeout(SOURCE_TIMEOUT, Box::pin(links::describe(client))).await {
+            Ok(Ok(all)) => Ok(Self(all)),
+            Ok(Err(Failure::Client(it)))
+                if it.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) =>
+            {
+                Ok(Self::default())
+            }
+            Ok(Err(why)) => Err(Error::unavailable(format!(
+                "the source does not list its links: {why}"
+            ))),
+            Err(_) => Err(Error::unavailable(
+                "the source does not list its links in time",
+            )),
+        }
+    }
+
+    /// Returns whether the source's topic is an unpromoted mirror.
+    pub(crate) fn is_mirror(&self, topic: &str) -> bool {
+        self.0
+            .iter()
+            .filter_map(|it| it.mirror(topic))
+            .any(|it| it.progress.state != MirrorState::Promoted)
+    }
+}
