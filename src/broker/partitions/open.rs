@@ -353,9 +353,16 @@ pub(crate) fn group_setup(config: &Config, controller: &Arc<ControllerHandle>) -
     }
 }
 
+fn is_disk_full(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|it| it.downcast_ref());
+    error.kind() == std::io::ErrorKind::StorageFull || matches!(cause, Some(LogError::Full))
+}
+
 enum OpenPartitionError {
     /// The partition stays offline for the given reason.
     Offline(String),
+    /// The disk has no room for the first entries of the partition.
+    DiskFull,
     /// The log is missing records that the replica acknowledged, so the replica must not vote.
     LostRecords,
     /// The log is corrupt, and no other replica has supplied the missing entries yet. Holds the log
@@ -408,8 +415,8 @@ impl Partitions {
     }
 
     /// Marks a partition as offline after it failed to open. Opening is retried if the log can be
-    /// repaired, or if the replica was open earlier and terminated. In all other cases, the
-    /// operator must intervene.
+    /// repaired, if the disk is full, or if the replica was open earlier and terminated. In all other
+    /// cases, the operator must intervene.
     fn mark_offline(&self, id: PartitionId, wanted: &AssignedPartition, why: OpenPartitionError) {
         if let OpenPartitionError::Damaged(log, why) = why {
             let reason = format!(
@@ -432,6 +439,10 @@ impl Partitions {
 
         let (reason, is_tried_again) = match why {
             OpenPartitionError::Offline(reason) => (reason, self.ended.has(id)),
+            OpenPartitionError::DiskFull => (
+                "the disk is full; it opens once there is space".to_owned(),
+                true,
+            ),
             _ => {
                 let lost =
                     "its log ends before its durable checkpoint: acknowledged records were lost";
@@ -567,7 +578,10 @@ impl Partitions {
         {
             self.flusher.die(format!("open partition {id}: {error}"));
         }
-        OpenPartitionError::Offline(error.to_string())
+        match error {
+            OpenLogError::Log(LogError::Full) => OpenPartitionError::DiskFull,
+            _ => OpenPartitionError::Offline(error.to_string()),
+        }
     }
 
     /// Closes any previously opened log of the partition, so that its files can be reopened or
@@ -699,7 +713,12 @@ impl Partitions {
         let config = Arc::clone(&wanted.config);
         let opened =
             Replica::open_with(group, opened.machine, config, published, may_hibernate).await;
-        let replica = opened.map_err(|error| OpenPartitionError::Offline(error.to_string()))?;
+        let replica = opened.map_err(|error| match error {
+            ottla_raft::group::StartError::Restore(cause) if is_disk_full(&cause) => {
+                OpenPartitionError::DiskFull
+            }
+            error => OpenPartitionError::Offline(error.to_string()),
+        })?;
         if self
             .controller
             .read(|it| it.links().unpromoted(id.topic).is_some())
