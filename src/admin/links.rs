@@ -5,6 +5,8 @@ mod settings;
 mod status;
 pub mod topics;
 
-pub use request::{Action, LinkRequest, Outcome, PromoteOptions, change, describe};
+pub use request::{
+    Action, FailoverOptions, LinkRequest, Outcome, PromoteOptions, change, describe,
+};
 pub use settings::{Patterns, Settings};
 pub use status::{LinkStatus, MirrorState, MirrorStatus, Progress, SyncStatus};

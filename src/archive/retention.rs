@@ -72,10 +72,12 @@ impl Leader<'_> {
         {
             return Ok(());
         }
+        let oldest = ms.map(|ms| Timestamp(self.now().saturating_sub(ms)));
+        let held = environment.queues.retention_limit(&self.replica);
         let limits = Limits {
             bytes: config.retention_bytes.map(i64::unsigned_abs),
-            oldest: ms.map(|ms| Timestamp(self.now().saturating_sub(ms))),
-            kept_from: environment.queues.retention_limit(&self.replica),
+            oldest,
+            kept_from: self.replica.keep_failover_gap(held, oldest),
         };
         let (state, before) = self.state();
         let Some(NewLogStart { log_start, by }) = self

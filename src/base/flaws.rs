@@ -212,6 +212,10 @@ pub enum Flaw {
     LinkSealIgnored,
     /// A mirror does not check whether its source was truncated.
     LinkDivergenceUnchecked,
+    /// A failover continues at the mirror's end offset.
+    LinkGapOmitted,
+    /// A reversed topic becomes a mirror although it has unmirrored records.
+    LinkUnmirroredIgnored,
 }
 
 /// The bug that is planted in a broker, if any.

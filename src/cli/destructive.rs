@@ -64,7 +64,7 @@ mod tests {
         cluster: unsafe-recover remove upgrade verify restore erase
         cluster config: set delete
         group: reset delete delete-offsets import
-        link: promote resync delete
+        link: promote failover reverse rollback resync delete
         queue: create config reset purge redrive
         quota: delete
         schema: delete import

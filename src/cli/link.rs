@@ -3,8 +3,11 @@
 mod common;
 mod configure;
 mod describe;
+mod failover;
 mod promote;
+mod reader;
 mod remove;
+mod reverse;
 mod verify;
 
 use ottla_admin::links::Action;
@@ -47,6 +50,23 @@ enum Command {
     Resume(common::Target),
     Verify(verify::Args),
     Promote(promote::Args),
+    Failover(failover::Args),
+    /// Make this cluster's topics mirrors of the cluster to which they were promoted or failed over.
+    ///
+    /// Run it in the old source. It creates the link if needed. A topic with records that the other
+    /// cluster lacks is exported, deleted and copied again. To fail back, promote the link afterward.
+    #[command(
+        after_help = "Examples:\n  ottla link reverse west --all --source-profile west.properties\n  ottla link reverse west --all --source-profile west.properties --export unmirrored.jsonl --apply"
+    )]
+    Reverse(reverse::Args),
+    /// Undo a promotion or a failover, if nothing has been written here since.
+    ///
+    /// Copies the group offsets back to the source, makes the topics mirrors again, and removes their
+    /// fences. The source profile's user must be allowed to commit offsets and delete ACLs.
+    #[command(
+        after_help = "Examples:\n  ottla link rollback old --all --source-profile admin.properties --apply"
+    )]
+    Rollback(reverse::Args),
     Resync(remove::ResyncArgs),
     Delete(remove::DeleteArgs),
 }
@@ -66,6 +86,9 @@ pub(crate) fn run(args: &Args) -> Exit {
             }
             Command::Verify(args) => Box::pin(verify::run(args)).await,
             Command::Promote(args) => Box::pin(promote::run(args)).await,
+            Command::Failover(args) => Box::pin(failover::run(args)).await,
+            Command::Reverse(args) => Box::pin(reverse::run(args, false)).await,
+            Command::Rollback(args) => Box::pin(reverse::run(args, true)).await,
             Command::Resync(args) => Box::pin(remove::resync(args)).await,
             Command::Delete(args) => Box::pin(remove::delete(args)).await,
         }

@@ -11,8 +11,8 @@ use crate::environment::{Environment, MirroredTopic};
 use crate::error::Result;
 use crate::promotion;
 use crate::runtime::LinkRuntime;
-use crate::sync::offsets::OffsetSync;
-use crate::sync::{acls, configs, schemas, topics};
+use crate::sync::offset_rounds::OffsetSync;
+use crate::sync::{acls, configs, local_offsets, schemas, topics};
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Configs and ACLs rarely change, and are large. They are synced once in this many rounds.
@@ -22,6 +22,7 @@ const PROMOTION_BACKOFF: Duration = Duration::from_millis(250);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const PROMOTION: &str = "promotion";
+const CUT_OVER: &str = "cut-over";
 const WATCH: &str = "watch";
 
 struct Driver<'a> {
@@ -57,9 +58,30 @@ pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>
             biased;
             () = until_leads(false) => {}
             () = Box::pin(driver.run()) => {}
+            () = Box::pin(finish(environment, runtime, link)) => {}
             () = Box::pin(sync_schemas(environment, runtime, link)) => {}
         }
         runtime.forget(|_| true);
+    }
+}
+
+/// Runs beside the syncs, so that a hung source cannot delay a failover.
+async fn finish(environment: &Environment, runtime: &LinkRuntime, link: &Link) {
+    loop {
+        let mut outcome = Ok(());
+        for topic in environment.mirrors(&link.name, |it| !it.mirror.earlier_groups().is_empty()) {
+            outcome = outcome.and(local_offsets::restore(environment, link, &topic).await);
+        }
+        let decided = environment.mirrors(&link.name, promotion::finish::is_decided);
+        if decided.is_empty() && outcome.is_ok() {
+            runtime.end(CUT_OVER);
+            runtime.wake_finisher.notified().await;
+        } else if let Err(error) =
+            outcome.and(promotion::finish::run(environment, link, &decided).await)
+        {
+            runtime.report(&link.name, CUT_OVER, Err(error));
+            sleep(PROMOTION_BACKOFF).await;
+        }
     }
 }
 
@@ -118,37 +140,21 @@ impl Driver<'_> {
         has_succeeded
     }
 
-    /// Advances the promotions, and returns whether there were any.
+    /// Decides the promotions, and returns whether there were any.
     async fn promote(&mut self) -> bool {
         let (environment, link) = (self.environment, self.link);
-        let (decided, sealing) = (
-            self.in_phase(MirrorPhase::Promoting),
-            self.in_phase(MirrorPhase::Sealing),
-        );
-        if decided.is_empty() && sealing.is_empty() {
+        let sealing = self.in_phase(MirrorPhase::Sealing);
+        if sealing.is_empty() {
             self.runtime.end(PROMOTION);
             return false;
         }
-        if !decided.is_empty()
-            && let Err(error) = promotion::finish(environment, link, &decided).await
-        {
-            self.report(PROMOTION, Err(error));
-        }
-        if !sealing.is_empty() {
-            // Offsets that were read earlier must not follow those of the promotion.
-            self.offsets = OffsetSync::default();
-            let decision = async {
-                promotion::decide(
-                    environment,
-                    link,
-                    environment.reuse(link, &mut self.client).await?,
-                    &sealing,
-                )
-                .await
-            };
-            let outcome = decision.await;
-            self.report(PROMOTION, outcome);
-        }
+        // Offsets that were read earlier must not follow those of the promotion.
+        self.offsets = OffsetSync::default();
+        let outcome = match environment.reuse(link, &mut self.client).await {
+            Ok(client) => promotion::decide(environment, link, client, &sealing).await,
+            Err(error) => Err(error),
+        };
+        self.report(PROMOTION, outcome);
         true
     }
 
@@ -196,7 +202,8 @@ impl Driver<'_> {
     /// Looks for forgotten producers, also during a pause.
     async fn watch(&mut self) {
         let (environment, link) = (self.environment, self.link);
-        let promoted = self.in_phase(MirrorPhase::Promoted);
+        let mut promoted = self.in_phase(MirrorPhase::Promoted);
+        promoted.retain(|it| !it.mirror.is_source_reversed);
         if promoted.is_empty() {
             return self.runtime.forget(|task| task == WATCH);
         }

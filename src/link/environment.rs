@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_admin::links::Patterns;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
+use ottla_base::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
 use ottla_base::sync::Mutex;
 use ottla_client::{Client, RemoteCluster};
 use ottla_net::Network;
@@ -75,7 +75,7 @@ impl MirroredTopic {
     pub(crate) fn follows_source(&self) -> bool {
         matches!(
             self.mirror.phase(),
-            MirrorPhase::Mirroring | MirrorPhase::Sealing
+            MirrorPhase::Demoting | MirrorPhase::Mirroring | MirrorPhase::Sealing
         )
     }
 }
@@ -129,6 +129,13 @@ impl Environment {
 
     pub(crate) fn read<T>(&self, read: impl FnOnce(&ClusterMetadata) -> T) -> T {
         self.context.controller.read(read)
+    }
+
+    /// Every cluster starts at id 0, so the source has issued the same low ids as any other.
+    pub(crate) fn may_share_producer_ids(&self, link: &str) -> bool {
+        let others = self.read(|it| it.producer_ids_beside(link));
+        others.iter().any(|it| it.contains(ProducerId(0)))
+            && !self.has_flaw(Flaw::LinkProducerIdsShared)
     }
 
     /// Returns some of a link's mirrors, ordered by name.

@@ -1,6 +1,6 @@
 //! Commits synced offsets at this broker's group coordinators.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Timestamp};
@@ -8,7 +8,9 @@ use ottla_coordinator::GroupRound;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 use ottla_rpc::queue_calls::QueueAction;
-use ottla_state::groups::record::{CommittedOffset, Key, Record, decode_key, offset_key};
+use ottla_state::groups::record::{
+    CommittedOffset, Key, Record, SYNCED_EPOCH, decode_key, offset_key,
+};
 use ottla_state::metadata::CoordinatorKind;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -25,6 +27,10 @@ const RESET_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct GroupOffsets {
     pub(crate) group: String,
     pub(crate) is_share_group: bool,
+    /// Whether the offsets replace only missing ones, and synced ones that are lower.
+    pub(crate) is_minimum: bool,
+    /// Set for offsets that clients committed here before a reversal at this time.
+    pub(crate) committed_before: Option<i64>,
     pub(crate) offsets: Vec<GroupOffset>,
 }
 
@@ -53,11 +59,12 @@ fn is_synced(value: &[u8]) -> bool {
     CommittedOffset::decode(value).is_ok_and(|it| it.is_synced())
 }
 
-/// Returns the group, topic and partition of each synced offset at one coordinator.
-pub(crate) async fn list_synced(
+/// Returns the group, topic, partition and value of each offset at one coordinator.
+pub(crate) async fn list(
     environment: &Environment,
     partition: i32,
-) -> Result<Vec<(String, String, i32)>> {
+    only_synced: bool,
+) -> Result<Vec<(String, String, i32, i64)>> {
     let failed = || Error::unavailable("a group coordinator of this cluster is unavailable");
     let id = environment
         .context
@@ -74,9 +81,15 @@ pub(crate) async fn list_synced(
                 .take(SCANNED_AT_ONCE)
             {
                 if let Ok(Key::Offset(it)) = decode_key(key)
-                    && is_synced(value)
+                    && let Ok(value) = CommittedOffset::decode(value)
+                    && (value.is_synced() || !only_synced)
                 {
-                    found.push((it.group.to_string(), it.topic.to_string(), it.partition));
+                    found.push((
+                        it.group.to_string(),
+                        it.topic.to_string(),
+                        it.partition,
+                        value.offset.0,
+                    ));
                 }
                 last = Some(key);
             }
@@ -102,12 +115,12 @@ pub(crate) async fn commit(
     }
     let (id, at) = (
         Text::from(synced.group.clone()),
-        Timestamp(environment.now()),
+        Timestamp(synced.committed_before.unwrap_or(environment.now())),
     );
     let offsets = Vec::from_iter(synced.offsets.into_iter().map(|it| {
         let committed = CommittedOffset {
             offset: Offset(it.offset),
-            leader_epoch: -1,
+            leader_epoch: synced.committed_before.map_or(SYNCED_EPOCH, |_| -1),
             metadata: it.metadata.into(),
             at,
             expires: None,
@@ -115,8 +128,24 @@ pub(crate) async fn commit(
         };
         (it.topic.into(), PartitionIndex(it.partition), committed)
     }));
-    let (deleted, offsets): (Vec<(Text, _, _)>, _) =
+    let (deleted, mut offsets): (Vec<(Text, _, _)>, Vec<_>) =
         offsets.into_iter().partition(|it| it.2.offset.0 < 0);
+    let topics: BTreeMap<Text, _> = environment.read(|metadata| {
+        let describe = |id| {
+            (
+                id,
+                metadata
+                    .links()
+                    .mirror(id)
+                    .and_then(|it| Some(it.reversal.as_ref()?.at)),
+            )
+        };
+        offsets
+            .iter()
+            .filter_map(|it| Some((it.0.clone(), describe(metadata.topic(&it.0)?.id))))
+            .collect()
+    });
+    let is_minimum = synced.is_minimum;
     let (done, skipped) = oneshot::channel();
     let work = Box::new(move |round: &mut GroupRound<'_>, ticket| {
         for (topic, partition, _) in deleted {
@@ -125,11 +154,28 @@ pub(crate) async fn commit(
                 round.out.records.push(Record { key, value: None });
             }
         }
+        let committed = round.committed;
+        let stored = |topic: &Text, partition| {
+            let found =
+                CommittedOffset::decode(committed.get(&offset_key(&id, topic, partition))?).ok()?;
+            let (topic, reversed_at) = *topics.get(topic)?;
+            let is_outdated = !found.is_synced() && Some(found.at.0) <= reversed_at;
+            found
+                .topic
+                .is_none_or(|it| it == topic)
+                .then_some((found, is_outdated))
+        };
+        offsets.retain(|(topic, partition, new)| {
+            !is_minimum
+                || stored(topic, *partition).is_none_or(|(it, is_outdated)| {
+                    (it.is_synced() || is_outdated) && it.offset < new.offset
+                })
+        });
         _ = done.send(round.shard.sync_offsets(
             round.now,
             &id,
             offsets,
-            round.committed,
+            |topic, partition| stored(topic, partition).filter(|it| !it.1).map(|it| it.0),
             (!dry_run).then_some(&mut *round.out),
         ));
         round.out.respond(ticket, ErrorCode::NONE);
@@ -170,12 +216,29 @@ async fn reset_share_group(
         return Ok(Vec::new());
     }
 
-    let starts = Vec::from_iter(synced.offsets.iter().filter_map(|it| {
+    let mut starts = Vec::from_iter(synced.offsets.iter().filter_map(|it| {
         Some((
             context.controller.partition(&it.topic, it.partition)?,
             Offset(it.offset),
         ))
     }));
+    // A reset discards the delivery state, so it must not reach a topic that has failed over.
+    environment.read(|it| {
+        starts.retain(|(id, _)| match synced.is_minimum {
+            true => it.queues().subscription(&group, id.topic).is_none(),
+            false => it
+                .links()
+                .unpromoted(id.topic)
+                .is_some_and(|it| it.failover.is_none()),
+        })
+    });
+    // A subscribed group counts as having start offsets, so their reset should not fail.
+    let is_led = || starts.iter().all(|(id, _)| context.leader(*id).is_some());
+    if !context.controller.wait_served(RESET_TIMEOUT, is_led).await {
+        return Err(Error::unavailable(format!(
+            "a partition of share group {group} has no leader in this cluster"
+        )));
+    }
     let topics = BTreeSet::from_iter(starts.iter().map(|(id, _)| id.topic));
     environment
         .commit(&|it| Ok(it.decide_subscribe(&group, &topics)?))

@@ -1,12 +1,16 @@
-//! The steps of a promotion that each partition's leader carries out.
+//! The steps of promotions, failovers and reversals that each partition's leader carries out.
+
+pub(crate) mod demotion;
+pub(crate) mod failover;
 
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{PartitionId, PartitionIndex, ProducerId, Term, TopicId};
+use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Term, TopicId};
 use ottla_controller::leadership::AT_ONCE;
 use ottla_replica::{MirrorGuard, MirrorWrite, Replica};
+use ottla_state::links::{FailoverPlan, ProducerIdRange};
 use ottla_state::mirror::{MirrorCommand, Promotion};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
@@ -27,6 +31,10 @@ pub(crate) enum Step {
     /// Seals the partition, and raises its term above this leader epoch of the source.
     Seal(u32),
     Promote,
+    /// Returns the plan of a failover without carrying it out.
+    Plan(failover::Limits),
+    FailOver(failover::Limits),
+    Demote(demotion::Separation),
 }
 
 #[derive(Clone, Copy, Deserialize, Serialize)]
@@ -49,7 +57,12 @@ impl PartitionStep {
 /// A partition after a step.
 #[derive(Deserialize, Serialize)]
 pub(crate) struct PartitionFacts {
+    pub(crate) start: i64,
     pub(crate) end: i64,
+    pub(crate) starts_after_source: bool,
+    /// The term and the offset of the promotion.
+    pub(crate) promotion: Option<(u64, i64)>,
+    pub(crate) failover: Option<FailoverPlan>,
     /// The source's leader epoch of the last batch.
     pub(crate) last_epoch: Option<i32>,
     pub(crate) open_transaction: Option<i64>,
@@ -90,58 +103,172 @@ async fn run_step(
     step: PartitionStep,
 ) -> Option<PartitionFacts> {
     let replica = environment.context.replicas.get(step.id())?;
-    let (marks, stored) = (replica.watermarks(), replica.mirror_state());
-    let guard = MirrorGuard {
-        term: marks.term?,
+    let leader = Leader {
+        environment,
+        link,
+        replica: &replica,
         attempt: step.attempt,
     };
-    let command = match step.step {
-        Step::Seal(_) if stored.is_open_for(step.attempt) => {
-            Some(MirrorCommand::Seal(step.attempt))
+    let (end, stored) = (leader.end(), replica.mirror_state());
+    match step.step {
+        Step::Inspect => {}
+        Step::Seal(epoch) => {
+            if stored.is_open_for(step.attempt) {
+                leader
+                    .command(end, MirrorCommand::Seal(step.attempt))
+                    .await?;
+            }
+            let floor = u64::from(epoch) + TERMS_SKIPPED;
+            leader.raise_term(floor - TERMS_SKIPPED / 2, floor).await?;
         }
-        Step::Promote if stored.promotion().is_none() => Some(MirrorCommand::Promote(Promotion {
-            offset: marks.high_watermark.0,
-            ambiguous_ids: ambiguous_ids(environment, link),
-        })),
-        _ => None,
-    };
-    if let Some(command) = command {
-        replica
-            .write_mirrored(guard, MirrorWrite::Command(marks.high_watermark, command))
-            .await
-            .await
-            .ok()?;
-    }
-
-    if let Step::Seal(epoch) = step.step
-        && !environment.has_flaw(Flaw::LinkTermNotRaised)
-    {
-        let is_raised = || {
-            replica
-                .term()
-                .is_some_and(|it| it.0 > u64::from(epoch) + TERMS_SKIPPED / 2)
-        };
-        if !is_raised() {
-            replica
-                .group()
-                .raise_term(Term(u64::from(epoch) + TERMS_SKIPPED))
-                .await;
-            // A leader serves only once an entry of its term is committed, so the term is durable.
-            environment
-                .context
-                .controller
-                .wait_served(Duration::from_secs(1), is_raised)
-                .await
-                .then_some(())?;
+        Step::Promote | Step::FailOver(_) if stored.promotion().is_some() => {}
+        Step::Promote => leader.promote(ambiguous_ids(environment, link)).await?,
+        Step::Plan(limits) => {
+            let failover = Some(leader.plan(limits));
+            return Some(PartitionFacts {
+                failover,
+                ..facts(environment, link, &replica)?
+            });
         }
+        Step::FailOver(limits) => leader.fail_over(limits).await?,
+        Step::Demote(separation) => leader.demote(separation).await?,
     }
     facts(environment, link, &replica)
 }
 
-fn ambiguous_ids(
-    environment: &Environment,
-    link: &str,
-) -> Vec<ottla_state::links::ProducerIdRange> {
+struct Leader<'a> {
+    environment: &'a Environment,
+    link: &'a str,
+    replica: &'a Replica,
+    attempt: u64,
+}
+
+impl Leader<'_> {
+    fn end(&self) -> Offset {
+        self.replica.watermarks().high_watermark
+    }
+
+    async fn write(&self, write: MirrorWrite) -> Option<()> {
+        let guard = MirrorGuard {
+            term: self.replica.term()?,
+            attempt: self.attempt,
+        };
+        self.replica.write_mirrored(guard, write).await.await.ok()
+    }
+
+    /// Commits a command, unless the log has grown beyond `end`.
+    async fn command(&self, end: Offset, command: MirrorCommand) -> Option<()> {
+        self.write(MirrorWrite::Command(end, command)).await
+    }
+
+    async fn promote(&self, ambiguous_ids: Vec<ProducerIdRange>) -> Option<()> {
+        let end = self.end();
+        self.command(
+            end,
+            MirrorCommand::Promote(Promotion {
+                offset: end.0,
+                ambiguous_ids,
+            }),
+        )
+        .await
+    }
+
+    /// Raises the term to `floor`, unless it has reached `sufficient`.
+    async fn raise_term(&self, sufficient: u64, floor: u64) -> Option<()> {
+        let is_raised = || self.replica.term() >= Some(Term(sufficient));
+        if is_raised() || self.environment.has_flaw(Flaw::LinkTermNotRaised) {
+            return Some(());
+        }
+        self.replica.group().raise_term(Term(floor)).await;
+        // A leader serves only once an entry of its term is committed, so the term is durable.
+        let controller = &self.environment.context.controller;
+        controller
+            .wait_served(Duration::from_secs(1), is_raised)
+            .await
+            .then_some(())
+    }
+
+    /// Returns the committed plan, or a new one.
+    fn plan(&self, limits: failover::Limits) -> FailoverPlan {
+        let (marks, stored) = (self.replica.watermarks(), self.replica.mirror_state());
+        if let Some(plan) = stored.failover {
+            return *plan;
+        }
+        let runtime = self.environment.runtime(self.link);
+        let seen = runtime
+            .tracker
+            .update(self.replica.id(), |it| (it.settle(), it.source_end));
+        let (caught_up_at, source_end) = seen.unwrap_or_default();
+        let (now, end) = (self.environment.now(), marks.high_watermark.0);
+        let known = FailoverPlan {
+            partition: self.replica.id().partition.0,
+            attempt: self.attempt,
+            time_ms: now,
+            mirrored_end: end,
+            gap_end: end,
+            term: marks.term.map_or(0, |it| it.0),
+            lag_offsets: (source_end.unwrap_or(0).max(stored.source_end) - end).max(0),
+            lag_ms: caught_up_at
+                .max(stored.caught_up_at)
+                .map(|at| (now - at).max(0)),
+            is_incomplete: stored.divergence.is_some() || incompleteness(&stored).is_some(),
+            aborted: failover::open_transactions(&self.replica.machine().lock()),
+        };
+        let omitted = self.environment.has_flaw(Flaw::LinkGapOmitted).then_some(0);
+        failover::Limits {
+            gap: omitted.or(limits.gap),
+            source_epoch: limits.source_epoch.max(stored.source_epoch),
+            ..limits
+        }
+        .complete(known)
+    }
+
+    async fn fail_over(&self, limits: failover::Limits) -> Option<()> {
+        if self.replica.mirror_state().failover.is_none() {
+            let plan = self.plan(limits);
+            self.command(
+                Offset(plan.mirrored_end),
+                MirrorCommand::FailOver(plan.into()),
+            )
+            .await?;
+        }
+        let plan = self.replica.mirror_state().failover?;
+        self.raise_term(plan.term, plan.term).await?;
+        for (header, batch) in failover::batches(&plan) {
+            if header.base_offset >= self.end().0 {
+                self.write(MirrorWrite::Failover(header, batch)).await?;
+            }
+        }
+        // A running producer's sequence numbers may be ahead of the mirror.
+        self.promote(vec![ProducerIdRange {
+            start: 0,
+            end: i64::MAX,
+        }])
+        .await
+    }
+
+    async fn demote(&self, mut separation: demotion::Separation) -> Option<()> {
+        if self.environment.has_flaw(Flaw::LinkUnmirroredIgnored) {
+            separation.shared_end = Some(i64::MAX);
+        }
+        let marks = self.replica.watermarks();
+        if self.replica.mirror_state().sealed < Some(self.attempt) {
+            self.replica.begin_demotion(marks.term?);
+            let mut state = separation.first_state(self.replica, marks).await?;
+            state.sealed = Some(self.attempt);
+            self.command(marks.high_watermark, MirrorCommand::Demote(state.into()))
+                .await?;
+        }
+        self.replica.observe_demotion();
+        self.environment
+            .context
+            .replicas
+            .notify_mirror(self.replica.id());
+        Some(())
+    }
+}
+
+fn ambiguous_ids(environment: &Environment, link: &str) -> Vec<ProducerIdRange> {
     match environment.has_flaw(Flaw::LinkProducerIdsShared) {
         true => Vec::new(),
         false => environment.read(|it| it.producer_ids_beside(link)),
@@ -164,12 +291,17 @@ fn facts(environment: &Environment, link: &str, replica: &Replica) -> Option<Par
             .source_end
             .map_or(0, |_| environment.now() - tracked.changed_at),
         highest_producer_id: producers.iter().map(|(id, _)| id.0).max().unwrap_or(0),
-        // Every cluster starts at id 0, and a running producer may have no state in the partition.
-        shares_producer_ids: producers
-            .iter()
-            .map(|it| it.0)
-            .chain([ProducerId(0)])
-            .any(|id| others.iter().any(|it| it.contains(id))),
+        // A running producer may have no state in the partition.
+        shares_producer_ids: environment.may_share_producer_ids(link)
+            || producers
+                .iter()
+                .any(|(id, _)| others.iter().any(|it| it.contains(*id))),
+        start: marks.log_start.0,
+        starts_after_source: tracked
+            .source_start
+            .is_some_and(|it| (0..marks.log_start.0).contains(&it)),
+        promotion: stored.promotion().map(|(term, offset)| (term.0, offset.0)),
+        failover: stored.failover.as_deref().cloned(),
         incompleteness: incompleteness(&stored),
         fault: stored.divergence.or(tracked
             .fault

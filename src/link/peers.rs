@@ -31,8 +31,8 @@ pub(crate) enum PeerRequest {
         groups: Vec<GroupOffsets>,
         dry_run: bool,
     },
-    /// Returns the synced offsets in this partition of the offsets topic.
-    ListSynced(i32),
+    /// Returns the offsets in this partition of the offsets topic.
+    ListOffsets { partition: i32, only_synced: bool },
 }
 
 #[derive(Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -116,8 +116,11 @@ async fn respond(environment: &Environment, json: &[u8]) -> Result<Value> {
     Ok(match request {
         PeerRequest::Report => json!(report::of(environment, &link)),
         PeerRequest::Probe => json!(probe(environment, link).await?),
-        PeerRequest::ListSynced(partition) => {
-            json!(groups::list_synced(environment, partition).await?)
+        PeerRequest::ListOffsets {
+            partition,
+            only_synced,
+        } => {
+            json!(groups::list(environment, partition, only_synced).await?)
         }
         PeerRequest::Steps(steps) => json!(handover::run(environment, &link, steps).await),
         PeerRequest::Offsets { groups, dry_run } => {

@@ -1,17 +1,19 @@
 //! Drives promotions from the controller leader. Every step can be repeated after a crash.
 
 pub(crate) mod checks;
-mod steps;
+pub(crate) mod finish;
+pub(crate) mod steps;
 
+use ottla_admin::links::MirrorState;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::ProducerId;
 use ottla_client::Client;
 use ottla_state::links::{Link, Mirror, MirrorPhase, SchemaSync};
 
 use crate::environment::{Environment, MirroredTopic};
-use crate::error::{Error, Result, abridged, refuse_any};
-use crate::handover::Step;
+use crate::error::{Error, Result, refuse_any};
 use crate::source::{SourceTopics, log_ends};
+use crate::source_links::SourceLinks;
 use crate::sync::{acls, configs, offsets, schemas};
 
 /// Returns a mirror whose promotion is not decided to mirroring, and voids its seals.
@@ -82,6 +84,7 @@ async fn try_decide(
         .passed()?;
     let skipped = offsets::commit(environment, link, &checked.groups, false).await?;
     refuse_any(skipped.blockers(topics))?;
+    let now = environment.now();
     environment
         .change_mirrors(topics, |topic, mirror| {
             let scope = ottla_state::metadata::PartitionScope::topic(topic);
@@ -90,33 +93,10 @@ async fn try_decide(
                 .map(|(_, it)| it.end)
                 .collect();
             mirror.set_phase(MirrorPhase::Promoting);
+            mirror.promoted_time = now;
         })
         .await?;
     Ok(skipped.warnings())
-}
-
-/// Makes the partitions of decided promotions writable. It does not need the source.
-pub(crate) async fn finish(
-    environment: &Environment,
-    link: &Link,
-    topics: &[MirroredTopic],
-) -> Result<()> {
-    let done = steps::run(environment, link, topics, &|_, _| Step::Promote).await;
-    let (complete, waiting): (Vec<_>, Vec<_>) = topics
-        .iter()
-        .cloned()
-        .partition(|it| it.partition_ids().all(|id| done.contains_key(&id)));
-    environment
-        .change_mirrors(&complete, |_, it| it.set_phase(MirrorPhase::Promoted))
-        .await?;
-    for topic in &complete {
-        tracing::info!(link = link.name, topic = topic.name, "promoted a mirror");
-    }
-    let names = abridged(waiting.into_iter().map(|it| it.name).collect()).join(", ");
-    names
-        .is_empty()
-        .then_some(())
-        .ok_or_else(|| Error::unavailable(format!("waiting for this cluster's leaders of {names}")))
 }
 
 /// Records what was written at the source after a promotion.
@@ -141,7 +121,24 @@ pub(crate) async fn watch(
         topic.partitions = source.origin_of(topic).map_or(1, |it| it.partitions.len());
     }
     let ends = log_ends(client, &source, &grown, &Default::default()).await;
+    // Read afterward, so that mirrored records are never taken for late ones.
+    let links = SourceLinks::read(client).await?;
     for (topic, grown) in topics.iter().zip(&grown) {
+        if links
+            .copy_of(environment, &topic.name)
+            .is_some_and(|(_, copy)| {
+                copy.source_topic_id == topic.id.to_string()
+                    && (copy.progress.state != MirrorState::Promoted
+                        || copy.promoted_epoch > topic.mirror.promoted_term)
+            })
+        {
+            let reversed =
+                |_, it: &mut Mirror| (it.is_source_reversed, it.late_offsets) = (true, 0);
+            environment
+                .change_mirrors(std::slice::from_ref(topic), reversed)
+                .await?;
+            continue;
+        }
         let promoted = grown
             .mirror
             .ends

@@ -91,6 +91,7 @@ pub(crate) fn show_phase(progress: &mut Progress, phase: MirrorPhase, is_paused:
     (progress.state, progress.problem) = match phase {
         MirrorPhase::Sealing => (MirrorState::Sealing, None),
         MirrorPhase::Promoting => (MirrorState::Promoting, None),
+        MirrorPhase::Demoting => (MirrorState::Demoting, None),
         MirrorPhase::Promoted => return *progress = Progress::default(),
         MirrorPhase::Mirroring if is_paused && progress.state != MirrorState::Diverged => {
             (MirrorState::Paused, None)

@@ -19,6 +19,7 @@ pub(crate) struct LinkRuntime {
     pub(crate) changed: Mutex<BTreeSet<PartitionId>>,
     pub(crate) wake_fetcher: Notify,
     pub(crate) wake_driver: Notify,
+    pub(crate) wake_finisher: Notify,
     /// The source's brokers, in case the bootstrap brokers are down.
     pub(crate) brokers: Mutex<Vec<String>>,
     /// Held during an import of schemas.

@@ -87,7 +87,7 @@ fn changed_partitions(
                 .topics()
                 .iter()
                 .filter_map(|id| it.links().unpromoted(*id))
-                .any(|it| it.phase() != MirrorPhase::Mirroring);
+                .any(|it| it.phase() != MirrorPhase::Mirroring || !it.earlier_groups().is_empty());
         (scope, is_promoting)
     });
     let (runtimes, mut changed) = (environment.runtimes.lock().clone(), BTreeSet::new());
@@ -95,6 +95,7 @@ fn changed_partitions(
         changed.extend(runtime.tracker.ids_in(&scope));
         if is_promoting {
             runtime.wake_driver.notify_one();
+            runtime.wake_finisher.notify_one();
         }
     }
     changed

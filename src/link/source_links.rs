@@ -1,12 +1,12 @@
 //! The links of a source that is an Ottla cluster.
 
-use ottla_admin::links::{self, LinkStatus, MirrorState};
+use ottla_admin::links::{self, LinkStatus, MirrorState, MirrorStatus};
 use ottla_client::Client;
 use ottla_command::connect::Failure;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 
-use crate::environment::SOURCE_TIMEOUT;
+use crate::environment::{Environment, SOURCE_TIMEOUT};
 use crate::error::{Error, Result};
 
 #[derive(Default)]
@@ -32,6 +32,23 @@ impl SourceLinks {
                 "the source does not list its links in time",
             )),
         }
+    }
+
+    /// Iterates over the source's links that lead back to this cluster.
+    pub(crate) fn back_to(&self, environment: &Environment) -> impl Iterator<Item = &LinkStatus> {
+        self.0
+            .iter()
+            .filter(|it| it.source_cluster == environment.context.cluster_id)
+    }
+
+    /// Returns the source's mirror of a topic of this name in this cluster, and its link.
+    pub(crate) fn copy_of(
+        &self,
+        environment: &Environment,
+        topic: &str,
+    ) -> Option<(&LinkStatus, &MirrorStatus)> {
+        self.back_to(environment)
+            .find_map(|it| Some((it, it.mirror(topic)?)))
     }
 
     /// Returns whether the source's topic is an unpromoted mirror.

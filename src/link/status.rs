@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use ottla_admin::links::{LinkStatus, MirrorState, MirrorStatus, Progress, Settings, SyncStatus};
+use ottla_base::ids::TopicId;
 use ottla_state::links::{Link, SchemaSync};
 
 use crate::environment::{Environment, MirroredTopic};
@@ -56,11 +57,13 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
         },
         mirrors: mirrors.collect(),
         retired: link.retired.clone(),
+        may_share_producer_ids: environment.may_share_producer_ids(&link.name),
+        first_producer_id: environment.read(|it| it.links().first_producer_id().0),
         syncs: syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into()),
     }
 }
 
-fn of_mirror(
+pub(crate) fn of_mirror(
     link: &Link,
     MirroredTopic {
         name,
@@ -88,14 +91,33 @@ fn of_mirror(
         });
     }
     show_phase(&mut progress, mirror.phase(), link.is_paused);
-    if mirror.late_offsets > 0 {
+    if mirror.late_offsets > 0 && mirror.failover.is_some() {
+        progress.problem = Some(format!(
+            "the source has {} offsets that were never mirrored; stop its producers, and save those records (in Ottla, with `ottla link reverse`)",
+            mirror.late_offsets
+        ));
+    } else if mirror.late_offsets > 0 {
         progress.problem = Some(format!(
             "{} offsets were written at the source after the promotion, and are not mirrored; move that producer, and copy its records",
             mirror.late_offsets
         ));
     }
+    let failover = mirror.failover.unwrap_or_default().partitions;
+    let reversed = mirror.reversal.unwrap_or_default().partitions;
     MirrorStatus {
         topic: name,
+        source_topic_id: TopicId(mirror.source_topic.try_into().unwrap_or_default()).to_string(),
+        promoted_time_ms: mirror.promoted_time,
+        promoted_epoch: mirror.promoted_term,
+        is_incomplete: mirror.allows_incomplete
+            || mirror.is_overcompacted
+            || failover.iter().any(|it| it.is_incomplete),
+        is_source_reversed: mirror.is_source_reversed,
+        failover,
+        unmirrored: reversed
+            .iter()
+            .map(|it| it.unmirrored_from..it.end)
+            .collect(),
         progress: Progress {
             partitions,
             ..progress

@@ -2,6 +2,8 @@
 
 pub(crate) mod acls;
 pub(crate) mod configs;
+pub(crate) mod local_offsets;
+pub(crate) mod offset_rounds;
 pub(crate) mod offsets;
 pub(crate) mod schemas;
 pub(crate) mod topics;

@@ -61,6 +61,7 @@ impl From<Error> for Fault {
 /// What the fetcher knows about a partition. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Default)]
 pub(crate) struct Tracked {
+    pub(crate) source_start: Option<i64>,
     pub(crate) source_end: Option<i64>,
     pub(crate) caught_up_at: Option<i64>,
     /// While the partition is at the source's end, when its session last found nothing new.

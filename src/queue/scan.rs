@@ -28,6 +28,8 @@ use crate::span::BatchRef;
 const SCAN_BYTES: usize = 256 << 10;
 /// The number of records that one scan parses at most.
 const PARSED_RECORDS_MAX: usize = 10_000;
+/// A gap of this size in a mirrored partition comes from a failover, and never had records.
+const FAILOVER_GAP_MIN: i64 = 1 << 20;
 
 /// One scan for one group.
 pub(crate) struct Scan<'a> {
@@ -107,7 +109,7 @@ impl<'a> Scan<'a> {
                 expires: None,
                 defect: None,
             };
-            self.push(batch.first, Err(self.gap));
+            self.push_gap(replica, batch.first);
 
             if header.is_control() || self.is_aborted(&header, &aborted) {
                 self.push(batch.end, Err(Outcome::Skipped));
@@ -123,8 +125,21 @@ impl<'a> Scan<'a> {
                 return Ok(self.results);
             }
         }
-        self.push(fetched.next_offset.0, Err(self.gap));
+        self.push_gap(replica, fetched.next_offset.0);
         Ok(self.results)
+    }
+
+    fn push_gap(&mut self, replica: &Replica, end: i64) {
+        let is_failover =
+            end - self.next >= FAILOVER_GAP_MIN && replica.machine().lock().mirror().is_some();
+        self.push(
+            end,
+            Err(if is_failover {
+                Outcome::Skipped
+            } else {
+                self.gap
+            }),
+        );
     }
 
     fn is_full(&self) -> bool {

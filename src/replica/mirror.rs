@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use ottla_base::ids::{Offset, ProducerId, Term};
+use ottla_base::ids::{Offset, ProducerId, Term, Timestamp};
 use ottla_state::mirror::MirrorState;
 use ottla_state::producer_state::ProducerError;
 use tokio::sync::oneshot;
@@ -23,11 +23,46 @@ impl Replica {
         if !self.may_be_mirror.load(Ordering::SeqCst) {
             return false;
         }
-        let is_promoted = self.promotion().is_some();
-        if is_promoted {
-            self.may_be_mirror.store(false, Ordering::SeqCst);
-        }
+        // The flag is cleared under the lock, so that a concurrent demotion is not lost.
+        let machine = self.machine.lock();
+        let is_promoted = machine.mirror().is_some_and(|it| it.promotion().is_some());
+        self.may_be_mirror.store(!is_promoted, Ordering::SeqCst);
         !is_promoted
+    }
+
+    /// Refuses clients' records in this term, but not markers, so that open transactions end.
+    pub fn begin_demotion(&self, term: Term) {
+        self.demoting_in.store(term.0, Ordering::SeqCst);
+    }
+
+    /// Takes note of a demotion that this replica has applied. Must be called when it starts to lead.
+    pub fn observe_demotion(&self) {
+        if self.machine.lock().is_mirror() {
+            self.expect_promotion();
+            self.demoting_in.store(0, Ordering::SeqCst);
+        }
+    }
+
+    pub(super) fn is_demoting(&self) -> bool {
+        let term = self.demoting_in.load(Ordering::SeqCst);
+        term > 0 && self.term() == Some(Term(term))
+    }
+
+    /// Lowers `kept_from` to the gap of a failover that is not older than `oldest`. A consumer whose
+    /// offset is in the gap would otherwise be reset, and skip the records after it.
+    #[must_use]
+    pub fn keep_failover_gap(
+        &self,
+        kept_from: Option<Offset>,
+        oldest: Option<Timestamp>,
+    ) -> Option<Offset> {
+        let machine = self.machine.lock();
+        let plan = machine.mirror().and_then(|it| it.failover.as_ref());
+        let gap = plan.filter(|it| oldest <= Some(Timestamp(it.time_ms)));
+        gap.map(|it| Offset(it.mirrored_end))
+            .into_iter()
+            .chain(kept_from)
+            .min()
     }
 
     pub(super) fn promotion(&self) -> Option<(Term, Offset)> {

@@ -79,6 +79,7 @@ impl Replica {
             is_written: false.into(),
             awaits_election: false.into(),
             may_be_mirror: false.into(),
+            demoting_in: 0.into(),
             flusher,
             config,
             compaction: Mutex::default(),

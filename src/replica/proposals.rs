@@ -11,7 +11,7 @@ use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{RaftIndex, Term};
 use ottla_base::sync::{Mutex, order};
 use ottla_protocol::batch::BatchHeader;
-use ottla_state::mirror::MirrorCommand;
+use ottla_state::mirror::MirrorState;
 use ottla_state::partition::PartitionState;
 use ottla_state::transaction_state::Admission;
 
@@ -91,6 +91,10 @@ impl ProposalTracker {
         }
 
         let machine = machine.lock();
+        // A batch may have been queued behind a demotion.
+        if machine.is_mirror() {
+            return Err(MissingPrecondition::Leadership);
+        }
         if !header.is_control()
             && (leader.must_wait_for_retry(&machine, header)
                 || (is_new && leader.starts_mid_sequence(&machine, header)))
@@ -149,22 +153,22 @@ impl ProposalTracker {
         if !self.prepare(&mut leader, &progress()) || leader.term() != guard.term {
             return Err(MissingPrecondition::Leadership);
         }
-        let is_open = machine
-            .lock()
-            .mirror()
-            .is_none_or(|it| it.is_open_for(guard.attempt))
-            || self.flaws.has(Flaw::LinkSealIgnored);
-        let is_valid = match write {
-            MirrorWrite::Command(at, MirrorCommand::Promote(_)) => *at == leader.next_offset(),
-            MirrorWrite::Command(at, _) => is_open && *at == leader.next_offset(),
-            MirrorWrite::Batch(header, _) => {
-                is_open && header.base_offset == leader.next_offset().0
-            }
+        let (machine, new) = (machine.lock(), MirrorState::default());
+        let state = machine.mirror().unwrap_or(&new);
+        let (offset, is_admitted) = match write {
+            MirrorWrite::Command(at, command) => (at.0, state.admits(command, guard.attempt)),
+            MirrorWrite::Batch(it, _) => (it.base_offset, state.is_open_for(guard.attempt)),
+            MirrorWrite::Failover(it, _) => (it.base_offset, state.is_failing_over(guard.attempt)),
         };
+        drop(machine);
+        let is_valid = offset == leader.next_offset().0
+            && (is_admitted || self.flaws.has(Flaw::LinkSealIgnored));
         match write {
             _ if !is_valid => Err(MissingPrecondition::Leadership),
             _ if !has_room => Err(MissingPrecondition::Room(leader.in_flight_bytes() + bytes)),
-            MirrorWrite::Batch(header, _) => Ok(leader.proposed_batch(header, bytes)),
+            MirrorWrite::Batch(header, _) | MirrorWrite::Failover(header, _) => {
+                Ok(leader.proposed_batch(header, bytes))
+            }
             MirrorWrite::Command(..) => Ok(leader.proposed_command(bytes)),
         }
     }

@@ -1,6 +1,6 @@
 //! An open replica: its watermarks, configs, retention and commands.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -56,6 +56,8 @@ pub struct Replica {
     pub(super) awaits_election: AtomicBool,
     /// Set for a mirror until it is seen to be promoted, so that other partitions take no lock.
     pub(super) may_be_mirror: AtomicBool,
+    /// The term in which this leader waits to demote the partition, or 0.
+    pub(super) demoting_in: AtomicU64,
     pub(super) flusher: Arc<Flusher>,
     pub(super) config: Mutex<Arc<TopicConfig>, order::Config>,
     pub(super) compaction: Mutex<CompactionStatus>,
@@ -241,7 +243,7 @@ impl Replica {
             self.expect_retry(&submission.header);
             return (submission.done)(Err(SubmitError::NotLeader));
         }
-        if self.is_mirror() {
+        if self.is_mirror() || (self.is_demoting() && !submission.header.is_control()) {
             let error = self.mirror_refusal(&submission);
             return (submission.done)(Err(error));
         }
@@ -552,6 +554,7 @@ impl Replica {
         let bytes = bytes.map(|bytes| bytes.max(u64::from(!may_empty)));
         let ms = config.retention_ms.filter(|ms| by_time && *ms >= 0);
         let oldest = ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
+        let kept_from = self.keep_failover_gap(kept_from, oldest);
         let is_old = |segment: &SegmentInfo| {
             let oldest =
                 oldest.filter(|_| kept_from.is_none_or(|kept| segment.next_offset <= kept));

@@ -91,4 +91,6 @@ pub enum MirrorWrite {
     Batch(BatchHeader, Bytes),
     /// A command, which must be appended at this log end offset.
     Command(Offset, MirrorCommand),
+    /// A filler or a marker of a failover, which a sealed mirror accepts.
+    Failover(BatchHeader, Bytes),
 }

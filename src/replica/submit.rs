@@ -317,7 +317,7 @@ async fn propose_mirrored(
     done: oneshot::Sender<Result<(), SubmitError>>,
 ) {
     let (purpose, bytes, payload) = match &write {
-        MirrorWrite::Batch(_, batch) => (
+        MirrorWrite::Batch(_, batch) | MirrorWrite::Failover(_, batch) => (
             Purpose::Records,
             batch.len(),
             ConditionalPayload::Records(batch.clone()),

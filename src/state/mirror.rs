@@ -1,11 +1,11 @@
-//! The replicated state of a mirrored partition (decision 43). Requires cluster version 16.
+//! The replicated state of a mirrored partition (decisions 43 and 44). Requires cluster version 16.
 
 use ottla_base::ids::{Offset, ProducerId, Term};
 use ottla_protocol::batch::BatchHeader;
 use prost::{Message, Oneof};
 
 use crate::extensions::read_extensions;
-use crate::links::ProducerIdRange;
+use crate::links::{FailoverPlan, ProducerIdRange};
 use crate::state_codec::{Reader, StateError, Writer};
 
 /// What a partition knows about its source, and how far its promotion has come.
@@ -46,6 +46,15 @@ pub struct MirrorState {
     /// The source's lowest `delete.retention.ms` since the mirror was caught up, if it compacts.
     #[prost(int64, optional, tag = "12")]
     pub tombstones_ms: Option<i64>,
+    /// An end offset that the source has had. It is updated only while the mirror is far behind.
+    #[prost(int64, tag = "13")]
+    pub source_end: i64,
+    /// A leader epoch that the source has had. It is updated only after many elections.
+    #[prost(int32, tag = "14")]
+    pub source_epoch: i32,
+    /// How the partition fails over, once that has begun.
+    #[prost(message, optional, boxed, tag = "15")]
+    pub failover: Option<Box<FailoverPlan>>,
 }
 
 /// Recognizes a batch when it is fetched again.
@@ -66,6 +75,18 @@ pub struct BatchIdentity {
     /// The highest timestamp, which changes only with the number of records.
     #[prost(int64, tag = "5")]
     pub max_timestamp: i64,
+}
+
+impl From<&BatchHeader> for BatchIdentity {
+    fn from(header: &BatchHeader) -> Self {
+        Self {
+            offset: header.base_offset,
+            crc: header.crc,
+            producer: header.producer_id,
+            record_count: header.record_count,
+            max_timestamp: header.max_timestamp,
+        }
+    }
 }
 
 /// The end of mirroring.
@@ -126,11 +147,26 @@ pub enum MirrorCommand {
     /// Sets [`MirrorState::tombstones_ms`], or clears it if negative.
     #[prost(int64, tag = "9")]
     TombstonesMs(i64),
+    /// Raises [`MirrorState::source_end`].
+    #[prost(int64, tag = "10")]
+    SourceEnd(i64),
+    /// Raises [`MirrorState::source_epoch`].
+    #[prost(int32, tag = "11")]
+    SourceEpoch(i32),
+    /// Seals the partition for good, and lets the plan's batches follow.
+    #[prost(message, tag = "12")]
+    FailOver(Box<FailoverPlan>),
+    /// Makes a writable partition a mirror with this state.
+    #[prost(message, tag = "13")]
+    Demote(Box<MirrorState>),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
 struct StoredCommand {
-    #[prost(oneof = "MirrorCommand", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(
+        oneof = "MirrorCommand",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+    )]
     command: Option<MirrorCommand>,
 }
 
@@ -163,16 +199,31 @@ impl MirrorState {
         self.promotion().is_none() && self.divergence.is_none() && self.sealed < Some(attempt)
     }
 
+    /// Returns whether the batches of this attempt's failover may be written.
+    #[must_use]
+    pub fn is_failing_over(&self, attempt: u64) -> bool {
+        self.promotion().is_none() && self.failover.is_some() && self.sealed == Some(attempt)
+    }
+
+    /// Returns whether a command of this attempt still applies. A delayed one does not.
+    #[must_use]
+    pub fn admits(&self, command: &MirrorCommand, attempt: u64) -> bool {
+        match command {
+            MirrorCommand::Demote(_) => self.sealed < Some(attempt),
+            MirrorCommand::Promote(_) => self.sealed == Some(attempt),
+            MirrorCommand::FailOver(_) => {
+                self.promotion().is_none()
+                    && self.failover.is_none()
+                    && self.sealed <= Some(attempt)
+            }
+            _ => self.is_open_for(attempt),
+        }
+    }
+
     pub(crate) fn apply_batch(&mut self, header: &BatchHeader) {
         self.last_epoch = self.next_epoch;
         if header.record_count > 0 && !header.is_control() {
-            self.last_batch = Some(BatchIdentity {
-                offset: header.base_offset,
-                crc: header.crc,
-                producer: header.producer_id,
-                record_count: header.record_count,
-                max_timestamp: header.max_timestamp,
-            });
+            self.last_batch = Some(header.into());
         }
     }
 
@@ -187,12 +238,52 @@ impl MirrorState {
                 self.missed_until = self.missed_until.max(missed.end);
                 (self.last_epoch, self.next_epoch, self.last_batch) = (None, None, None);
             }
+            MirrorCommand::SourceEnd(end) => self.source_end = self.source_end.max(*end),
+            MirrorCommand::SourceEpoch(epoch) => self.source_epoch = self.source_epoch.max(*epoch),
+            MirrorCommand::FailOver(plan) => {
+                (self.sealed, self.failover) = (Some(plan.attempt), Some(plan.clone()))
+            }
+            MirrorCommand::Demote(state) => self.clone_from(state),
             MirrorCommand::Stale(()) => self.is_stale = true,
             MirrorCommand::Diverged(how) => self.divergence = Some(how.clone()),
             MirrorCommand::Seal(attempt) => self.sealed = self.sealed.max(Some(*attempt)),
             MirrorCommand::Promote(it) => {
                 (self.promoted_term, self.promoted_offset) = (term.0, it.offset)
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delayed_commands_of_earlier_attempts_are_refused() {
+        let fail_over = |attempt| {
+            MirrorCommand::FailOver(Box::new(FailoverPlan {
+                attempt,
+                ..Default::default()
+            }))
+        };
+        let demote = MirrorCommand::Demote(Box::new(MirrorState {
+            sealed: Some(7),
+            ..Default::default()
+        }));
+        let promote = MirrorCommand::Promote(Promotion::default());
+        let history = [
+            (fail_over(0), 0),
+            (promote.clone(), 0),
+            (demote, 7),
+            (fail_over(8), 8),
+            (promote, 8),
+        ];
+        let mut state = MirrorState::default();
+        for (index, (command, attempt)) in history.iter().enumerate() {
+            assert!(state.admits(command, *attempt));
+            state.apply(command, Term(1));
+            assert!(!state.is_open_for(*attempt));
+            assert!(history[..index].iter().all(|it| !state.admits(&it.0, it.1)));
         }
     }
 }

@@ -262,9 +262,15 @@ impl PartitionState {
         self.mirror.as_deref()
     }
 
+    /// Returns whether only a cluster link may write to the partition.
+    #[must_use]
+    pub fn is_mirror(&self) -> bool {
+        self.mirror().is_some_and(|it| it.promotion().is_none())
+    }
+
     fn apply_mirror(&mut self, command: &MirrorCommand, term: Term) {
         let mirror = self.mirror.get_or_insert_default();
-        if mirror.promotion().is_some() {
+        if mirror.promotion().is_some() && !matches!(command, MirrorCommand::Demote(_)) {
             return;
         }
         mirror.apply(command, term);

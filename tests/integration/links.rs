@@ -1,5 +1,7 @@
 //! `ottla link` between two real brokers.
 
+mod failover;
+
 use std::fs;
 
 use ottla_protocol::error_code::ErrorCode;
@@ -62,9 +64,13 @@ impl Pair {
     /// The source has the topic `orders`, with the records a, b and c.
     fn start() -> Self {
         let profiles = tempfile::tempdir().unwrap();
+        let settings = [
+            ("REGISTRY_LISTEN", "127.0.0.1:0"),
+            ("LINKS_PROFILES_DIR", profiles.path().to_str().unwrap()),
+        ];
         let pair = Self {
-            source: Process::start(&[("REGISTRY_LISTEN", "127.0.0.1:0")]),
-            target: Process::start(&[("LINKS_PROFILES_DIR", profiles.path().to_str().unwrap())]),
+            source: Process::start(&settings),
+            target: Process::start(&settings),
             profiles,
         };
         pair.point_at(&pair.source, "");
@@ -356,6 +362,11 @@ fn schemas_keep_their_ids_and_the_registry_opens_with_its_promotion() {
     assert!(run(target, "schema get int").contains("float"));
     assert!(run(target, "schema get --id 1").contains("int"));
     feed(target, "schema register :.new:long --type avro", schema);
+    let rollback = format!(
+        "link rollback old --all --source-profile {}",
+        pair.profile()
+    );
+    assert_fails(target, &rollback, 1, "may give to another schema");
 }
 
 #[test]
@@ -378,7 +389,7 @@ fn a_link_that_cannot_work_is_refused_with_the_cause() {
     assert_fails(target, "link create old --topics order", 1, "whole name");
     assert_fails(target, "link create new --topics .*", 1, "new.properties");
     assert_fails(
-        &pair.source,
+        &Process::start(&[]),
         "link create old --topics .*",
         1,
         "links.profiles_dir",

@@ -1,5 +1,6 @@
 //! The requests that describe and change links.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError, RETRY_PAUSE};
@@ -7,6 +8,7 @@ use ottla_command::connect::Failure;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaLinkRequest;
+use ottla_state::links::FailoverPlan;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -44,6 +46,12 @@ pub enum Action {
     Resume,
     /// Makes mirrors writable.
     Promote(PromoteOptions),
+    /// Makes mirrors writable without their source.
+    Failover(FailoverOptions),
+    /// Makes the matching topics mirrors of their promoted copies, and creates the link if needed.
+    Reverse(Vec<String>),
+    /// Makes the matching promoted topics mirrors again, if nothing has been written to them.
+    Rollback(Vec<String>),
     /// Deletes these mirrors, so that they are copied again.
     Resync(Vec<String>),
     /// Deletes it.
@@ -68,16 +76,34 @@ pub struct PromoteOptions {
     pub keep_local_offsets: bool,
 }
 
+/// What to fail over.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct FailoverOptions {
+    /// The regular expressions that select mirrors.
+    pub topics: Vec<String>,
+    /// Whether the schema registry becomes writable.
+    pub schemas: bool,
+    /// How many offsets to skip after the source's last known end. With 0, none are skipped.
+    pub gap: Option<i64>,
+    /// Whether the source's producers restart before they write here.
+    pub restart_producers: bool,
+}
+
 /// The result of a change.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Outcome {
+    /// For a reversal or a rollback, the id of the cluster that the topics follow.
+    pub source_cluster: String,
     /// The topics that it concerns.
     pub topics: Vec<String>,
-    /// Why a promotion cannot begin. If there is any, nothing has changed.
+    /// Why it cannot begin. If there is any, nothing has changed.
     pub blockers: Vec<String>,
     /// What the operator should know.
     pub warnings: Vec<String>,
+    /// For a failover, the plans of each topic's available partitions.
+    pub plans: BTreeMap<String, Vec<FailoverPlan>>,
 }
 
 /// Returns the status of all links.

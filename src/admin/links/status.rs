@@ -1,8 +1,10 @@
 //! The status of links and mirrors.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use ottla_command::times::format_span;
+use ottla_state::links::FailoverPlan;
 use serde::{Deserialize, Serialize};
 
 use super::settings::Settings;
@@ -24,6 +26,8 @@ pub enum MirrorState {
     Sealing,
     /// Its promotion is decided.
     Promoting,
+    /// It was writable, and is becoming a mirror.
+    Demoting,
     /// It follows the source, but may have missed tombstones.
     Stale,
     /// The source or a local leader is unavailable.
@@ -47,6 +51,7 @@ impl MirrorState {
             Self::Paused => "paused",
             Self::Sealing => "sealing",
             Self::Promoting => "promoting",
+            Self::Demoting => "demoting",
             Self::Stale => "stale",
             Self::Waiting => "waiting",
             Self::Failed => "failed",
@@ -112,7 +117,7 @@ impl Progress {
     pub fn row(&self) -> [String; 6] {
         let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         let has_lag = match self.state {
-            MirrorState::Promoted | MirrorState::Starting => false,
+            MirrorState::Promoted | MirrorState::Starting | MirrorState::Demoting => false,
             // Without a leader, no broker knows the lag.
             MirrorState::Waiting => self.lag_ms > 0,
             _ => true,
@@ -147,12 +152,42 @@ pub struct MirrorStatus {
     pub topic: String,
     /// The sum of its partitions.
     pub progress: Progress,
-    /// The offsets at which its partitions were promoted.
+    /// The offsets up to which its partitions were mirrored, once it is promoted.
     pub promoted_at: Vec<i64>,
     /// The offsets that were written at the source after the promotion.
     pub late_offsets: i64,
     /// Why its last promotion was canceled.
     pub cancellation: Option<String>,
+    /// The topic's id at the source.
+    pub source_topic_id: String,
+    /// When it was promoted, in milliseconds since the Unix epoch.
+    pub promoted_time_ms: i64,
+    /// The leader epoch in which its first partition was promoted.
+    pub promoted_epoch: u64,
+    /// Whether it was promoted although it may lack earlier records.
+    pub is_incomplete: bool,
+    /// Whether its source has become a mirror of it.
+    pub is_source_reversed: bool,
+    /// What each partition did, if the topic has failed over.
+    pub failover: Vec<FailoverPlan>,
+    /// If the topic was writable before, each partition's offsets that the source may lack.
+    pub unmirrored: Vec<Range<i64>>,
+}
+
+impl MirrorStatus {
+    /// Returns the offset from which a promoted partition may lack records that its source committed.
+    #[must_use]
+    pub fn complete_until(&self, partition: usize) -> Option<i64> {
+        let aborted = self
+            .failover
+            .get(partition)
+            .into_iter()
+            .flat_map(|it| &it.aborted);
+        aborted
+            .map(|it| it.first_offset)
+            .chain(self.promoted_at.get(partition).copied())
+            .min()
+    }
 }
 
 /// The state of one of the controller leader's tasks for a link.
@@ -183,6 +218,10 @@ pub struct LinkStatus {
     pub mirrors: Vec<MirrorStatus>,
     /// The promoted topics that were deleted, and are not mirrored again.
     pub retired: Vec<String>,
+    /// Whether the source's producers may have the same ids as this cluster's.
+    pub may_share_producer_ids: bool,
+    /// The lowest producer id that this cluster still issues.
+    pub first_producer_id: i64,
     /// Its tasks by name.
     pub syncs: BTreeMap<String, SyncStatus>,
 }

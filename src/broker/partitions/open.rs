@@ -26,6 +26,7 @@ use ottla_replica::{Publisher, Replica, close_log, log_config};
 use ottla_state::StateMachine;
 use ottla_state::access::AccessChange;
 use ottla_state::groups::{Limits as GroupLimits, Setup as GroupSetup};
+use ottla_state::links::MirrorPhase;
 use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
 use ottla_state::metadata::storage::{DEFAULT_KEEP_DELETED_MS, HistoryChange};
 use ottla_state::metadata::{
@@ -719,10 +720,11 @@ impl Partitions {
             }
             error => OpenPartitionError::Offline(error.to_string()),
         })?;
-        if self
-            .controller
-            .read(|it| it.links().unpromoted(id.topic).is_some())
-        {
+        if self.controller.read(|it| {
+            it.links()
+                .unpromoted(id.topic)
+                .is_some_and(|it| it.phase() != MirrorPhase::Demoting)
+        }) {
             replica.expect_promotion();
         }
         replica.set_archive_reader(&self.archive.environment().reader);

@@ -72,6 +72,7 @@ impl Partitions {
         self.archive.notify(&replica);
         // The restore repeats this call when it has finished.
         let term = term.filter(|_| !replica.is_restoring());
+        replica.observe_demotion();
         replica.serves(term);
         if replica.is_mirror() {
             self.replicas.notify_mirror(id);

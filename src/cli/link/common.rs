@@ -1,16 +1,22 @@
 //! What the link commands share.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
-use ottla_admin::links::{self, Action, LinkRequest, LinkStatus, Outcome, Patterns};
+use ottla_admin::links::{self, Action, LinkRequest, LinkStatus, MirrorState, Outcome, Patterns};
 use ottla_client::{Client, RemoteCluster};
 use ottla_command::connect::{Connect, Failure, Format, endpoints_of};
+use ottla_command::exit::Exit;
 use ottla_command::login::Login;
 use ottla_command::notice;
 use ottla_command::output::{print_json, print_text};
 use ottla_command::value::{self, shown};
 use ottla_config::lenient;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Target {
@@ -32,6 +38,23 @@ pub(super) fn pattern(text: &str) -> Result<String, String> {
         false => Vec::from_iter(text.split(',').map(str::trim)).join("|"),
     };
     Patterns::new(std::slice::from_ref(&text)).map(|_| text)
+}
+
+/// Returns the patterns of `--all` or `--topics`.
+pub(super) fn selection(all: bool, topics: &[String]) -> Vec<String> {
+    if all {
+        vec![".*".to_owned()]
+    } else {
+        topics.to_vec()
+    }
+}
+
+/// Returns whether all mirrors accept writes, and with `schemas` also the registry.
+pub(super) fn is_promoted(link: &LinkStatus, schemas: bool) -> bool {
+    link.mirrors
+        .iter()
+        .all(|it| it.progress.state == MirrorState::Promoted)
+        && !(schemas && link.settings.sync_schemas == Some(true))
 }
 
 pub(super) fn warn(warnings: &[String]) {
@@ -67,18 +90,14 @@ impl Target {
     }
 
     /// Connects to a link's source with the operator's own profile.
-    pub(super) async fn source(
-        &self,
-        link: &LinkStatus,
-        profile: &Path,
-    ) -> Result<Client, Failure> {
+    pub(super) async fn source(&self, cluster_id: &str, profile: &Path) -> Result<Client, Failure> {
         let profile = Login::for_other_cluster(Some(profile.to_owned())).profile();
         let (bootstrap, credentials) = profile
             .and_then(|it| endpoints_of(&it))
             .map_err(|why| Failure::Usage(format!("--source-profile: {why}")))?;
         let remote = RemoteCluster {
             network: std::sync::Arc::new(ottla_net::TokioNetwork),
-            cluster_id: Some(link.source_cluster.clone()),
+            cluster_id: Some(cluster_id.to_owned()),
         };
         let client = Box::pin(Client::connect_remote(
             &bootstrap,
@@ -93,6 +112,58 @@ impl Target {
         })
     }
 
+    /// Prints the outcome's blockers and fails, if it has any.
+    pub(super) fn refuse_if_blocked(
+        &self,
+        verb: &str,
+        outcome: &Outcome,
+        dry_run: bool,
+    ) -> Result<(), Failure> {
+        let Some(first) = outcome.blockers.first() else {
+            return Ok(());
+        };
+        drop(self.print(&format!("Not ready to {verb}:"), outcome, dry_run));
+        Err(Failure::Rejected(format!(
+            "cannot {verb}: {}",
+            shown(first)
+        )))
+    }
+
+    /// Waits until the status of `topics` is as wanted. `what` names the change that continues.
+    pub(super) async fn follow(
+        &self,
+        client: &mut Client,
+        (what, topics): (&str, &[String]),
+        wait: Duration,
+        is_done: impl Fn(&LinkStatus) -> bool,
+    ) -> Result<LinkStatus, Failure> {
+        let (topics, deadline) = (BTreeSet::from_iter(topics), Instant::now() + wait);
+        loop {
+            let cause = match self.status(client).await {
+                Err(failure) if failure.exit() == Exit::Unreachable => failure.to_string(),
+                Err(failure) => return Err(failure),
+                Ok(mut link) => {
+                    link.mirrors.retain(|it| topics.contains(&it.topic));
+                    if link.mirrors.len() == topics.len() && is_done(&link) {
+                        return Ok(link);
+                    }
+                    let own = ["cut-over", "promotion"]
+                        .iter()
+                        .find_map(|it| link.syncs.get(*it)?.problem.clone());
+                    own.or_else(|| link.problems().into_iter().next())
+                        .unwrap_or_else(|| "it is slow".to_owned())
+                }
+            };
+            if Instant::now() >= deadline {
+                return Err(Failure::Unavailable(format!(
+                    "the {what} is not complete, and continues ({}). Repeat this command to follow it",
+                    shown(&cause)
+                )));
+            }
+            sleep(STATUS_INTERVAL).await;
+        }
+    }
+
     /// Prints a heading and the outcome's topics.
     pub(super) fn print(
         &self,
@@ -104,6 +175,7 @@ impl Target {
             topics,
             blockers,
             warnings,
+            ..
         } = outcome;
         warn(warnings);
         if self.format == Format::Json {

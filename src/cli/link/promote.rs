@@ -7,10 +7,9 @@ use std::time::Duration;
 use ottla_admin::consent::Consent;
 use ottla_admin::impact::counted;
 use ottla_admin::links::topics::fence_of;
-use ottla_admin::links::{Action, MirrorState, Outcome, PromoteOptions};
+use ottla_admin::links::{Action, LinkStatus, Outcome, PromoteOptions};
 use ottla_client::{Client, ClientError};
 use ottla_command::connect::Failure;
-use ottla_command::exit::Exit;
 use ottla_command::notice;
 use ottla_command::value::shown;
 use ottla_protocol::messages::CreateAclsRequest;
@@ -18,10 +17,9 @@ use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_state::access::{Pattern, ResourceType};
 use tokio::time::{Instant, sleep};
 
-use super::common::{Target, pattern};
+use super::common::{Target, is_promoted, pattern, selection};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the command follows a promotion that has begun, whatever `--wait` says.
 const FOLLOW_TIME_MIN: Duration = Duration::from_secs(60);
 
@@ -78,11 +76,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let (consent, target) = (args.consent.with_apply(args.apply), &args.target);
     let mut client = consent.connect(&target.connect).await?;
     let options = PromoteOptions {
-        topics: if args.all {
-            vec![".*".to_owned()]
-        } else {
-            args.topics.clone()
-        },
+        topics: selection(args.all, &args.topics),
         schemas: args.all || args.schemas,
         live_consumers: args.live_consumers,
         restart_producers: args.restart_producers,
@@ -93,12 +87,16 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         .change(&mut client, Action::Promote(options.clone()), true)
         .await?;
     if consent.dry_run {
-        refuse_if_blocked(target, &checked, true)?;
+        target.refuse_if_blocked("promote", &checked, true)?;
         return target.print("Ready to promote with --apply:", &checked, true);
     }
     if let Some(profile) = &args.source_profile {
         let link = target.status(&mut client).await?;
-        fence(&mut target.source(&link, profile).await?, &checked.topics).await?;
+        fence(
+            &mut target.source(&link.source_cluster, profile).await?,
+            &checked.topics,
+        )
+        .await?;
     }
 
     // The registry goes last, because the source must keep it if the topics' promotion is canceled.
@@ -131,17 +129,6 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         ),
     };
     target.print(&heading, &outcome, false)
-}
-
-fn refuse_if_blocked(target: &Target, outcome: &Outcome, dry_run: bool) -> Result<(), Failure> {
-    let Some(first) = outcome.blockers.first() else {
-        return Ok(());
-    };
-    drop(target.print("The promotion cannot begin:", outcome, dry_run));
-    Err(Failure::Rejected(format!(
-        "cannot promote: {}",
-        shown(first)
-    )))
 }
 
 async fn fence(source: &mut Client, topics: &[String]) -> Result<(), Failure> {
@@ -200,7 +187,11 @@ async fn promote(
                 .topics;
             if topics != fenced {
                 let link = target.status(client).await?;
-                fence(&mut target.source(&link, profile).await?, &topics).await?;
+                fence(
+                    &mut target.source(&link.source_cluster, profile).await?,
+                    &topics,
+                )
+                .await?;
                 fenced = topics;
             }
         }
@@ -223,62 +214,38 @@ async fn promote(
         }
         sleep(CHECK_INTERVAL).await;
     };
-    refuse_if_blocked(target, &outcome, false)?;
+    target.refuse_if_blocked("promote", &outcome, false)?;
 
-    let (topics, deadline) = (
-        BTreeSet::from_iter(outcome.topics.clone()),
-        Instant::now() + args.wait.max(FOLLOW_TIME_MIN),
-    );
-    loop {
-        let cause = match target.status(client).await {
-            Err(failure) if failure.exit() == Exit::Unreachable => failure.to_string(),
-            Err(failure) => return Err(failure),
-            Ok(mut link) => {
-                link.mirrors.retain(|it| topics.contains(&it.topic));
-                if let Some(why) = link.mirrors.iter().find_map(|it| it.cancellation.as_ref()) {
-                    return Err(Failure::Rejected(format!(
-                        "the promotion was canceled, and mirroring continues: {}",
-                        shown(why)
-                    )));
-                }
-                let promoted = link
-                    .mirrors
-                    .iter()
-                    .filter(|it| it.progress.state == MirrorState::Promoted);
-                if promoted.count() == topics.len()
-                    && !(options.schemas && link.settings.sync_schemas == Some(true))
-                {
-                    let late = link.mirrors.iter().filter_map(|it| {
-                        Some(format!(
-                            "topic {}: {}",
-                            it.topic,
-                            it.progress.problem.as_ref()?
-                        ))
-                    });
-                    outcome.warnings = BTreeSet::from_iter(
-                        outcome
-                            .warnings
-                            .into_iter()
-                            .chain(link.warnings())
-                            .chain(late),
-                    )
-                    .into_iter()
-                    .collect();
-                    return Ok(outcome);
-                }
-                link.problems()
-                    .into_iter()
-                    .next()
-                    .unwrap_or_else(|| "it is slow".to_owned())
-            }
-        };
-        if Instant::now() >= deadline {
-            return Err(Failure::Unavailable(format!(
-                "the promotion is not complete, and continues ({}). Repeat this command to follow it; `ottla link resume {}` cancels it for topics that are still sealing",
-                shown(&cause),
-                target.link
-            )));
-        }
-        sleep(STATUS_INTERVAL).await;
+    let cancellation =
+        |link: &LinkStatus| link.mirrors.iter().find_map(|it| it.cancellation.clone());
+    let is_done =
+        |link: &LinkStatus| is_promoted(link, options.schemas) || cancellation(link).is_some();
+    let link = target
+        .follow(
+            client,
+            ("promotion", &outcome.topics),
+            args.wait.max(FOLLOW_TIME_MIN),
+            is_done,
+        )
+        .await?;
+    if let Some(why) = cancellation(&link) {
+        return Err(Failure::Rejected(format!(
+            "the promotion was canceled, and mirroring continues: {}",
+            shown(&why)
+        )));
     }
+    let late = link.mirrors.iter().filter_map(|it| {
+        Some(format!(
+            "topic {}: {}",
+            it.topic,
+            it.progress.problem.as_ref()?
+        ))
+    });
+    let warnings = outcome
+        .warnings
+        .into_iter()
+        .chain(link.warnings())
+        .chain(late);
+    outcome.warnings = BTreeSet::from_iter(warnings).into_iter().collect();
+    Ok(outcome)
 }

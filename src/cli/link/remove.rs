@@ -71,7 +71,7 @@ pub(super) async fn delete(DeleteArgs { consent, target }: &DeleteArgs) -> Resul
     let mut client = consent.connect(&target.connect).await?;
     target.change(&mut client, Action::Delete, true).await?;
     let mut effects = vec![format!(
-        "delete link {}, which then no longer watches the source for forgotten producers",
+        "delete link {}, which then no longer watches the source for forgotten producers, and cannot be reversed or rolled back",
         target.link
     )];
     let late = target

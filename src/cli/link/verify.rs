@@ -1,12 +1,10 @@
 //! `ottla link verify`: reads both clusters as a consumer. It shares no logic with the fetcher.
 
 mod compare;
-mod reader;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_admin::links::topics::synced_configs;
 use ottla_admin::links::{LinkStatus, MirrorStatus, Patterns};
 use ottla_client::{Client, OffsetSpec, RETRY_PAUSE};
 use ottla_command::connect::{Failure, Format};
@@ -14,12 +12,11 @@ use ottla_command::output::{print_json, print_table};
 use ottla_command::value::shown;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_state::topic_config::Values;
-use reader::{Reader, Verdict};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::common::{Target, pattern};
+use super::reader::{Reader, Verdict, configs_of, offset};
 use crate::progress::Progress;
 
 /// How often a partition is compared again because retention or a leader change interrupted it.
@@ -61,7 +58,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     );
     let mut mirror = target.connect.client().await?;
     let link = target.status(&mut mirror).await?;
-    let mut source = target.source(&link, &args.source_profile).await?;
+    let mut source = target
+        .source(&link.source_cluster, &args.source_profile)
+        .await?;
     let mut results = Vec::from_iter(
         unmirrored(&mut source, &link)
             .await?
@@ -83,7 +82,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         wait: args.wait,
         progress: Progress::count("verifying", 0),
     };
-    for topic in link.mirrors.iter().filter(|it| wanted.matches(&it.topic)) {
+    for topic in link
+        .mirrors
+        .iter()
+        .filter(|it| wanted.matches(&it.topic) && !it.is_source_reversed)
+    {
         results.push((
             topic.topic.clone(),
             Box::pin(clusters.compare_topic(&link, topic)).await,
@@ -145,25 +148,6 @@ async fn unmirrored(source: &mut Client, link: &LinkStatus) -> Result<Vec<String
                 && link.mirror(name).is_none()
         })
         .collect())
-}
-
-async fn configs_of(client: &mut Client, topic: &str) -> Result<Values, Verdict> {
-    let configs = synced_configs(client, &[topic])
-        .await?
-        .remove(topic)
-        .expect("every topic has a result");
-    configs.map_err(|why| Verdict::Unreadable(Failure::Rejected(why)))
-}
-
-async fn offset(
-    client: &mut Client,
-    topic: &MetadataResponseTopic,
-    partition: i32,
-    what: OffsetSpec,
-    is_stable: bool,
-) -> Result<i64, Verdict> {
-    client.set_reads_committed(is_stable);
-    Ok(client.list_offsets(topic, &[partition], what).await?[&partition].offset)
 }
 
 impl Clusters {

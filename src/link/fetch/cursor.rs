@@ -20,6 +20,9 @@ const OFFSET_MAX: i64 = 1 << 46;
 const CAUGHT_UP_INTERVAL_MS: i64 = 60_000;
 /// What is assumed of a source that began to compact while the mirror did not see its configs.
 const UNSEEN_TOMBSTONES_MS: i64 = 60_000;
+/// How far the source's end and leader epoch move before they are stored again, for a failover.
+const SOURCE_END_STEP: i64 = 100_000;
+const SOURCE_EPOCH_STEP: i32 = 100;
 const MAGIC_AT: usize = 16;
 
 /// A partition's part of a Fetch response.
@@ -50,6 +53,9 @@ pub(super) struct Cursor {
     /// of its records. Compaction keeps the marker for `delete.retention.ms` after that.
     open: BTreeMap<i64, Option<i64>>,
     is_stale: bool,
+    pub(super) source_start: Option<i64>,
+    source_end: i64,
+    source_epoch: i32,
     tombstones_ms: Option<i64>,
     /// Whether the source deletes only the records that its application has finished with.
     pub(super) is_purged: bool,
@@ -74,6 +80,8 @@ impl Cursor {
             overlap: stored.last_batch,
             open: open.into_iter().map(|it| (it, None)).collect(),
             is_stale: stored.is_stale,
+            source_end: stored.source_end,
+            source_epoch: stored.source_epoch,
             tombstones_ms: stored.tombstones_ms,
             caught_up_at: stored.caught_up_at,
             stored_caught_up_at: stored.caught_up_at,
@@ -89,6 +97,13 @@ impl Cursor {
     pub(super) fn command(&mut self, command: MirrorCommand) {
         self.writes
             .push(MirrorWrite::Command(Offset(self.end), command));
+    }
+
+    pub(super) fn store_source_epoch(&mut self, epoch: i32) {
+        if epoch.saturating_sub(self.source_epoch) > SOURCE_EPOCH_STEP {
+            self.source_epoch = epoch;
+            self.command(MirrorCommand::SourceEpoch(epoch));
+        }
     }
 
     /// Handles OFFSET_OUT_OF_RANGE, given the source's log start offset and high watermark.
@@ -118,6 +133,11 @@ impl Cursor {
         }
         if fetched.log_start > fetched.high_watermark {
             return Err(Fault::waiting("the source's offsets are inconsistent"));
+        }
+        self.source_start = Some(fetched.log_start);
+        if fetched.high_watermark - self.source_end.max(self.end) > SOURCE_END_STEP {
+            self.source_end = fetched.high_watermark;
+            self.command(MirrorCommand::SourceEnd(self.source_end));
         }
         // Raising the config does not bring back the tombstones that are gone.
         let unseen = fetched

@@ -173,7 +173,7 @@ impl Session<'_> {
                 .shared
                 .environment
                 .has_flaw(Flaw::LinkDivergenceUnchecked);
-            let Some(cursor) = open_cursor(&assignment.replica, is_checked) else {
+            let Some(mut cursor) = open_cursor(&assignment.replica, is_checked) else {
                 _ = self.shared.faults.send((
                     id,
                     assignment.number,
@@ -181,6 +181,7 @@ impl Session<'_> {
                 ));
                 continue;
             };
+            cursor.store_source_epoch(assignment.source.epoch);
             if is_checked {
                 asked.extend(
                     cursor
@@ -389,6 +390,7 @@ impl Session<'_> {
                 it.changed_at = now;
             }
             (it.caught_up_at, it.fault) = (cursor.caught_up_at, None);
+            it.source_start = cursor.source_start;
             it.idle_in = (lag == 0 && cursor.fetch_offset() == source_end)
                 .then(|| Arc::clone(&self.confirmed_at));
             let since = it

@@ -11,6 +11,7 @@ use ottla_state::links::{Link, Mirror};
 use super::steps;
 use crate::environment::{Environment, MirroredTopic};
 use crate::error::{Error, Result, abridged, refuse_any};
+use crate::handover::failover::EPOCH_MAX;
 use crate::handover::{PartitionFacts, Step};
 use crate::source::{SourceTopics, log_ends};
 use crate::sync::configs::OVERCOMPACTED;
@@ -19,8 +20,7 @@ use crate::tracker::Fault;
 
 /// How long the source must have had no writes before a promotion begins.
 const QUIET_MS: i64 = 10_000;
-/// A higher epoch would leave too few terms.
-const EPOCH_MAX: i32 = 1 << 30;
+pub(crate) const SHARED_PRODUCER_IDS: &str = "its producers may have the same ids as this cluster's producers; pass --restart-producers, and restart them before they write here";
 
 #[derive(Default)]
 pub(crate) struct Checked {
@@ -129,6 +129,11 @@ fn blocker(
         why.clone()
     } else if mirror.is_overcompacted && !mirror.allows_incomplete {
         OVERCOMPACTED.to_owned()
+    } else if mirror.reversal.is_some() && facts.starts_after_source && !mirror.allows_incomplete {
+        format!(
+            "it deleted the records below offset {} before it was reversed, and the source still has some; use `ottla link resync`, or --accept-incomplete if they have expired",
+            facts.start
+        )
     } else if facts.end != source_end {
         format!(
             "the mirror ends at offset {}, and the source at {source_end}; stop its producers, and let the mirror catch up",
@@ -139,7 +144,7 @@ fn blocker(
             "a transaction is open since offset {first}; wait for its end, or abort it at the source"
         )
     } else if facts.shares_producer_ids && !mirror.allows_shared_producer_ids {
-        "its producers may have the same ids as this cluster's producers; pass --restart-producers, and restart them before they write here".to_owned()
+        SHARED_PRODUCER_IDS.to_owned()
     } else if !is_sealed && facts.quiet_ms < QUIET_MS {
         format!(
             "the source has not been seen without writes for {} s yet; stop its producers",

@@ -11,7 +11,7 @@ use crate::handover::{PartitionFacts, PartitionStep, Step};
 use crate::peers::{self, PeerRequest};
 
 /// Returns the partitions that have completed the step.
-pub(super) async fn run(
+pub(crate) async fn run(
     environment: &Environment,
     link: &Link,
     topics: &[MirroredTopic],

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_admin::acls::describe_acls;
 use ottla_admin::links::topics::fence_of;
+use ottla_admin::links::{LinkStatus, MirrorState};
 use ottla_client::Client;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_server::handlers::create_acls;
@@ -11,8 +12,9 @@ use ottla_state::access::{AccessChange, Acl, ENTRIES_MAX, Permission, ResourceTy
 use ottla_state::links::{Link, LinkChange};
 use ottla_state::metadata::{ClusterMetadata, Record};
 
-use crate::environment::{Environment, check_unchanged, selector};
+use crate::environment::{Environment, MirroredTopic, check_unchanged, selector};
 use crate::error::{Error, Result, abridged};
+use crate::source_links::SourceLinks;
 
 const CHANGES_PER_ENTRY: usize = 200;
 
@@ -91,6 +93,10 @@ impl Topics {
         let added = source
             .iter()
             .filter(|it| !is_present(it))
+            // Once this cluster is in use, a copied grant that is missing was revoked on purpose.
+            .filter(|it| {
+                self.promoted.is_empty() || it.permission == Permission::Deny || !owned.contains(it)
+            })
             .map(|it| (it.clone(), true));
         let removed = owned
             .difference(source)
@@ -106,18 +112,49 @@ impl Topics {
     }
 }
 
+/// Returns why ACLs cannot be copied beside this link of the source, which leads back here.
+pub(crate) fn conflict_with(back: &LinkStatus) -> Option<String> {
+    let has_mirrors = back
+        .mirrors
+        .iter()
+        .any(|it| it.progress.state != MirrorState::Promoted);
+    (has_mirrors && back.settings.sync_acls == Some(true)).then(|| format!("ACLs are not synced, because the source's link {} has mirrors and syncs ACLs too; set --sync-acls false on the link of the cluster that is in use", back.name))
+}
+
 pub(crate) async fn sync(
     environment: &Environment,
     link: &Link,
     client: &mut Client,
 ) -> Result<Vec<String>> {
     let (source, mut warnings) = read(client).await?;
+    // With a copy in each direction, a revoked ACL would come back.
+    let (links, mirrors) = (
+        SourceLinks::read(client).await?,
+        environment.mirrors(&link.name, |_| true),
+    );
+    let back = links
+        .back_to(environment)
+        .find(|it| it.settings.sync_acls == Some(true));
+    if let Some(back) = back {
+        if !mirrors.is_empty() && !mirrors.iter().any(MirroredTopic::follows_source) {
+            return Ok(Vec::new());
+        }
+        if let Some(why) = conflict_with(back) {
+            return Ok(vec![why]);
+        }
+        let only_here = environment.read(|it| {
+            it.access()
+                .acls
+                .iter()
+                .filter(|acl| !source.contains(acl) && it.links().owners_of(acl).next().is_none())
+                .count()
+        });
+        warnings.extend((only_here > 0).then(|| format!("{only_here} ACLs exist here but not at the source; delete any that were revoked there")));
+    }
     let mut topics = Topics::default();
     topics.promoted.extend(link.retired.iter().cloned());
-    let promoted = environment.mirrors(&link.name, |it| !it.follows_source());
-    topics
-        .promoted
-        .extend(promoted.into_iter().map(|it| it.name));
+    let promoted = mirrors.into_iter().filter(|it| !it.follows_source());
+    topics.promoted.extend(promoted.map(|it| it.name));
     let is_selected = selector(link)?;
     let fences = source
         .iter()
@@ -133,9 +170,11 @@ pub(crate) async fn sync(
     let is_shared = |metadata: &ClusterMetadata, acl: &Acl| {
         metadata.links().owners_of(acl).any(|it| it != link.name)
     };
+    // After a reversal, the link takes over the ACLs that the source once copied from here.
     let is_present = |acl: &Acl| {
         environment.read(|it| {
-            it.access().acls.contains(acl) && (owned.contains(acl) || !is_shared(it, acl))
+            it.access().acls.contains(acl)
+                && (owned.contains(acl) || !(is_shared(it, acl) || back.is_some()))
         })
     };
     let changes = topics.plan(&source, &owned, is_present);
@@ -228,6 +267,18 @@ mod tests {
             .map(|(it, user)| acl(it, user, "mirror"));
         let changes = plan(&[a.clone(), b.clone()], &[c.clone(), d.clone()]);
         assert_eq!(changes, [(b, true), (d, false), (a, true), (c, false)]);
+    }
+
+    #[test]
+    fn a_grant_that_is_revoked_here_after_a_promotion_is_not_copied_again() {
+        let all = BTreeSet::from([Acl {
+            resource_type: ResourceType::Group,
+            ..acl(Allow, "a", "billing")
+        }]);
+        let topics = Topics {
+            promoted: ["moved".to_owned()].into(),
+        };
+        assert_eq!(topics.plan(&all, &all, |_| false), []);
     }
 
     #[test]

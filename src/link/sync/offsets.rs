@@ -4,23 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::group_offsets::commits_stable_in;
 use ottla_admin::groups::all_groups;
-use ottla_admin::links::{MirrorState, Patterns};
+use ottla_admin::links::Patterns;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::DescribeShareGroupOffsetsRequest;
 use ottla_protocol::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
 use ottla_server::configs::{COORDINATOR_PARTITIONS, COORDINATOR_TOPIC_CONFIGS};
-use ottla_state::links::{Link, MirrorPhase};
+use ottla_state::links::Link;
 use ottla_state::metadata::names::OFFSETS_TOPIC;
-use tokio::time::Instant;
 
 use super::topics;
 use crate::environment::{Environment, MirroredTopic};
 use crate::error::{Error, Result, refuse_any};
 use crate::groups::{GroupOffset, GroupOffsets, coordinator_of, unavailable};
 use crate::peers::{self, PeerRequest};
-use crate::runtime::millis_since;
-use crate::status;
 
 /// These bound the size of a coordinator's batch and of a call.
 const OFFSETS_PER_COMMIT: usize = 500;
@@ -34,8 +31,22 @@ pub(crate) struct SourceGroup {
     pub(crate) has_members: Option<bool>,
 }
 
-/// Returns the selected groups that have offsets in `topics`. Share groups are read only for a
-/// promotion, because setting their start offsets resets their delivery state.
+impl SourceGroup {
+    pub(super) fn at_least(group: String, is_share_group: bool, offsets: Vec<GroupOffset>) -> Self {
+        Self {
+            offsets: GroupOffsets {
+                group,
+                is_share_group,
+                is_minimum: true,
+                committed_before: None,
+                offsets,
+            },
+            has_members: None,
+        }
+    }
+}
+
+/// Returns the selected groups that have offsets in `topics`.
 pub(crate) async fn read(
     environment: &Environment,
     link: &Link,
@@ -57,7 +68,7 @@ pub(crate) async fn read(
     let wanted = Patterns::new(&link.groups).map_err(Error::invalid)?;
     // A listing omits deleted groups, but also those whose coordinator is offline.
     let mut synced = if is_final {
-        synced_partitions(environment, link, topics).await?
+        local(environment, link, topics, true).await?
     } else {
         BTreeMap::new()
     };
@@ -70,9 +81,7 @@ pub(crate) async fn read(
             (group.group_type.eq_ignore_ascii_case("share"), has_members),
         );
     }
-    listed.retain(|group, (is_share_group, _)| {
-        wanted.matches(group) && (is_final || !*is_share_group)
-    });
+    listed.retain(|group, _| wanted.matches(group));
 
     // A transaction's offsets may be pending although its records are committed.
     client.set_reads_committed(is_final);
@@ -101,7 +110,7 @@ pub(crate) async fn read(
         offsets
             .iter()
             .for_each(|it| _ = deleted.remove(&(it.topic.clone(), it.partition)));
-        offsets.extend(deleted.into_iter().map(|(topic, partition)| GroupOffset {
+        offsets.extend(deleted.into_keys().map(|(topic, partition)| GroupOffset {
             topic,
             partition,
             offset: -1,
@@ -124,6 +133,8 @@ pub(crate) async fn read(
                 offsets: GroupOffsets {
                     group,
                     is_share_group,
+                    is_minimum: false,
+                    committed_before: None,
                     offsets,
                 },
                 has_members,
@@ -133,30 +144,38 @@ pub(crate) async fn read(
     Ok(groups)
 }
 
-/// Returns the partitions of `topics` in which each group has a synced offset.
-async fn synced_partitions(
+/// Returns the offsets that this cluster's groups have in `topics`.
+pub(super) async fn local(
     environment: &Environment,
     link: &Link,
     topics: &[MirroredTopic],
-) -> Result<BTreeMap<String, BTreeSet<(String, i32)>>> {
+    only_synced: bool,
+) -> Result<BTreeMap<String, BTreeMap<(String, i32), i64>>> {
     let (names, mut groups) = (
         BTreeSet::from_iter(topics.iter().map(|it| &it.name)),
-        BTreeMap::<_, BTreeSet<_>>::new(),
+        BTreeMap::<_, BTreeMap<_, _>>::new(),
     );
     for id in environment.read(|it| it.coordinators(OFFSETS_TOPIC)) {
         let (broker, _) =
             environment.context.node.leader(id).ok_or_else(|| {
                 Error::unavailable("a group coordinator of this cluster is offline")
             })?;
-        let all: Vec<(String, String, i32)> = peers::call(
+        let all: Vec<(String, String, i32, i64)> = peers::call(
             environment,
             broker,
             &link.name,
-            PeerRequest::ListSynced(id.partition.0),
+            PeerRequest::ListOffsets {
+                partition: id.partition.0,
+                only_synced,
+            },
         )
         .await?;
-        for (group, topic, partition) in all.into_iter().filter(|it| names.contains(&it.1)) {
-            groups.entry(group).or_default().insert((topic, partition));
+        for (group, topic, partition, offset) in all.into_iter().filter(|it| names.contains(&it.1))
+        {
+            groups
+                .entry(group)
+                .or_default()
+                .insert((topic, partition), offset);
         }
     }
     Ok(groups)
@@ -223,6 +242,10 @@ impl Skipped {
         )
     }
 
+    pub(super) fn contains(&self, group: &str, topic: &str) -> bool {
+        self.0.contains(&(group.to_owned(), topic.to_owned()))
+    }
+
     pub(crate) fn warnings(&self) -> Vec<String> {
         self.0.iter().map(Self::describe).collect()
     }
@@ -271,24 +294,16 @@ pub(crate) async fn commit(
     }
 
     let mut brokers = BTreeMap::<_, Vec<_>>::new();
-    for SourceGroup {
-        offsets:
-            GroupOffsets {
-                group,
-                is_share_group,
-                offsets,
-            },
-        ..
-    } in groups
-    {
+    for all in groups.iter().map(|it| &it.offsets) {
+        let GroupOffsets { group, offsets, .. } = all;
         let (broker, _) = context
             .node
             .leader(coordinator_of(environment, group)?)
             .ok_or_else(|| unavailable(group))?;
         let parts = offsets.chunks(OFFSETS_PER_COMMIT).map(|it| GroupOffsets {
             group: group.clone(),
-            is_share_group: *is_share_group,
             offsets: it.to_vec(),
+            ..*all
         });
         brokers.entry(broker).or_default().extend(parts);
     }
@@ -311,84 +326,4 @@ pub(crate) async fn commit(
         }
     }
     Ok(all)
-}
-
-/// The offsets that wait until the mirrors have all records that preceded them.
-#[derive(Default)]
-pub(crate) struct OffsetSync(Option<(Instant, Vec<MirroredTopic>, Vec<SourceGroup>)>);
-
-impl OffsetSync {
-    /// Returns `None` if the mirrors are still behind.
-    pub(crate) async fn step(
-        &mut self,
-        environment: &Environment,
-        link: &Link,
-        client: &mut Client,
-    ) -> Result<Option<Vec<String>>> {
-        let mut topics =
-            environment.mirrors(&link.name, |it| it.mirror.phase() == MirrorPhase::Mirroring);
-        let mut warnings = Vec::new();
-        if let Some((read_at, earlier, groups)) = self.0.as_mut().filter(|it| !it.2.is_empty()) {
-            let (age_ms, mut mirrors) = (
-                millis_since(*read_at),
-                status::of(environment, link).await.mirrors,
-            );
-            mirrors.retain(|it| {
-                matches!(
-                    it.progress.state,
-                    MirrorState::Mirroring
-                        | MirrorState::Stale
-                        | MirrorState::Starting
-                        | MirrorState::Waiting
-                )
-            });
-            if mirrors
-                .iter()
-                .any(|it| it.progress.percent().is_none() || it.progress.lag_ms > age_ms)
-            {
-                let waiting = mirrors
-                    .iter()
-                    .find(|it| it.progress.state == MirrorState::Waiting);
-                return waiting.map_or(Ok(None), |it| {
-                    Err(Error::unavailable(format!(
-                        "they are held back until topic {} has caught up",
-                        it.topic
-                    )))
-                });
-            }
-            let running = BTreeSet::from_iter(mirrors.iter().map(|it| &it.topic));
-            let ids = BTreeSet::from_iter(
-                topics
-                    .iter()
-                    .filter(|it| running.contains(&it.name))
-                    .map(|it| it.id),
-            );
-            let names = BTreeSet::from_iter(
-                earlier
-                    .iter()
-                    .filter(|it| ids.contains(&it.id))
-                    .map(|it| &it.name),
-            );
-            groups
-                .iter_mut()
-                .for_each(|it| it.offsets.offsets.retain(|it| names.contains(&it.topic)));
-            warnings = commit(environment, link, groups, false).await?.warnings();
-        }
-        self.0 = None;
-        if !topics.is_empty() {
-            let groups = read(environment, link, client, &topics, false).await?;
-            if !groups.is_empty() {
-                // A new mirror's lag counts from its first fetch, which says nothing about earlier offsets.
-                let mut unknown = status::of(environment, link).await.mirrors;
-                unknown.retain(|it| it.progress.percent().is_none());
-                topics.retain(|topic| {
-                    unknown
-                        .binary_search_by_key(&&topic.name, |it| &it.topic)
-                        .is_err()
-                });
-            }
-            self.0 = Some((Instant::now(), topics, groups));
-        }
-        Ok(Some(warnings))
-    }
 }

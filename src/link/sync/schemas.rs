@@ -17,7 +17,7 @@ use ottla_command::connect::Failure;
 use ottla_net::BoxFuture;
 use ottla_server::schemas::RegistryRequest;
 use ottla_state::links::{Link, SchemaSync};
-use ottla_state::schemas::names::DEFAULT_CONTEXT;
+use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of};
 use serde_json::Value;
 
 use crate::environment::{Environment, SOURCE_TIMEOUT};
@@ -123,10 +123,23 @@ fn superseded(source: &Catalog, target: &Catalog) -> Vec<RegisteredSchema> {
 }
 
 /// Checks that the source's schemas can keep their ids here. With `is_copy`, the local versions of
-/// the source's subjects are known to come from the same registry, and may be replaced.
-pub(crate) async fn check(environment: &Environment, link: &Link, is_copy: bool) -> Result<()> {
+/// the source's subjects are known to come from the same registry, and may be replaced. Returns the
+/// ids that only this cluster has.
+pub(crate) async fn check(
+    environment: &Environment,
+    link: &Link,
+    is_copy: bool,
+) -> Result<BTreeSet<i32>> {
     let source = read_source(environment, link).await?;
     let mut target = read_local(Local(environment, link)).await?;
+    if is_copy && link.schemas() != SchemaSync::On {
+        let is_unissued =
+            |it: &&RegisteredSchema| source.last_ids.get(context_of(&it.subject)) < Some(&it.id);
+        refuse_any(target.versions.values().filter(is_unissued).map(|it| format!(
+"version {} of subject {} has id {}, which the source may give to another schema; export it, and delete it here permanently", it.version, it.subject, it.id)).collect())?;
+    }
+    let ids = |it: &Catalog| BTreeSet::from_iter(it.versions.values().map(|it| it.id));
+    let only_here = &ids(&target) - &ids(&source);
     for version in superseded(&source, &target).iter().filter(|_| is_copy) {
         target.versions.remove(&key_of(version));
     }
@@ -137,6 +150,7 @@ pub(crate) async fn check(environment: &Environment, link: &Link, is_copy: bool)
             .map(|it| format!("{}: {}", it.what, it.reason))
             .collect(),
     )
+    .map(|()| only_here)
 }
 
 /// Removes what the source no longer has in its subjects. Records may still have the id of such a

@@ -1,6 +1,10 @@
 //! Creates mirrors for the source's topics, and adds their new partitions.
 
+use std::time::Duration;
+
+use ottla_admin::links::MirrorState;
 use ottla_admin::links::topics::synced_configs;
+use ottla_base::ids::TopicId;
 use ottla_client::Client;
 use ottla_controller::placement::avoided_brokers;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -9,14 +13,19 @@ use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase};
 use ottla_state::metadata::topics::{NewPartitions, NewTopic, TopicDefaults};
 use ottla_state::metadata::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX, Record};
 use ottla_state::topic_config::Values;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::configs::differences;
 use crate::environment::{Environment, MirroredTopic, SOURCE_TIMEOUT, check_unchanged, selector};
 use crate::error::{Error, Result, refuse_any};
 use crate::source::SourceTopics;
+use crate::source_links::SourceLinks;
+use crate::status;
 
 const TOPICS_PER_ENTRY: usize = 100;
+/// New partitions hold their elections in waves of this size, so that none times out behind others.
+const PARTITIONS_PER_ENTRY: usize = 500;
+const ELECTIONS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The source's topics that a link selects and has no mirror of.
 #[derive(Default)]
@@ -33,6 +42,7 @@ pub(crate) async fn discover<'a>(
     source: &'a SourceTopics,
 ) -> Result<NewMirrors<'a>> {
     let (is_selected, mut new, mut names) = (selector(link)?, NewMirrors::default(), Vec::new());
+    let mut candidates = Vec::new();
     for (name, topic) in &source.0 {
         if topic.is_internal
             || topic.error_code.is_error()
@@ -41,11 +51,34 @@ pub(crate) async fn discover<'a>(
         {
             continue;
         }
-        match environment.read(|it| Some(it.links().mirror(it.topic(name)?.id).is_some_and(|it| it.link == link.name))) {
-            None => names.push(name.as_str()),
-            Some(true) => {}
-            Some(false) => new.problems.push(format!("topic {name} already exists in this cluster: stop its clients and delete it here, or leave it out with --exclude")),
-        }
+        let is_ours = |it: &ClusterMetadata| {
+            Some(
+                it.links()
+                    .mirror(it.topic(name)?.id)
+                    .is_some_and(|it| it.link == link.name),
+            )
+        };
+        let is_ours = environment.read(is_ours);
+        candidates.extend((is_ours != Some(true)).then_some((name, is_ours.is_some())));
+    }
+    let links = if candidates.is_empty() {
+        SourceLinks::default()
+    } else {
+        SourceLinks::read(client).await?
+    };
+    let has_switched = environment.read(|it| {
+        it.links()
+            .mirrors_of(&link.name)
+            .any(|(_, it)| it.phase() == MirrorPhase::Promoted || it.reversal.is_some())
+    });
+    for (name, exists) in candidates {
+        match links.copy_of(environment, name) {
+Some(_) if links.is_mirror(name) => {}
+_ if !exists => names.push(name.as_str()),
+Some(_) => new.problems.push(format!("topic {name} was promoted at the source, and is still writable here: run `ottla link reverse {}`", link.name)),
+None if has_switched => new.problems.push(format!("topic {name} already exists in both clusters, each with its own records: export it in the cluster that is not in use, and delete it there")),
+None => new.problems.push(format!("topic {name} already exists in this cluster: stop its clients, export what you need and delete it here, or leave it out with --exclude")),
+}
     }
     let mut configs = synced_configs(client, &names).await?;
     for name in names {
@@ -76,8 +109,10 @@ pub(crate) async fn sync(
     let (mut entry, mut partitions) = (Vec::new(), 0);
     for (name, topic, configs) in topics {
         let count = topic.partitions.len().min(PARTITIONS_PER_REQUEST_MAX);
-        if entry.len() == TOPICS_PER_ENTRY || partitions + count > PARTITIONS_PER_REQUEST_MAX {
+        if entry.len() == TOPICS_PER_ENTRY || partitions + count > PARTITIONS_PER_ENTRY {
+            let ids = Vec::from_iter(entry.iter().map(|it: &(NewTopic, _)| it.0.id));
             problems.extend(create(environment, link, std::mem::take(&mut entry)).await?);
+            await_first_fetches(environment, link, &ids).await;
             partitions = 0;
         }
         partitions += count;
@@ -100,6 +135,24 @@ pub(crate) async fn sync(
     let retired = link.retired.iter().filter(|it| source.0.contains_key(*it));
     let warnings = retired.map(|it| format!("topic {it} was deleted here after its promotion, so its source is neither mirrored nor watched"));
     refuse_any(problems).map(|()| warnings.collect())
+}
+
+/// Waits until new mirrors have leaders, and those have heard from the source or given up.
+async fn await_first_fetches(environment: &Environment, link: &Link, ids: &[TopicId]) {
+    let (new, deadline) = (
+        environment.mirrors(&link.name, |it| ids.contains(&it.id)),
+        Instant::now() + ELECTIONS_TIMEOUT,
+    );
+    while !new.is_empty() && Instant::now() < deadline {
+        sleep(Duration::from_millis(500)).await;
+        let status = status::of(environment, link).await;
+        let mut states = new
+            .iter()
+            .filter_map(|it| Some(status.mirror(&it.name)?.progress.state));
+        if !states.any(|it| matches!(it, MirrorState::Starting | MirrorState::Waiting)) {
+            return;
+        }
+    }
 }
 
 pub(crate) fn new_mirror(

@@ -346,8 +346,8 @@ pub struct CommittedOffset {
 }
 
 /// The stored leader epoch of an offset that a cluster link has synced. The value version with an
-/// expiry time has no topic id, so this stands for [`SYNCED_EXPIRY`].
-pub(super) const SYNCED_EPOCH: i32 = i32::MIN;
+/// expiry time has no topic id, so this also stands for the highest expiry time.
+pub const SYNCED_EPOCH: i32 = i32::MIN;
 const SYNCED_EXPIRY: Timestamp = Timestamp(i64::MAX);
 
 impl CommittedOffset {

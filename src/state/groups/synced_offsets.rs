@@ -7,10 +7,9 @@ use ottla_protocol::value::Text;
 use super::classic;
 use super::consumer::GroupError;
 use super::group::Group;
-use super::record::{CommittedOffset, Record, SYNCED_EPOCH, offset_key};
+use super::record::{CommittedOffset, Record, offset_key};
 use super::response::Effects;
 use super::shard::GroupShard;
-use crate::last_values::LastValues;
 use crate::shard::Now;
 
 impl GroupShard {
@@ -27,14 +26,14 @@ impl GroupShard {
     }
 
     /// Commits the offsets that have changed, unless a member reads the topic or a client has
-    /// committed the partition. Returns the topics in which an offset still differs. `values` must
+    /// committed the partition. Returns the topics in which an offset still differs. `present` must
     /// include all earlier commits. Without `out`, nothing changes.
     pub fn sync_offsets(
         &mut self,
         now: Now,
         id: &Text,
         offsets: Vec<(Text, PartitionIndex, CommittedOffset)>,
-        values: &LastValues,
+        present: impl Fn(&Text, PartitionIndex) -> Option<CommittedOffset>,
         mut out: Option<&mut Effects>,
     ) -> Vec<Text> {
         if out.is_some() && !self.groups.contains_key(id) {
@@ -53,12 +52,9 @@ impl GroupShard {
         };
 
         let mut skipped = Vec::new();
-        for (topic, partition, mut synced) in offsets {
+        for (topic, partition, synced) in offsets {
             let key = offset_key(id, &topic, partition);
-            let present = values
-                .get(&key)
-                .and_then(|it| CommittedOffset::decode(it).ok())
-                .filter(|it| it.topic.is_none() || it.topic == synced.topic);
+            let present = present(&topic, partition);
             if present
                 .as_ref()
                 .is_some_and(|it| it.offset == synced.offset && it.metadata == synced.metadata)
@@ -71,7 +67,6 @@ impl GroupShard {
             {
                 skipped.push(topic);
             } else if let Some(out) = &mut out {
-                synced.leader_epoch = SYNCED_EPOCH;
                 out.records.push(Record {
                     key,
                     value: Some(synced.encode()),

@@ -3,6 +3,7 @@
 use ottla_base::ids::{ProducerId, TopicId};
 use prost::{Enumeration, Message};
 
+use super::failover::{EarlierGroup, Failover, Reversal};
 use crate::access::{AccessChange, Acl};
 use crate::extensions::read_extensions;
 use crate::state_codec::{Reader, StateError, Writer};
@@ -53,6 +54,9 @@ pub struct Link {
     /// The promoted topics that were deleted, and must not be mirrored again.
     #[prost(string, repeated, tag = "12")]
     pub retired: Vec<String>,
+    /// Whether the source's producers are known to have other ids than this cluster's.
+    #[prost(bool, tag = "13")]
+    pub has_distinct_producer_ids: bool,
 }
 
 /// The state of a link's schema sync.
@@ -81,6 +85,8 @@ pub enum MirrorPhase {
     Promoting = 2,
     /// All partitions accept writes.
     Promoted = 3,
+    /// The topic is becoming a mirror. Some partitions may still accept writes.
+    Demoting = 4,
 }
 
 /// A topic that a link has created.
@@ -95,7 +101,7 @@ pub struct Mirror {
     /// How far the promotion has come.
     #[prost(enumeration = "MirrorPhase", tag = "3")]
     pub phase: i32,
-    /// The number of canceled promotions.
+    /// Increases with each canceled promotion and each demotion.
     #[prost(uint64, tag = "4")]
     pub attempt: u64,
     /// Why the last promotion was canceled.
@@ -110,7 +116,7 @@ pub struct Mirror {
     /// Whether the promotion allows missed offsets and tombstones.
     #[prost(bool, tag = "8")]
     pub allows_incomplete: bool,
-    /// The offsets at which the partitions are promoted.
+    /// The offsets up to which the partitions were mirrored, once they are promoted.
     #[prost(int64, repeated, tag = "9")]
     pub ends: Vec<i64>,
     /// The number of offsets that were written at the source after the promotion.
@@ -122,6 +128,29 @@ pub struct Mirror {
     /// Whether the promotion allows groups that cannot get the source's offsets.
     #[prost(bool, tag = "12")]
     pub keeps_local_offsets: bool,
+    /// Set if the topic is promoted without its source.
+    #[prost(message, optional, tag = "13")]
+    pub failover: Option<Failover>,
+    /// Set if the topic was writable before it became a mirror.
+    #[prost(message, optional, tag = "14")]
+    pub reversal: Option<Reversal>,
+    /// When the promotion was decided.
+    #[prost(int64, tag = "15")]
+    pub promoted_time: i64,
+    /// The term in which the first partition was promoted.
+    #[prost(uint64, tag = "16")]
+    pub promoted_term: u64,
+    /// Whether the source has since become a mirror of this topic.
+    #[prost(bool, tag = "17")]
+    pub is_source_reversed: bool,
+}
+
+impl Mirror {
+    /// Returns [`Reversal::groups`].
+    #[must_use]
+    pub fn earlier_groups(&self) -> &[EarlierGroup] {
+        self.reversal.as_ref().map_or(&[], |it| &it.groups)
+    }
 }
 
 /// Consecutive producer ids.

@@ -97,6 +97,12 @@ impl LinkRegistry {
                 end: i64::MAX,
             }];
         }
+        if self
+            .iter()
+            .any(|it| it.source_cluster == source && it.has_distinct_producer_ids)
+        {
+            return Vec::new();
+        }
         [
             &issued[..],
             &[ProducerIdRange {

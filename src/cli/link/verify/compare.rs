@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use ottla_protocol::record::Record;
 
-use super::reader::{Batch, Reader, Verdict};
+use crate::link::reader::{Batch, Reader, Verdict};
 
 const SIDES: [&str; 2] = ["source", "mirror"];
 /// The bytes before this position are the base offset, the length and the leader epoch.

@@ -92,7 +92,7 @@ impl Mirror {
                     .unwrap()
             };
             match write {
-                MirrorWrite::Batch(header, batch) => {
+                MirrorWrite::Batch(header, batch) | MirrorWrite::Failover(header, batch) => {
                     assert_eq!(
                         std::mem::replace(&mut self.end, header.next_offset()),
                         header.base_offset

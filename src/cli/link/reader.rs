@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_admin::links::topics::synced_configs;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{Batches, Client, ClientError, OffsetSpec, fetch_request, group_by_leader};
 use ottla_command::connect::Failure;
@@ -12,6 +13,7 @@ use ottla_protocol::marker::Marker;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::{Record, read_records};
+use ottla_state::topic_config::Values;
 use tokio::time::Instant;
 
 const FETCH_BYTES: i32 = 4 << 20;
@@ -172,4 +174,23 @@ impl<'a> Reader<'a> {
         }
         Ok(())
     }
+}
+
+pub(super) async fn configs_of(client: &mut Client, topic: &str) -> Result<Values, Verdict> {
+    let configs = synced_configs(client, &[topic])
+        .await?
+        .remove(topic)
+        .expect("every topic has a result");
+    configs.map_err(|why| Verdict::Unreadable(Failure::Rejected(why)))
+}
+
+pub(super) async fn offset(
+    client: &mut Client,
+    topic: &MetadataResponseTopic,
+    partition: i32,
+    what: OffsetSpec,
+    is_stable: bool,
+) -> Result<i64, Verdict> {
+    client.set_reads_committed(is_stable);
+    Ok(client.list_offsets(topic, &[partition], what).await?[&partition].offset)
 }

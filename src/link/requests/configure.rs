@@ -1,0 +1,233 @@
+//! Creates, changes, pauses and deletes links.
+
+use futures::future::try_join_all;
+use ottla_admin::links::{Outcome, Patterns, Settings};
+use ottla_base::flaws::Flaw;
+use ottla_base::ids::ProducerId;
+use ottla_state::links::{Link, LinkChange, MirrorPhase, SchemaSync};
+use ottla_state::metadata::{ClusterMetadata, Record};
+
+use super::decision::{Decision, set_link};
+use crate::environment::{Environment, check_unchanged, find_link, selector};
+use crate::error::{Error, Result, abridged, refuse_any};
+use crate::peers::{self, PeerRequest, Probed};
+use crate::promotion;
+use crate::source::SourceTopics;
+use crate::sync::{acls, schemas, topics};
+
+const LINKS_MAX: usize = 16;
+
+pub(super) fn with_settings(mut link: Link, settings: Settings) -> Result<Link> {
+    link.set_schemas(match (settings.sync_schemas, link.schemas()) {
+        (Some(true), _) => SchemaSync::On,
+        (Some(false), SchemaSync::On | SchemaSync::Promoting) => SchemaSync::Abandoning,
+        (_, present) => present,
+    });
+    let link = Link {
+        topics: settings.topics.unwrap_or(link.topics),
+        excluded: settings.exclude.unwrap_or(link.excluded),
+        groups: settings.groups.unwrap_or(link.groups),
+        rate: settings.rate.unwrap_or(link.rate),
+        syncs_configs: settings.sync_configs.unwrap_or(link.syncs_configs),
+        syncs_offsets: settings.sync_offsets.unwrap_or(link.syncs_offsets),
+        syncs_acls: settings.sync_acls.unwrap_or(link.syncs_acls),
+        ..link
+    };
+    for patterns in [&link.topics, &link.excluded, &link.groups] {
+        Patterns::new(patterns).map_err(Error::invalid)?;
+    }
+    Ok(link)
+}
+
+pub(super) fn check_one_registry(metadata: &ClusterMetadata, link: &Link) -> Result<()> {
+    let mut others = metadata
+        .links()
+        .iter()
+        .filter(|it| it.name != link.name && it.schemas() != SchemaSync::Off);
+    match others.next().filter(|_| link.schemas() == SchemaSync::On) {
+        Some(other) => Err(Error::refused(format!(
+            "link {} already syncs schemas, and the ids of two registries collide: use --sync-schemas false",
+            other.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn check_new(metadata: &ClusterMetadata, name: &str) -> Result<()> {
+    match metadata.links().get(name) {
+        Some(_) => Err(Error::refused(format!(
+            "link {name} already exists; `ottla link alter` changes it"
+        ))),
+        None if metadata.links().iter().len() >= LINKS_MAX => Err(Error::refused(format!(
+            "there can be at most {LINKS_MAX} links"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Connects to the source from every broker.
+pub(super) async fn probe(environment: &Environment, name: &str) -> Result<Probed> {
+    let brokers = environment.context.alive().into_iter();
+    let mut probed: Vec<Probed> =
+        try_join_all(brokers.map(|it| peers::call(environment, it, name, PeerRequest::Probe)))
+            .await
+            .map_err(|it| Error::refused(it.message))?;
+    probed.dedup();
+    let [Probed { cluster_id, .. }] = &probed[..] else {
+        return Err(Error::refused(format!(
+            "the brokers' copies of {name}.properties lead to different clusters or registries"
+        )));
+    };
+    if cluster_id.is_empty() || *cluster_id == environment.context.cluster_id {
+        return Err(Error::refused(format!(
+            "{name}.properties leads to this cluster itself, or to one without a cluster id"
+        )));
+    }
+
+    Ok(probed.remove(0))
+}
+
+pub(super) async fn create(
+    environment: &Environment,
+    name: String,
+    mut settings: Settings,
+) -> Result<(Outcome, Decision)> {
+    environment.read(|it| check_new(it, &name))?;
+    let Probed {
+        cluster_id,
+        has_registry,
+    } = probe(environment, &name).await?;
+    settings.sync_schemas.get_or_insert(has_registry);
+    let defaults = Link {
+        name,
+        source_cluster: cluster_id,
+        groups: vec![".*".to_owned()],
+        syncs_configs: true,
+        syncs_offsets: true,
+        syncs_acls: true,
+        ..Default::default()
+    };
+    let link = with_settings(defaults, settings)?;
+    let outcome = survey(environment, &link).await?;
+    if outcome.topics.is_empty() {
+        return Err(Error::refused(
+            "no topic that the link's user may Describe at the source matches --topics; each regular expression must match a whole name",
+        ));
+    }
+    let separates_ids = !environment.has_flaw(Flaw::LinkProducerIdsShared);
+    Ok((
+        outcome,
+        Box::new(move |metadata| {
+            check_new(metadata, &link.name)?;
+            check_one_registry(metadata, &link)?;
+            let ids = metadata
+                .decide_producer_ids_above(ProducerId(0))
+                .filter(|_| separates_ids);
+            Ok(ids.into_iter().chain([set_link(&link)]).collect())
+        }),
+    ))
+}
+
+/// Checks that the source allows what a link needs, and returns the topics that it would add.
+async fn survey(environment: &Environment, link: &Link) -> Result<Outcome> {
+    let mut client = environment.connect(link).await?;
+    let source = SourceTopics::all(&mut client).await?;
+    let new = topics::discover(environment, link, &mut client, &source).await?;
+    refuse_any(new.problems)?;
+    let mut outcome = Outcome {
+        topics: new.topics.iter().map(|it| it.0.to_owned()).collect(),
+        ..Default::default()
+    };
+    if link.syncs_acls {
+        let (acls, warnings) = acls::read(&mut client).await?;
+        outcome.warnings = abridged(warnings);
+        outcome
+            .warnings
+            .extend(acls::missing_users(environment, &acls));
+    }
+    if link.schemas() == SchemaSync::On {
+        Box::pin(schemas::check(environment, link, false)).await?;
+        outcome.warnings.push(
+            "this cluster's schema registry is read-only until `ottla link promote --schemas`"
+                .to_owned(),
+        );
+    }
+    Ok(outcome)
+}
+
+pub(super) async fn alter(
+    environment: &Environment,
+    before: Link,
+    settings: Settings,
+) -> Result<(Outcome, Decision)> {
+    // Other settings must be changeable while the source is down.
+    let needs_source = settings.topics.is_some() || settings.sync_schemas == Some(true);
+    let link = with_settings(before.clone(), settings)?;
+    let mut outcome = if needs_source {
+        survey(environment, &link).await?
+    } else {
+        Outcome::default()
+    };
+    {
+        let is_selected = selector(&link)?;
+        let kept = environment.mirrors(&link.name, |it| {
+            it.follows_source() && !is_selected(&it.name)
+        });
+        outcome.warnings.extend(abridged(kept.iter().map(|it| format!("topic {} is no longer selected, but stays a mirror until it is promoted or deleted", it.name)).collect()));
+    }
+    Ok((
+        outcome,
+        Box::new(move |metadata| {
+            check_unchanged(metadata, &before)?;
+            check_one_registry(metadata, &link)?;
+            Ok(vec![set_link(&link)])
+        }),
+    ))
+}
+
+pub(super) fn set_paused(name: String, is_paused: bool) -> Decision {
+    Box::new(move |metadata| {
+        let mut link = Link {
+            is_paused,
+            ..find_link(metadata, &name)?.clone()
+        };
+        if link.schemas() == SchemaSync::Promoting {
+            link.set_schemas(SchemaSync::On);
+        }
+        let mut records = vec![set_link(&link)];
+        for (id, mirror) in metadata
+            .links()
+            .mirrors_of(&name)
+            .filter(|it| it.1.phase() == MirrorPhase::Sealing)
+        {
+            let mut mirror = mirror.clone();
+            promotion::cancel(&mut mirror, "an operator paused or resumed the link");
+            records.push(Record::Link(LinkChange::Mirror(id, mirror.into())));
+        }
+        Ok(records)
+    })
+}
+
+pub(super) fn delete(metadata: &ClusterMetadata, name: &str) -> Result<Vec<Record>> {
+    if find_link(metadata, name)?.schemas() != SchemaSync::Off {
+        return Err(Error::refused(format!(
+            "the link keeps the schema registry read-only: first run `ottla link promote {name} --schemas` or `ottla link alter {name} --sync-schemas false`"
+        )));
+    }
+    let mirrors = metadata
+        .links()
+        .mirrors_of(name)
+        .filter(|it| it.1.phase() != MirrorPhase::Promoted);
+    let names = abridged(
+        mirrors
+            .filter_map(|(id, _)| Some(metadata.topic_by_id(id)?.name.clone()))
+            .collect(),
+    );
+    if !names.is_empty() {
+        return Err(Error::refused(format!(
+            "the link still has mirrors: {}. Promote them, or pause the link and delete them",
+            names.join(", ")
+        )));
+    }
+    Ok(vec![Record::Link(LinkChange::Removed(name.to_owned()))])
+}

@@ -1,0 +1,156 @@
+//! Decides a failover. Nothing here contacts the source.
+
+use ottla_admin::links::{FailoverOptions, Outcome};
+use ottla_base::ids::ProducerId;
+use ottla_command::times::format_span;
+use ottla_state::links::{Failover, Link, LinkChange, Mirror, MirrorPhase, SchemaSync};
+use ottla_state::metadata::Record;
+
+use super::decision::{Decision, check_count, select, set_link};
+use crate::environment::{Environment, MirroredTopic, find_link};
+use crate::error::{Error, Result, abridged};
+use crate::handover::Step;
+use crate::handover::failover::Limits;
+use crate::promotion::checks::SHARED_PRODUCER_IDS;
+use crate::promotion::steps;
+use crate::status;
+
+const GAP_MAX: i64 = 1 << 40;
+/// A mirror that was caught up this recently has a source that may still be running.
+const RECENT_MS: i64 = 3_000;
+
+pub(super) async fn decide(
+    environment: &Environment,
+    link: Link,
+    options: FailoverOptions,
+) -> Result<(Outcome, Decision)> {
+    if options.gap.is_some_and(|it| !(0..=GAP_MAX).contains(&it)) {
+        return Err(Error::invalid(format!(
+            "the gap must be from 0 to {GAP_MAX} offsets"
+        )));
+    }
+    let (mut topics, mut outcome) = select(environment, &link, &options.topics)?;
+    topics.retain(MirroredTopic::follows_source);
+    check_count(&topics)?;
+    let failover = Some(Failover {
+        gap: options.gap,
+        partitions: Vec::new(),
+    });
+    topics
+        .iter_mut()
+        .for_each(|it| it.mirror.failover.clone_from(&failover));
+
+    let plan = |topic: &MirroredTopic, _| Step::Plan(Limits::of(&topic.mirror).unwrap_or_default());
+    let (facts, mut offline) = (
+        steps::run(environment, &link, &topics, &plan).await,
+        Vec::new(),
+    );
+    for topic in &topics {
+        let plans = Vec::from_iter(
+            topic
+                .partition_ids()
+                .filter_map(|id| facts.get(&id)?.failover.clone()),
+        );
+        if let missing @ 1.. = topic.partitions - plans.len() {
+            offline.push(format!("{missing} partitions of topic {} have no leader here, and fail over once they have one", topic.name));
+        }
+        outcome.plans.insert(topic.name.clone(), plans);
+    }
+    if !topics.is_empty() {
+        if !options.restart_producers
+            && (environment.may_share_producer_ids(&link.name)
+                || facts.values().any(|it| it.shares_producer_ids))
+        {
+            outcome
+                .blockers
+                .push(format!("the source: {SHARED_PRODUCER_IDS}"));
+        }
+        outcome.warnings = [
+            abridged(offline),
+            warnings(environment, &link, &options, &outcome).await,
+        ]
+        .concat();
+    }
+
+    let highest = ProducerId(
+        facts
+            .values()
+            .map(|it| it.highest_producer_id)
+            .max()
+            .unwrap_or(0),
+    );
+    let now = environment.now();
+    Ok((
+        outcome,
+        Box::new(move |metadata| {
+            let mut link = find_link(metadata, &link.name)?.clone();
+            let mut records = Vec::from_iter(metadata.decide_producer_ids_above(highest));
+            for topic in &topics {
+                // Another request may have promoted the topic meanwhile.
+                let present = metadata.links().mirror(topic.id);
+                if let Some(mirror) = present.filter(|it| {
+                    matches!(it.phase(), MirrorPhase::Mirroring | MirrorPhase::Sealing)
+                }) {
+                    let mirror = Mirror {
+                        phase: MirrorPhase::Promoting.into(),
+                        cancellation: String::new(),
+                        failover: failover.clone(),
+                        promoted_time: now,
+                        ..mirror.clone()
+                    };
+                    records.push(Record::Link(LinkChange::Mirror(topic.id, mirror.into())));
+                }
+            }
+            if options.schemas && matches!(link.schemas(), SchemaSync::On | SchemaSync::Promoting) {
+                link.set_schemas(SchemaSync::Abandoning);
+                records.push(set_link(&link));
+            }
+            Ok(records)
+        }),
+    ))
+}
+
+async fn warnings(
+    environment: &Environment,
+    link: &Link,
+    options: &FailoverOptions,
+    outcome: &Outcome,
+) -> Vec<String> {
+    let is_recent = outcome
+        .plans
+        .values()
+        .flatten()
+        .any(|it| it.lag_ms.is_some_and(|ms| ms < RECENT_MS));
+    let risks = [
+        (
+            is_recent,
+            "the source responded moments ago; if it is running, `ottla link promote` loses nothing",
+        ),
+        (
+            options.gap.is_some(),
+            "a consumer whose stored offset is beyond the gap may skip new records",
+        ),
+        (
+            !link.syncs_offsets,
+            "group offsets were not synced; set them before consumers start, or they may skip records",
+        ),
+        (
+            link.schemas() == SchemaSync::On && !options.schemas,
+            "the schema registry stays read-only without --schemas",
+        ),
+    ];
+    let syncs = status::of(environment, link).await.syncs.into_iter();
+    let syncs = syncs.flat_map(|(task, it)| {
+        let age = format_span(it.age_ms);
+        let problem = it
+            .problem
+            .map(|why| format!("the {task} task has been failing for at least {age}: {why}"));
+        problem.into_iter().chain(it.warnings)
+    });
+    risks
+        .iter()
+        .filter(|it| it.0)
+        .map(|it| it.1.to_owned())
+        .chain(syncs)
+        .collect()
+}

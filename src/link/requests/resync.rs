@@ -1,0 +1,97 @@
+//! Replaces mirrors with empty ones.
+
+use ottla_admin::links::Outcome;
+use ottla_admin::links::topics::synced_configs;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_state::links::{Link, Mirror, MirrorPhase, Reversal};
+use ottla_state::metadata::Record;
+
+use super::decision::{Decision, check_running};
+use crate::environment::{Environment, selector};
+use crate::error::{Error, Result, refuse_any};
+use crate::source::SourceTopics;
+use crate::sync::{local_offsets, topics};
+
+pub(super) async fn decide(
+    environment: &Environment,
+    link: Link,
+    names: Vec<String>,
+) -> Result<(Outcome, Decision)> {
+    check_running(&link)?;
+    let wanted = std::collections::BTreeSet::from_iter(&names);
+    let mirrors = environment.mirrors(&link.name, |it| {
+        wanted.contains(&it.name) && it.mirror.phase() == MirrorPhase::Mirroring
+    });
+    if let Some(name) = names
+        .iter()
+        .find(|name| mirrors.binary_search_by_key(name, |it| &it.name).is_err())
+    {
+        return Err(Error::new(
+            ErrorCode::RESOURCE_NOT_FOUND,
+            format!("link {} has no unpromoted mirror {name}", link.name),
+        ));
+    }
+    let mut client = environment.connect(&link).await?;
+    let source = SourceTopics::of(&mut client, &mirrors).await?;
+    let is_selected = selector(&link)?;
+    let lost = names.iter().filter(|name| {
+        !is_selected(name)
+            || source
+                .0
+                .get(*name)
+                .is_none_or(|it| it.error_code.is_error())
+    });
+    refuse_any(lost.map(|name| format!("topic {name} could not be copied again: the source does not offer it, or the link no longer selects it")).collect())?;
+
+    let mut groups = local_offsets::save(environment, &link, &mirrors).await?;
+
+    // One entry replaces the topics, because a client would create them automatically in between.
+    let mut new = Vec::new();
+    let unique = Vec::from_iter(mirrors.iter().map(|it| it.name.as_str()));
+    let configs = synced_configs(&mut client, &unique).await?;
+    for (name, earlier) in unique.into_iter().zip(&mirrors) {
+        let configs = configs[name]
+            .as_ref()
+            .map_err(|why| Error::refused(format!("topic {name}: {why}")))?;
+        let (mut topic, mirror) =
+            topics::new_mirror(environment, &link, name, &source.0[name], configs);
+        if let Some(old) = environment.read(|it| it.topic(name).cloned()) {
+            let replicas = old.partitions.iter().map(Vec::len).min();
+            topic.replication_factor = replicas.and_then(|it| it.try_into().ok()).unwrap_or(-1);
+            let is_local = |name: &String| {
+                !configs.contains_key(name) && !name.ends_with(".throttled.replicas")
+            };
+            let local = old.configs.iter().filter(|it| is_local(it.0));
+            topic
+                .configs
+                .extend(local.map(|(name, value)| (name.clone(), Some(value.clone()))));
+        }
+        // A failover before the first fetch must still skip the source's offsets and epochs.
+        let reversal = earlier.mirror.reversal.clone().map(|it| Reversal {
+            partitions: Vec::new(),
+            groups: groups.remove(name).unwrap_or_default(),
+            ..it
+        });
+        new.push((topic, mirror.map(|it| Mirror { reversal, ..it })));
+    }
+    let creation = topics::creation(environment, new, true);
+
+    Ok((
+        Outcome {
+            topics: names,
+            ..Default::default()
+        },
+        Box::new(move |metadata| {
+            let (created, problems) = creation(metadata);
+            refuse_any(problems)?;
+            mirrors
+                .iter()
+                .map(|it| {
+                    it.check_unchanged(metadata)
+                        .map(|()| Record::TopicDeleted { topic: it.id })
+                })
+                .chain(created.into_iter().map(Ok))
+                .collect()
+        }),
+    ))
+}

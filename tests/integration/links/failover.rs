@@ -1,0 +1,211 @@
+//! Failing over, and the ways back.
+
+use super::*;
+
+const GAP: i64 = 1 << 30;
+
+fn committed(broker: &Process, group: &str) -> Value {
+    let text = attempt(broker, &format!("group describe {group} --format json"), "").1;
+    serde_json::from_str::<Value>(&text).unwrap_or_default()["groups"][0]["offsets"][0]["committed"]
+        .clone()
+}
+
+#[track_caller]
+fn await_committed(broker: &Process, group: &str, offset: i64) {
+    eventually(
+        "the offset is synced",
+        || committed(broker, group),
+        |it| *it == offset,
+    );
+}
+
+impl Pair {
+    /// Lets the source reach the target as link `new`, and returns the command that reverses it.
+    fn reverse(&self) -> String {
+        let profile = self.profiles.path().join("new.properties");
+        fs::write(
+            &profile,
+            format!("bootstrap.servers={}", self.target.address()),
+        )
+        .unwrap();
+        format!(
+            "link reverse new --all --apply --source-profile {}",
+            profile.display()
+        )
+    }
+
+    /// Returns a command in the target that makes its topics mirrors again.
+    fn demote(&self, verb: &str) -> String {
+        format!(
+            "link {verb} old --all --apply --source-profile {}",
+            self.profile()
+        )
+    }
+}
+
+#[test]
+fn a_failover_skips_unmirrored_offsets_and_the_old_source_exports_them_before_it_follows() {
+    let mut pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(source, "topic create quiet --partitions 1");
+    feed(source, "produce quiet", "q\n");
+    run(source, "group reset audit --topics quiet --to 0 --apply");
+    run(source, "group reset billing --topics orders --to 2 --apply");
+    run(target, "link create old --topics .*");
+    await_committed(target, "billing", 2);
+    run(target, "link pause old");
+    await_output(target, "link describe old", "paused");
+    pair.target.kill_and_restart();
+    feed(&pair.source, "produce orders", "d\ne\n");
+    run(
+        &pair.source,
+        "group reset late --topics orders --to end --apply",
+    );
+    pair.source.kill();
+
+    let target = &pair.target;
+    assert!(run(target, "link failover old --all").contains("would fail over 2 topics"));
+    assert_fails(target, "link delete old", 1, "still has mirrors");
+    run(target, "link failover old --all --apply");
+    feed(target, "produce orders", "x\ny\nz\n");
+    assert_eq!(run(target, "consume orders --offset 5 --exit"), "x\ny\nz\n");
+    assert_eq!(target.connect().produce("quiet", 0, 1, 1), 1 + GAP);
+    run(target, "group reset audit --topics quiet --to end --apply");
+
+    pair.source.kill_and_restart();
+    let Pair { source, target, .. } = &pair;
+    pair.point_at(source, "");
+    await_output(
+        target,
+        "link describe old",
+        "2 offsets that were never mirrored",
+    );
+    assert_fails(
+        target,
+        &pair.demote("rollback"),
+        1,
+        "have been written here",
+    );
+    assert_fails(source, &pair.reverse(), 1, "--export FILE");
+    let export = |file: &str| format!("{} --export {file}", pair.reverse());
+    assert_fails(source, &export(&pair.profile()), 1, "name a new file");
+    assert_eq!(
+        source.connect().try_produce("orders", 0, 1, 1),
+        Err(ErrorCode::POLICY_VIOLATION)
+    );
+    assert_eq!(values(source, "orders"), "a\nb\nc\nd\ne\n");
+
+    let file = pair.profile() + ".jsonl";
+    let (code, text) = attempt(source, &export(&file), "");
+    assert!(
+        code == Some(0) && text.contains("copied again: orders\n"),
+        "{text}"
+    );
+    feed(
+        target,
+        "produce orders --json",
+        &fs::read_to_string(file).unwrap(),
+    );
+    run(source, "link promote new --all --apply --wait 120");
+    assert_eq!(values(source, "orders"), "a\nb\nc\nx\ny\nz\nd\ne\n");
+    assert_eq!(committed(source, "audit"), 2 + GAP);
+    assert_eq!(committed(source, "late"), 3);
+    assert_eq!(source.connect().produce("quiet", 0, 1, 1), 2 + GAP);
+    assert_fails(source, &pair.reverse(), 1, "promoted here more recently");
+
+    run(target, &pair.demote("reverse"));
+    pair.await_equal();
+    for (broker, line) in [(source, "link describe new"), (target, "link describe old")] {
+        eventually(
+            "no problem is left",
+            || attempt(broker, line, ""),
+            |it| it.0 == Some(0),
+        );
+    }
+}
+
+#[test]
+fn an_old_source_with_other_records_at_the_same_offsets_is_not_reversed_in_place() {
+    let mut pair = Pair::start();
+    pair.source.kill();
+    let directory = pair.profiles.path().to_str().unwrap();
+    let restored = Process::start_on_copy(
+        &pair.source.data_dir(),
+        &[("LINKS_PROFILES_DIR", directory)],
+    );
+    pair.source.kill_and_restart();
+    feed(&pair.source, "produce orders", "mirrored\n");
+    run(&pair.target, "link create old --topics .*");
+    pair.await_equal();
+    pair.source.kill();
+    run(&pair.target, "link failover old --all --apply --gap 0");
+    assert_eq!(pair.target.connect().produce("orders", 0, 1, 1), 4);
+
+    feed(&restored, "produce orders", "other\n");
+    let file = pair.profile() + ".jsonl";
+    run(&restored, &format!("{} --export {file}", pair.reverse()));
+    let saved: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+    assert_eq!(saved["value"], "other");
+}
+
+#[test]
+fn a_rollback_advances_the_sources_groups_no_further_than_the_mirrored_end() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(source, "group reset billing --topics orders --to 1 --apply");
+    run(source, "group reset ahead --topics orders --to 1 --apply");
+    run(target, "link create old --topics .*");
+    await_committed(target, "ahead", 1);
+    assert_fails(target, &pair.demote("rollback"), 4, "no promoted topic");
+    run(target, "link failover old --all --apply");
+    feed(source, "produce orders", "d\ne\n");
+    run(source, "group reset ahead --topics orders --to 4 --apply");
+    run(
+        target,
+        "group reset billing --topics orders --to end --apply",
+    );
+
+    run(target, &pair.demote("rollback"));
+    assert_eq!(["billing", "ahead"].map(|it| committed(source, it)), [3, 4]);
+    pair.await_equal();
+    await_committed(target, "billing", 3);
+}
+
+#[test]
+fn a_failover_during_the_first_copy_leaves_no_group_without_an_offset_and_reuses_no_schema_id() {
+    let mut pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    let registry = source.port("registry").unwrap();
+    pair.point_at(source, &format!("schema.registry.url=http://{registry}"));
+    feed(
+        source,
+        "produce orders --batch-bytes 20000",
+        &("x".repeat(9_999) + "\n").repeat(500),
+    );
+    run(source, "topic trim orders --before 1");
+    run(
+        source,
+        "group reset billing --topics orders --to end --apply",
+    );
+    run(target, "link create old --topics .* --rate 10kB");
+    await_committed(target, "billing", 0);
+    await_output(target, "link describe old", "mirroring");
+    pair.source.kill();
+
+    let report = run(
+        &pair.target,
+        "link failover old --all --apply --format json",
+    );
+    let plan = &serde_json::from_str::<Value>(&report).unwrap()["plans"]["orders"][0];
+    assert!(plan["lag_offsets"].as_i64() > Some(0), "{plan}");
+    assert_eq!(plan["gap_end"], 503 + GAP);
+    assert_eq!(committed(&pair.target, "billing"), 1);
+    assert!(
+        feed(
+            &pair.target,
+            "schema register int --type avro --format json",
+            "\"int\""
+        )
+        .contains("100001")
+    );
+}
